@@ -129,7 +129,7 @@ export interface Terminal {
   redraw(rows: number, lines: readonly string[]): void
   redact(text: string): string
   /** Hides these values from now on. */
-  learn(secrets: readonly string[]): void
+  registerSecrets(secrets: readonly string[]): void
 }
 
 type TerminalEnv = Readonly<Record<string, string | undefined>>
@@ -187,7 +187,7 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     inPlace: (line) => void stderr.write(`\r\u001b[2K${toTerminalText(line)}`),
     redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),
     redact: redactKnownSecrets,
-    learn: registerSecrets,
+    registerSecrets: registerSecrets,
   }
 }
 

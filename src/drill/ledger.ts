@@ -73,7 +73,7 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
     if (open.length === 0 || signal.aborted) return
     const toUnknownOffsets = (error: unknown) =>
       open.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
-    const ends = await kafka.offsets({ ask: 'high-watermark' }, open, signal).catch(toUnknownOffsets)
+    const ends = await kafka.offsets({ kind: 'high-watermark' }, open, signal).catch(toUnknownOffsets)
     for (const { partition, offset } of ends) {
       const position = positions[partition]
       if (position === undefined) continue

@@ -186,7 +186,7 @@ export class RunContext {
    */
   readonly lastProof: string | null
   readonly world: WriteWorld
-  readonly notes: SurveyMemory = { finding: {}, last: null }
+  readonly surveyMemory: SurveyMemory = { finding: {}, last: null }
   /** Intents of this or an earlier process that are not settled, by step key. */
   readonly open = new Map<string, unknown>()
   /** Decisions of an earlier process that later steps read, by step key. */
@@ -264,7 +264,7 @@ export class RunContext {
       return recordEvidence(file, hash.digest('hex'))
     }
     this.samples = createSampler(deps.ports.clock, past.startedAt, (entry) => journal.record(entry))
-    const readOnlyWorld = createReadWorld(deps, this.notes, { saveEvidence, saveFile })
+    const readOnlyWorld = createReadWorld(deps, this.surveyMemory, { saveEvidence, saveFile })
     this.world = {
       ...readOnlyWorld,
       survey: async (aspects) => {

@@ -62,8 +62,10 @@ export const createLiveInterpreter = (context: RunContext): StepInterpreter => {
 }
 
 /** A function that reads only decisions needs no fresh survey. */
-const surveyIfNeeded = async ({ notes, world }: RunContext, reader: (now: Survey) => unknown): Promise<Survey> =>
-  reader.length === 0 && notes.last !== null ? notes.last : world.survey()
+const surveyIfNeeded = async (
+  { surveyMemory, world }: RunContext,
+  reader: (now: Survey) => unknown,
+): Promise<Survey> => (reader.length === 0 && surveyMemory.last !== null ? surveyMemory.last : world.survey())
 
 /** Reads decisions outside of any step. Those that the current steps cannot read are taken again. */
 const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>): Promise<T> => {
@@ -270,7 +272,7 @@ const actOnce = async (
   }
   try {
     const finding = await raceAbort(step.act(actWorld, target, limit), limit).finally(timeout.end)
-    if (finding !== undefined) context.notes.finding = { ...context.notes.finding, ...finding }
+    if (finding !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...finding }
   } catch (error) {
     if (isFatalRunError(error) || error instanceof MissingFieldError) throw error
     throwIfInterrupted(context)

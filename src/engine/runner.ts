@@ -269,8 +269,8 @@ const executeRun = async (
     ...measured,
     why,
     hint,
-    survey: context.notes.last,
-    finding: context.notes.finding,
+    survey: context.surveyMemory.last,
+    finding: context.surveyMemory.finding,
     gates: context.gates,
   }
 }

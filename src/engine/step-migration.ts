@@ -25,7 +25,7 @@ export const restoreDecision = async (
   past: PastStep,
 ): Promise<boolean> => {
   const { target: journalled } = past
-  const now = context.notes.last ?? (await context.world.survey())
+  const now = context.surveyMemory.last ?? (await context.world.survey())
   try {
     const value = throwOnMissingField(
       step.migrate !== undefined && isPlainObject(journalled) ? step.migrate(journalled) : journalled,

@@ -86,7 +86,7 @@ const EXTRA_MS_PER_1000_PARTITIONS = seconds(3)
 const MAX_WAITS_PER_STEP = 4
 
 /** For one wait: by the partitions of the last survey, or the operator's timeout if that is longer. */
-export const computeExtraTimeout = ({ deps: { timeout = 0 }, notes: { last } }: RunContext): Millis =>
+export const computeExtraTimeout = ({ deps: { timeout = 0 }, surveyMemory: { last } }: RunContext): Millis =>
   Math.max(
     timeout,
     last?.partitions.known === true ? Math.floor(last.partitions.value.size / 1000) * EXTRA_MS_PER_1000_PARTITIONS : 0,

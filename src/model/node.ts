@@ -194,8 +194,8 @@ const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.
 
 /** What to change on the platform. */
 export interface PlatformRemedy {
-  readonly words: string
-  /** Each can be copied as it is. Empty: `words` names a setting. */
+  readonly advice: string
+  /** Each can be copied as it is. Empty: `advice` names a setting. */
   readonly commands: readonly string[]
 }
 

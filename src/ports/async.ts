@@ -4,7 +4,7 @@ import type { Millis } from '../units.ts'
 import type { Clock } from './clock.ts'
 
 /** Marks a promise that is awaited later, or never: its rejection before that must not end the process. */
-export const awaitedLater = <T>(work: Promise<T>): Promise<T> => {
+export const suppressUnhandledRejection = <T>(work: Promise<T>): Promise<T> => {
   work.catch(() => {})
   return work
 }

@@ -61,10 +61,10 @@ export interface TopicPartition {
  * works only for partitions without a leader.
  */
 export type OffsetQuery =
-  | { readonly ask: 'high-watermark' | 'last-stable' | 'log-start' }
-  | { readonly ask: 'latest-time' }
-  | { readonly ask: 'since'; readonly time: Instant }
-  | { readonly ask: 'local-end' | 'local-start' | 'local-epoch'; readonly broker: number }
+  | { readonly kind: 'high-watermark' | 'last-stable' | 'log-start' }
+  | { readonly kind: 'latest-time' }
+  | { readonly kind: 'since'; readonly time: Instant }
+  | { readonly kind: 'local-end' | 'local-start' | 'local-epoch'; readonly broker: number }
 
 export interface OffsetResult extends TopicPartition {
   readonly offset: Known<bigint>

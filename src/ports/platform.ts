@@ -157,10 +157,14 @@ export interface WorkloadWriter {
 export interface PlatformWriter {
   /**
    * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform
-   * always restarts nodes, the next one may already run by then. `hopeless`: the node cannot stop cleanly in any case,
+   * always restarts nodes, the next one may already run by then. `skipMinGrace`: the node cannot stop cleanly in any case,
    * so `grace` applies as given; otherwise it is at least `GRACEFUL_STOP_MS`.
    */
-  stop(node: NodeRef, options: { readonly grace: Millis; readonly hopeless?: true }, signal: AbortSignal): Promise<void>
+  stop(
+    node: NodeRef,
+    options: { readonly grace: Millis; readonly skipMinGrace?: true },
+    signal: AbortSignal,
+  ): Promise<void>
   /** Starts a stopped node. Resolves when the platform has started it, which is before it serves. */
   start(node: NodeRef, signal: AbortSignal): Promise<void>
   /**
@@ -295,7 +299,7 @@ export interface RebuildReader {
    */
   applications(named: readonly string[], signal: AbortSignal): Promise<readonly KafkaApplication[]>
   /** Volumes that no node uses now and that may have data of this cluster. */
-  looseVolumes(signal: AbortSignal): Promise<readonly UnusedVolume[]>
+  unusedVolumes(signal: AbortSignal): Promise<readonly UnusedVolume[]>
   /**
    * What the deployment would create or change; changes nothing. `files`: absolute paths; empty: kdr uses what the
    * platform knows about the cluster. Throws `no-deployment`, `bad-deployment` (exit usage).

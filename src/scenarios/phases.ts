@@ -15,7 +15,7 @@ import { createReplicaDisks } from '../steps/partitions/replica-disks.ts'
 import type { Millis } from '../units.ts'
 import type { RecoveryOptions } from './scenario.ts'
 
-export const buildLookPhase = (...parts: readonly RunbookPart[]): RunbookPhase =>
+export const buildInspectionPhase = (...parts: readonly RunbookPart[]): RunbookPhase =>
   phase('look', 'Look before touching anything', ...parts)
 
 /**
@@ -43,7 +43,7 @@ interface BrokerRecoveryParts {
     readonly disks: ReturnType<typeof createReplicaDisks>
   }
   /** The steps that read and record before any change. */
-  readonly looks: readonly RunbookPart[]
+  readonly inspections: readonly RunbookPart[]
   readonly verify: RunbookPhase
 }
 
@@ -62,7 +62,12 @@ export const prepareBrokerRecovery = (
   const priorProblems = recordPriorProblems(proof)
   return {
     from,
-    looks: [failed.step, priorProblems.step, disks.record('record-replicas').step, captureBrokerEvidence(from).step],
+    inspections: [
+      failed.step,
+      priorProblems.step,
+      disks.record('record-replicas').step,
+      captureBrokerEvidence(from).step,
+    ],
     verify: buildVerifyPhase({ ...proof, priorProblems }, () => failed.value().broker, stability),
   }
 }

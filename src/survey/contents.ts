@@ -153,7 +153,7 @@ export const readGroupProgress = async (
     ),
   )
   const answers =
-    partitions.size === 0 ? [] : await kafka.offsets({ ask: 'high-watermark' }, [...partitions.values()], signal)
+    partitions.size === 0 ? [] : await kafka.offsets({ kind: 'high-watermark' }, [...partitions.values()], signal)
   const ends = new PartitionMap(answers.map((answer) => [answer, valueOr(answer.offset, null)]))
   return groups.map(({ group, state, offsets }) => ({
     group,

@@ -3,7 +3,7 @@
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { type ConnectWorker, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
-import { awaitedLater, mapConcurrently } from '../ports/async.ts'
+import { mapConcurrently, suppressUnhandledRejection } from '../ports/async.ts'
 import type { BrokerPing, ControllerMetadata, MetadataView } from '../ports/kafka.ts'
 import {
   type BrokerSources,
@@ -180,8 +180,8 @@ export const discoverCluster = async (
       readPings(context, listUnconfiguredEndpoints(context, listBrokerNodeAddresses(result)), 'second'),
     ),
   ]).then((pings) => pings.flat())
-  void awaitedLater(earlyPings)
-  const logDirs = awaitedLater(readLogDirs(context, pendingMetadata))
+  void suppressUnhandledRejection(earlyPings)
+  const logDirs = suppressUnhandledRejection(readLogDirs(context, pendingMetadata))
   const quorum = readCoordination(context, nodes, pendingMetadata)
   const readReassignments = () =>
     readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))

@@ -9,7 +9,7 @@ import {
   type KraftView,
   type QuorumVoter,
 } from '../model/quorum.ts'
-import { awaitedLater } from '../ports/async.ts'
+import { suppressUnhandledRejection } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView, QuorumState } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import { seconds } from '../units.ts'
@@ -195,7 +195,7 @@ export const readKraft = async (
     readInWave(context, wave, controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE, (signal) =>
       kafka.quorum(controllers, signal),
     )
-  const request = awaitedLater(describeQuorum(null))
+  const request = suppressUnhandledRejection(describeQuorum(null))
   const nodes = await listing
   const addresses = listControllerAddresses(nodes)
   const forwarded = limitIfQuorumLost(context, nodes, request)

@@ -5,7 +5,7 @@ import { pick } from '../collections.ts'
 import { type Known, unknown } from '../model/known.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
-import { awaitedLater } from '../ports/async.ts'
+import { suppressUnhandledRejection } from '../ports/async.ts'
 import type { KafkaReader, MetadataView } from '../ports/kafka.ts'
 import type { RebuildReader } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -54,7 +54,7 @@ const readRebuildAspects = async (
     readAspect(context, 'applications', 'platform', () =>
       ask('applications', (reader, signal) => reader.applications(query.applications, signal)),
     ),
-    readAspect(context, 'volumes', 'platform', () => ask('volumes', (reader, signal) => reader.looseVolumes(signal))),
+    readAspect(context, 'volumes', 'platform', () => ask('volumes', (reader, signal) => reader.unusedVolumes(signal))),
     readAspect(context, 'deployment', 'platform', () =>
       ask('deployment', (reader, signal) => reader.plan(query.deployment, signal)),
     ),
@@ -176,13 +176,13 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       topics,
       ...budget,
     }
-    const metadata = awaitedLater(readSurveyMetadata(context))
-    const pendingDetails = awaitedLater(readReplicaDetails(context, metadata))
+    const metadata = suppressUnhandledRejection(readSurveyMetadata(context))
+    const pendingDetails = suppressUnhandledRejection(readReplicaDetails(context, metadata))
     const first = await discoverCluster(context, metadata)
     // Only this part waits for all schemas.
-    const schemas = awaitedLater(readRegistryAspect(context, first.members))
-    const contents = awaitedLater(readContentAspects(context))
-    const rebuilding = awaitedLater(readRebuildAspects(context, rebuildQuery))
+    const schemas = suppressUnhandledRejection(readRegistryAspect(context, first.members))
+    const contents = suppressUnhandledRejection(readContentAspects(context))
+    const rebuilding = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
     const [nodes, details, registry] = await Promise.all([
       readLogSignals(context, first.members, brokers),

@@ -19,7 +19,7 @@ import {
 export interface ProjectedDisaster {
   readonly survey: Survey
   /** For example `as if broker 2 had failed`. */
-  readonly words: string
+  readonly description: string
 }
 const QUORUM_LOST = unknown('the quorum is lost', PROJECTED_SOURCE)
 
@@ -68,7 +68,7 @@ export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null => {
   const now = projectPart(projectNodesStopped(survey, names), 'brokers', (all) =>
     all.map((broker) => ({ ...broker, registered: QUORUM_LOST })),
   )
-  return { survey: { ...now, coordination: asProjected(lost) }, words: `as if ${names.join(', ')} had failed` }
+  return { survey: { ...now, coordination: asProjected(lost) }, description: `as if ${names.join(', ')} had failed` }
 }
 
 /** `select` chooses some of the existing brokers. */
@@ -79,14 +79,14 @@ export const projectBrokersLost = (
   const ids = select(listSurveyedBrokerIds(survey))
   return ids.length === 0
     ? null
-    : { survey: projectBrokersDown(survey, ids), words: `as if broker ${ids.join(' and ')} had failed` }
+    : { survey: projectBrokersDown(survey, ids), description: `as if broker ${ids.join(' and ')} had failed` }
 }
 
 export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null => {
   const names = listNodeNames(survey, 'schema-registry')
   return names.length === 0
     ? null
-    : { survey: projectNodesStopped(survey, names), words: `as if ${names.join(', ')} had failed` }
+    : { survey: projectNodesStopped(survey, names), description: `as if ${names.join(', ')} had failed` }
 }
 
 /** All nodes with every disk. A disk that is not marked as lost could still have its data. */
@@ -98,7 +98,7 @@ export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null 
     (now, node) => projectNode(now, node.name, { ...STOPPED_NODE, volumes: projectVolumes(node, 'gone') }),
     quorum.survey,
   )
-  return { survey: lost, words: 'as if every node were lost with its disk' }
+  return { survey: lost, description: 'as if every node were lost with its disk' }
 }
 
 // The survey of a rebuilt cluster: every node runs, and there are no topics.

@@ -23,11 +23,11 @@ export const readLogEndOffsets = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, LogEndOffsets>> => {
   const rows = [...view.partitions.rows()]
-  const high = await kafka.offsets({ ask: 'high-watermark' }, rows, signal)
+  const high = await kafka.offsets({ kind: 'high-watermark' }, rows, signal)
   const readCopies = async (broker: number) => {
     const hosted = rows.filter(({ replicas }) => replicas.includes(broker))
     if (hosted.length === 0) return []
-    const ask = (kind: 'local-end' | 'local-epoch') => kafka.offsets({ ask: kind, broker }, hosted, signal)
+    const ask = (kind: 'local-end' | 'local-epoch') => kafka.offsets({ kind, broker }, hosted, signal)
     const [ends, epochs] = await Promise.all([ask('local-end'), ask('local-epoch')])
     return ends.flatMap((at, index) =>
       at.offset.known
@@ -109,8 +109,8 @@ const findUnstablePartitions = async (
   signal: AbortSignal,
 ): Promise<readonly TopicPartition[]> => {
   const [high, stable] = await Promise.all([
-    kafka.offsets({ ask: 'high-watermark' }, led, signal),
-    kafka.offsets({ ask: 'last-stable' }, led, signal),
+    kafka.offsets({ kind: 'high-watermark' }, led, signal),
+    kafka.offsets({ kind: 'last-stable' }, led, signal),
   ])
   return led.filter((_, at) => {
     const [end, last] = [high[at]?.offset, stable[at]?.offset]
@@ -204,11 +204,11 @@ export const readLaggingReplicas = async (
   const live = view.brokers.map(({ id }) => id)
   const rows = [...view.partitions.rows()].filter((row) => row.leader >= 0 && live.some((id) => isOutOfSync(id, row)))
   if (rows.length === 0) return []
-  const ends = indexOffsets(await kafka.offsets({ ask: 'high-watermark' }, rows, signal))
+  const ends = indexOffsets(await kafka.offsets({ kind: 'high-watermark' }, rows, signal))
   const copies = live.map(async (broker): Promise<readonly LaggingReplica[]> => {
     const own = rows.filter((row) => isOutOfSync(broker, row))
     if (own.length === 0) return []
-    const local = indexOffsets(await kafka.offsets({ ask: 'local-end', broker }, own, signal))
+    const local = indexOffsets(await kafka.offsets({ kind: 'local-end', broker }, own, signal))
     return own.map((row) => {
       const [end, copied] = [ends.get(row), local.get(row)]
       return {
@@ -275,13 +275,13 @@ const findSilentLeaders = (
 export const createLeaderOffsetReader = (kafka: Pick<KafkaReader, 'offsets'>, signal: AbortSignal) => {
   const silent = new Map<number, Known<bigint>>()
   return async (
-    ask: LeaderOffsetKind,
+    kind: LeaderOffsetKind,
     rows: readonly PartitionWithLeader[],
   ): Promise<readonly (OffsetResult | undefined)[]> => {
     // A parallel request may find another silent leader meanwhile.
     const skipped = new Map(silent)
     const asked = rows.filter(({ leader }) => !skipped.has(leader))
-    const answers = asked.length === 0 ? [] : await kafka.offsets({ ask }, asked, signal)
+    const answers = asked.length === 0 ? [] : await kafka.offsets({ kind }, asked, signal)
     for (const [leader, why] of findSilentLeaders(asked, answers)) silent.set(leader, why)
     const next = answers.values()
     return rows.map(({ topic, partition, leader }) => {

@@ -88,11 +88,11 @@ const collectSavedSurvey = async (
   const listOffsets = (query: OffsetQuery) => kafka.offsets(query, rows, signal)
   // The high watermark comes first: a lower last stable offset then means an open transaction, and the latest record
   // covers every record before it.
-  const ends = await listOffsets({ ask: 'high-watermark' })
+  const ends = await listOffsets({ kind: 'high-watermark' })
   const [starts, stable, latest, policies] = await Promise.all([
-    listOffsets({ ask: 'log-start' }),
-    listOffsets({ ask: 'last-stable' }),
-    listOffsets({ ask: 'latest-time' }),
+    listOffsets({ kind: 'log-start' }),
+    listOffsets({ kind: 'last-stable' }),
+    listOffsets({ kind: 'latest-time' }),
     kafka.configs('topic', names, [CLEANUP_POLICY_KEY], signal),
   ])
   const toSavedTopic = ({ name, id, partitions }: TopicMetadata): SavedTopic => {
@@ -237,7 +237,7 @@ const findDivergenceByTime = async (
   last: Instant,
   signal: AbortSignal,
 ): Promise<readonly Divergence[]> => {
-  const answers = pairs.length === 0 ? [] : await kafka.offsets({ ask: 'since', time: last + 1 }, pairs, signal)
+  const answers = pairs.length === 0 ? [] : await kafka.offsets({ kind: 'since', time: last + 1 }, pairs, signal)
   return pairs.map((pair, at) => {
     const offset = answers[at]?.offset
     if (offset?.known !== true) return { pair, end: null, why: offset?.why ?? 'no answer' }

@@ -105,8 +105,8 @@ export const readPartitionExtent = async (
   at: TopicPartition,
   signal: AbortSignal,
 ): Promise<OffsetExtent> => {
-  const bound = async (ask: 'log-start' | 'high-watermark'): Promise<bigint> => {
-    const [answer] = await kafka.offsets({ ask }, [at], signal)
+  const bound = async (kind: 'log-start' | 'high-watermark'): Promise<bigint> => {
+    const [answer] = await kafka.offsets({ kind }, [at], signal)
     if (answer?.offset.known !== true)
       throw new Error(`${at.topic}-${at.partition}: ${answer?.offset.why ?? 'no answer'}`)
     return answer.offset.value

@@ -166,7 +166,7 @@ export interface BrokerRegistration {
 }
 
 export interface ZooKeeperResponses {
-  readonly words: Known<Readonly<Record<'srvr' | 'mntr', ReadonlyMap<string, Known<string>>>>>
+  readonly fourLetterReplies: Known<Readonly<Record<'srvr' | 'mntr', ReadonlyMap<string, Known<string>>>>>
   /** Omitted or null: the ensemble does not report which servers vote. */
   readonly votes?: Known<EnsembleVotes | null>
   /** The chroot of these values; omitted: the root. */

@@ -64,7 +64,7 @@ const findZooKeeperNode = (address: string, nodes: Known<readonly ClusterNode[]>
 
 const buildZooKeeperServer = (
   address: string,
-  replies: ZooKeeperResponses['words'],
+  replies: ZooKeeperResponses['fourLetterReplies'],
   nodes: Known<readonly ClusterNode[]>,
 ): ZooKeeperServer => {
   const node = findZooKeeperNode(address, nodes)
@@ -185,7 +185,7 @@ export const readZooKeeper = async (
     ),
     findAndReadClusterZnodes(request, zk, servers, hints),
   ])
-  return { words: replies, votes, chroot: ensemble?.chroot ?? '', ...tree }
+  return { fourLetterReplies: replies, votes, chroot: ensemble?.chroot ?? '', ...tree }
 }
 
 export const buildZooKeeperView = (
@@ -193,7 +193,7 @@ export const buildZooKeeperView = (
   addresses: readonly string[],
   nodes: Known<readonly ClusterNode[]>,
 ): ZooKeeperView => {
-  const servers = addresses.map((address) => buildZooKeeperServer(address, read.words, nodes))
+  const servers = addresses.map((address) => buildZooKeeperServer(address, read.fourLetterReplies, nodes))
   const votes = read.votes?.known === true ? read.votes.value : null
   const configured = countConfiguredVotes(nodes, 'zookeeper')
   const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknownNotAsked(CONFIG_ZNODE), configured)

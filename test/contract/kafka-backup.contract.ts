@@ -72,7 +72,7 @@ const testTopics = (get: () => ClusterSubject): void => {
     const again = await restore.createTopics([makeNewTopic(TOPIC)], newDeadline(get()))
     expect(again.get(TOPIC)).toMatch(/^TOPIC_ALREADY_EXISTS/)
     const ends = await get().ports.kafka.offsets(
-      { ask: 'high-watermark' },
+      { kind: 'high-watermark' },
       [{ topic: TOPIC, partition: 1 }],
       newDeadline(get()),
     )
@@ -189,7 +189,7 @@ const testTopics = (get: () => ClusterSubject): void => {
 const testDeleteRecords = (get: () => ClusterSubject): void => {
   const at = { topic: TOPIC, partition: 0 }
   const start = async () => {
-    const [answer] = await get().ports.kafka.offsets({ ask: 'log-start' }, [at], newDeadline(get()))
+    const [answer] = await get().ports.kafka.offsets({ kind: 'log-start' }, [at], newDeadline(get()))
     return answer === undefined ? null : requireKnown(answer.offset)
   }
 

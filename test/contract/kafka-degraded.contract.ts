@@ -79,8 +79,8 @@ const testDeadBroker = (get: () => ClusterSubject): void => {
   it('acknowledges at min ISR, and reports which replica is unreachable', async () => {
     expect(await get().write.probe.produce(all, [makeKeyedRecord('d')], newDeadline(get()))).toBe(3n)
     const { kafka } = get().ports
-    const [dead] = await kafka.offsets({ ask: 'local-end', broker: 1 }, [all], newDeadline(get()))
-    const [alive] = await kafka.offsets({ ask: 'local-end', broker: 3 }, [all], newDeadline(get()))
+    const [dead] = await kafka.offsets({ kind: 'local-end', broker: 1 }, [all], newDeadline(get()))
+    const [alive] = await kafka.offsets({ kind: 'local-end', broker: 3 }, [all], newDeadline(get()))
     expect([dead?.offset.known, alive && requireKnown(alive.offset)]).toEqual([false, 4n])
     const dirs = await kafka.logDirs(BROKER_IDS, newDeadline(get()))
     expect(BROKER_IDS.map((id) => dirs.get(id)?.known)).toEqual([false, true, true])
@@ -148,7 +148,7 @@ const testLeaderlessPartition = (get: () => ClusterSubject): void => {
     expect([...(await kafka.electLeaders('preferred', [two], newDeadline(get()))).values()]).toEqual([
       'PREFERRED_LEADER_NOT_AVAILABLE',
     ])
-    const answers = await get().ports.kafka.offsets({ ask: 'high-watermark' }, [two, all], newDeadline(get()))
+    const answers = await get().ports.kafka.offsets({ kind: 'high-watermark' }, [two, all], newDeadline(get()))
     expect(answers.map((answer) => answer.offset.known)).toEqual([false, true])
   })
 
@@ -267,10 +267,10 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
       get(),
       'broker 1 answers',
       async () =>
-        (await get().ports.kafka.offsets({ ask: 'local-end', broker: 1 }, [stale], newDeadline(get())))[0]?.offset
+        (await get().ports.kafka.offsets({ kind: 'local-end', broker: 1 }, [stale], newDeadline(get())))[0]?.offset
           .known,
     )
-    const [local] = await get().ports.kafka.offsets({ ask: 'local-end', broker: 1 }, [stale], newDeadline(get()))
+    const [local] = await get().ports.kafka.offsets({ kind: 'local-end', broker: 1 }, [stale], newDeadline(get()))
     expect(local && requireKnown(local.offset)).toBe(1n)
   })
 
@@ -302,7 +302,7 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
     await healCluster(get())
     expect(hasFullIsr(await readPartitionRow(get(), stale.topic))).toBe(true)
     expect(await readAllValues(get(), stale)).toEqual(['old', 'other'])
-    const [local] = await get().ports.kafka.offsets({ ask: 'local-end', broker: 2 }, [stale], newDeadline(get()))
+    const [local] = await get().ports.kafka.offsets({ kind: 'local-end', broker: 2 }, [stale], newDeadline(get()))
     expect(local && requireKnown(local.offset)).toBe(2n)
   })
 

@@ -259,12 +259,12 @@ const testRecords = (get: () => ClusterSubject): void => {
       return answer && requireKnown(answer.offset)
     }
     expect([
-      await ask({ ask: 'log-start' }),
-      await ask({ ask: 'high-watermark' }),
-      await ask({ ask: 'last-stable' }),
+      await ask({ kind: 'log-start' }),
+      await ask({ kind: 'high-watermark' }),
+      await ask({ kind: 'last-stable' }),
     ]).toEqual([0n, 4n, 4n])
     for (const broker of BROKER_IDS) {
-      expect([await ask({ ask: 'local-start', broker }), await ask({ ask: 'local-end', broker })]).toEqual([0n, 4n])
+      expect([await ask({ kind: 'local-start', broker }), await ask({ kind: 'local-end', broker })]).toEqual([0n, 4n])
     }
   })
 
@@ -273,7 +273,7 @@ const testRecords = (get: () => ClusterSubject): void => {
       const [answer] = await get().ports.kafka.offsets(question, [FIRST_PARTITION], newDeadline(get()))
       return answer && { offset: requireKnown(answer.offset), timestamp: answer.timestamp }
     }
-    const latest = await ask({ ask: 'latest-time' })
+    const latest = await ask({ kind: 'latest-time' })
     const { records } = await get().ports.kafka.fetch(
       FIRST_PARTITION,
       0n,
@@ -282,13 +282,13 @@ const testRecords = (get: () => ClusterSubject): void => {
     )
     const times = records.map(({ timestamp }) => timestamp)
     expect(latest?.timestamp).toBe(Math.max(...times))
-    expect(await ask({ ask: 'since', time: 0 })).toEqual({ offset: 0n, timestamp: times[0] })
-    expect(await ask({ ask: 'since', time: Math.max(...times) + 1 })).toEqual({ offset: -1n, timestamp: undefined })
+    expect(await ask({ kind: 'since', time: 0 })).toEqual({ offset: 0n, timestamp: times[0] })
+    expect(await ask({ kind: 'since', time: Math.max(...times) + 1 })).toEqual({ offset: -1n, timestamp: undefined })
   })
 
   it('reports an unknown offset for each partition separately', async () => {
     const requested = [FIRST_PARTITION, { topic: '__kdr_none', partition: 0 }]
-    const answers = await get().ports.kafka.offsets({ ask: 'high-watermark' }, requested, newDeadline(get()))
+    const answers = await get().ports.kafka.offsets({ kind: 'high-watermark' }, requested, newDeadline(get()))
     expect(answers.map((answer) => [formatPartition(answer), answer.offset.known])).toEqual([
       [formatPartition(FIRST_PARTITION), true],
       ['__kdr_none-0', false],
@@ -442,7 +442,7 @@ const testReassignment = (get: () => ClusterSubject): void => {
     expect(await get().write.kafka.reassign([{ ...at, replicas: [3, 2] }], newDeadline(get()))).toEqual(new Map())
     await eventually(get(), 'it was moved', async () => {
       const row = await readPartitionRow(get(), at.topic)
-      const answer = await get().ports.kafka.offsets({ ask: 'high-watermark' }, [at], newDeadline(get()))
+      const answer = await get().ports.kafka.offsets({ kind: 'high-watermark' }, [at], newDeadline(get()))
       return (
         (await get().ports.kafka.reassigning(newDeadline(get()))).length === 0 &&
         row.replicas.join() === '3,2' &&
@@ -467,7 +467,8 @@ const testReassignment = (get: () => ClusterSubject): void => {
 
   it('reads the epoch of the last record of a replica, and none of an empty log', async () => {
     const ask = async (partition: TopicPartition, broker: number) =>
-      (await get().ports.kafka.offsets({ ask: 'local-epoch', broker }, [partition], newDeadline(get())))[0]?.leaderEpoch
+      (await get().ports.kafka.offsets({ kind: 'local-epoch', broker }, [partition], newDeadline(get())))[0]
+        ?.leaderEpoch
     const [follower = null, leader = null] = [await ask(at, 2), await ask(at, 3)]
     expect(follower).toBeGreaterThanOrEqual(0)
     // On 3.5 a leader reports its current epoch, which may have no record yet.

@@ -54,7 +54,7 @@ export const describeRebuildContract = (name: string, setUp: () => Promise<Clust
       const all = await listApplications(subject)
       expect(new Set(all.map(({ role }) => role))).toEqual(new Set(['schema-registry', 'application']))
       expect(all.map(({ held }) => held)).toEqual(all.map(() => null))
-      expect(await subject.ports.platform.rebuild?.looseVolumes(newDeadline(subject))).toEqual([])
+      expect(await subject.ports.platform.rebuild?.unusedVolumes(newDeadline(subject))).toEqual([])
       expect((await subject.ports.platform.rebuild?.plan([], newDeadline(subject)))?.changes).toEqual([])
     })
 

@@ -135,7 +135,7 @@ describe('the rebuild of a compose project', () => {
       '/to/',
     ]
     await shells.docker(...copy)
-    const [found, ...others] = await builder().looseVolumes(newDeadline())
+    const [found, ...others] = await builder().unusedVolumes(newDeadline())
     expect(others).toEqual([])
     expect(found?.name).toBe(`${PROJECT}_old`)
     // On an engine elsewhere nothing can look into it.

@@ -193,11 +193,11 @@ export class FakeCluster {
   }
 
   readonly kafka = {
-    offsets: async ({ ask }: OffsetQuery, rows: readonly TopicPartition[]) =>
+    offsets: async ({ kind }: OffsetQuery, rows: readonly TopicPartition[]) =>
       rows.map((row) => {
         const partition = this.getPartition(row)
-        const end = ask === 'last-stable' ? partition?.lastStable : partition?.highWatermark
-        const value = ask === 'log-start' ? partition?.logStart : end
+        const end = kind === 'last-stable' ? partition?.lastStable : partition?.highWatermark
+        const value = kind === 'log-start' ? partition?.logStart : end
         const offset: Known<bigint> =
           value === undefined ? { known: false, why: 'no leader', by: 'fake' } : known(value, 'fake')
         return { topic: row.topic, partition: row.partition, offset, leaderEpoch: partition?.epoch ?? null }

@@ -38,7 +38,7 @@ export const makePrecautions = (node: string): NodePrecautions => ({
   apart: 'always',
   zone: asKnown(null),
   evictions: asKnown({ by: 'PodDisruptionBudget kafka', atOnce: 1 }),
-  remedies: { grace: { words: 'set the grace period', commands: ['kubectl patch it'] } },
+  remedies: { grace: { advice: 'set the grace period', commands: ['kubectl patch it'] } },
 })
 
 export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessFacts => {

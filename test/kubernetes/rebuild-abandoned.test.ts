@@ -117,7 +117,7 @@ it('reuses the disks of an abandoned rebuild, and refuses an old disk that came 
   })
   await waitForValue(
     'the old disk is Available',
-    async () => (await builder().looseVolumes(newDeadline())).length === 1,
+    async () => (await builder().unusedVolumes(newDeadline())).length === 1,
   )
   expect(await captureDeployError()).toBe('old-data')
 

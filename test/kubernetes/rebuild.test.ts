@@ -115,7 +115,7 @@ it('builds nothing over a bound volume claim, and prints a command that binds a 
 
   kubectl('-n', NAMESPACE, 'delete', 'pvc', 'data-kafka-0')
   const loose = await waitForValue('the volume is released', async () => {
-    const [first] = await builder().looseVolumes(newDeadline())
+    const [first] = await builder().unusedVolumes(newDeadline())
     return first?.what.startsWith('Released') === true ? first : null
   })
   expect(loose).toMatchObject({
@@ -129,7 +129,7 @@ it('builds nothing over a bound volume claim, and prints a command that binds a 
   kubectl('-n', NAMESPACE, 'scale', 'statefulset', 'kafka', '--replicas=1')
   await testNamespace.ready('kafka-0')
   expect(kubectl('-n', NAMESPACE, 'get', 'pvc', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')).toBe(loose.name)
-  expect(await builder().looseVolumes(newDeadline())).toEqual([])
+  expect(await builder().unusedVolumes(newDeadline())).toEqual([])
 })
 
 it('recreates a volume claim whose volume is gone', async () => {

@@ -33,7 +33,7 @@ export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr
       await waitUntil(
         'the partition answers',
         async () =>
-          (await kafka.offsets({ ask: 'high-watermark' }, [PARTITION], newDeadline()))[0]?.offset.known === true,
+          (await kafka.offsets({ kind: 'high-watermark' }, [PARTITION], newDeadline()))[0]?.offset.known === true,
       )
       await waitUntil('full ISR', async () => areAllInSync(await rows()))
       const records = values.map((value) => ({ key: null, value: Buffer.from(value) }))
@@ -63,7 +63,7 @@ export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr
       expect((await rows()).find(({ topic }) => topic === PARTITION.topic)?.replicas).toEqual([1, 2, 3])
       for (const broker of [1, 2, 3])
         await waitUntil(`broker ${broker} has every record`, async () => {
-          const [end] = await kafka.offsets({ ask: 'local-end', broker }, [PARTITION], newDeadline())
+          const [end] = await kafka.offsets({ kind: 'local-end', broker }, [PARTITION], newDeadline())
           return end?.offset.known === true && end.offset.value === BigInt(RECORD_COUNT)
         })
       await waitUntil('the records are read', async () => {

@@ -81,8 +81,8 @@ const readOffsetRanges = async (namespace: string): Promise<readonly string[]> =
   })
   try {
     const partitions = TOPICS.map((topic) => ({ topic, partition: 0 }))
-    const asked = (['log-start', 'high-watermark'] as const).map((ask) =>
-      kafka.offsets({ ask }, partitions, AbortSignal.timeout(60_000)),
+    const asked = (['log-start', 'high-watermark'] as const).map((kind) =>
+      kafka.offsets({ kind }, partitions, AbortSignal.timeout(60_000)),
     )
     return (await Promise.all(asked)).flat().map(({ offset }) => String(offset.known ? offset.value : offset.why))
   } finally {

@@ -122,7 +122,7 @@ it('recovers every record after the repair that it advises', async () => {
   }
   const result = await sandbox.kdr(['recover', 'zookeeper', ...CLUSTER, ...GRANTS])
   expect(result.out + result.err).toContain('RECOVERED and verified')
-  const ends = await clients.kafka.offsets({ ask: 'high-watermark' }, await clients.rows(), newDeadline())
+  const ends = await clients.kafka.offsets({ kind: 'high-watermark' }, await clients.rows(), newDeadline())
   expect(
     ends.reduce(
       (sum, { topic, offset }) => sum + (topic === 'sample-orders' && offset.known ? Number(offset.value) : 0),

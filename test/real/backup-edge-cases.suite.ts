@@ -168,7 +168,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       const args = ['restore', full, 'all', ...RESTORE_GRANTS, '--topic-prefix', 'stopped.']
       const loading = async () => {
         const [end] = await lab.clients.kafka.offsets(
-          { ask: 'high-watermark' },
+          { kind: 'high-watermark' },
           [{ topic: 'stopped.paced', partition: 0 }],
           newDeadline(),
         )
@@ -293,7 +293,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       const { name: full } = await create('alone')
       const at = [{ topic: 'last.alone', partition: 0 }]
       const begun = async () =>
-        (await lab.clients.kafka.offsets({ ask: 'high-watermark' }, at, newDeadline())).some(
+        (await lab.clients.kafka.offsets({ kind: 'high-watermark' }, at, newDeadline())).some(
           ({ offset }) => offset.known && offset.value > 0n,
         )
       let killed: { readonly broker: number; readonly at: number } | null = null

@@ -208,7 +208,7 @@ describe('S3', () => {
 
   it('that hangs is given up, and leaves nothing', async () => {
     proxy.break(isPart, { kind: 'hang' })
-    const impatient = open({ prefix: `test-${count}`, silence: 1000 })
+    const impatient = open({ prefix: `test-${count}`, socketTimeout: 1000 })
     await expect(impatient.put('a', makeRecycledSource(20 * MIB, MIB), signal)).rejects.toMatchObject({
       code: 'store-unreachable',
     })
@@ -277,7 +277,7 @@ describe('S3', () => {
     if (lost !== null) await relistBackup(store, lost, signal)
     expect(await verifyArchiveFiles(store, older, null, () => {}, signal)).toEqual([])
     const plan = planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, Date.now())
-    const record = { announce: () => {}, gone: () => {}, stays: () => {} }
+    const record = { recordIntent: () => {}, recordRemoved: () => {}, recordKept: () => {} }
     expect(await removeBackups(store, listBackupRemovals(plan), record, signal)).toMatchObject({
       removed: [{ name: older, parts: parts.length }],
       locked: [],

@@ -57,7 +57,7 @@ const writeRecords = async ({ clients }: ProcessLab, keys: readonly string[]): P
 /** Keys of a partition, from its first record to its last. */
 const readKeys = async ({ clients }: ProcessLab, partition: number): Promise<readonly string[]> => {
   const at = { topic: ORDERS_TOPIC, partition }
-  const [end] = await clients.kafka.offsets({ ask: 'high-watermark' }, [at], newDeadline())
+  const [end] = await clients.kafka.offsets({ kind: 'high-watermark' }, [at], newDeadline())
   const keys: string[] = []
   for (let next = 0n; end?.offset.known === true && next < end.offset.value; ) {
     const page = await clients.kafka.fetch(at, next, { maxBytes: 4_194_304, maxWait: 500 }, newDeadline())

@@ -380,7 +380,7 @@ describe('restore of a backup', () => {
     // Its leader has one more that its followers never get.
     const offsets: typeof deps.ports.kafka.offsets = async (of, at, until) =>
       (await second.ports.kafka.offsets(of, at, until)).map((answer) =>
-        of.ask === 'local-end' && answer.topic === 'people' && answer.offset.known
+        of.kind === 'local-end' && answer.topic === 'people' && answer.offset.known
           ? { ...answer, offset: { ...answer.offset, value: answer.offset.value + 1n } }
           : answer,
       )

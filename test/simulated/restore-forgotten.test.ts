@@ -27,7 +27,7 @@ const emptied = async (): Promise<Simulation> => {
 const ends = (simulation: Simulation) =>
   Promise.all(
     ['orders', 'empty'].map((topic) =>
-      simulation.ports.kafka.offsets({ ask: 'high-watermark' }, [{ topic, partition: 0 }], signal),
+      simulation.ports.kafka.offsets({ kind: 'high-watermark' }, [{ topic, partition: 0 }], signal),
     ),
   )
 

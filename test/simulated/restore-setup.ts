@@ -147,8 +147,8 @@ export const dumpPartition = async (
   partition: number,
 ): Promise<readonly string[]> => {
   const at = { topic, partition }
-  const [start] = await simulation.ports.kafka.offsets({ ask: 'log-start' }, [at], signal)
-  const [end] = await simulation.ports.kafka.offsets({ ask: 'high-watermark' }, [at], signal)
+  const [start] = await simulation.ports.kafka.offsets({ kind: 'log-start' }, [at], signal)
+  const [end] = await simulation.ports.kafka.offsets({ kind: 'high-watermark' }, [at], signal)
   if (start?.offset.known !== true || end?.offset.known !== true) throw new Error('not seen')
   const lines: string[] = [`${start.offset.value} to ${end.offset.value}`]
   for (let next = start.offset.value; next < end.offset.value; ) {

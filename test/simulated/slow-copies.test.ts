@@ -22,7 +22,7 @@ const copying = (simulation: Simulation, perHour: number): Simulation['ports'] =
   const start = clock.monotonic()
   const offsets: KafkaReader['offsets'] = async (question, partitions, signal) => {
     const answers = await kafka.offsets(question, partitions, signal)
-    if (question.ask !== 'local-end') return answers
+    if (question.kind !== 'local-end') return answers
     const copied = BigInt(Math.floor(((clock.monotonic() - start) / hours(1)) * perHour))
     return answers.map((answer) => ({ ...answer, offset: known(copied, 'so far') }))
   }

@@ -156,7 +156,7 @@ export class SchemasTopicClient {
   async #resetOffset(signal: AbortSignal): Promise<void> {
     const [start] = await listPartitionOffsets(
       this.#dependencies.cluster,
-      { ask: 'log-start' },
+      { kind: 'log-start' },
       [this.#partition],
       signal,
     ).catch(() => [])

@@ -5,7 +5,7 @@ import { constants } from 'node:fs'
 import { type FileHandle, link, lstat, open, rename } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCode, errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { type ByteRange, type ChunkSource, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { KIB, MIB } from '../../units.ts'
 import { iterateUntilAborted, objectExistsError } from '../stores/objects.ts'
@@ -141,7 +141,7 @@ export async function* streamFileRange(
   const fetch = (): Promise<Buffer> | null => {
     if (at >= end) return null
     const chunk = filling.subarray(0, Math.min(filling.length, end - at))
-    const reading = awaitedLater(readFileExactly(handle, path, chunk, at))
+    const reading = suppressUnhandledRejection(readFileExactly(handle, path, chunk, at))
     at += chunk.length
     ;[filling, other] = [other, filling]
     return reading
@@ -220,7 +220,7 @@ const writeSource = async (
   try {
     for await (const chunk of iterateUntilAborted(source, signal)) {
       while (writing.length >= (source.lasting ?? 1)) await writing.shift()
-      writing.push(awaitedLater(writer.write(chunk, bytes).catch(onFileError(path, 'write'))))
+      writing.push(suppressUnhandledRejection(writer.write(chunk, bytes).catch(onFileError(path, 'write'))))
       bytes += chunk.length
     }
     while (writing.length > 0) await writing.shift()

@@ -8,7 +8,7 @@ import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import { GIB, MIB } from '../../units.ts'
 import {
-  allocateRange,
+  allocateRangeBuffer,
   isValidObjectName,
   noSuchObjectError,
   requireObjectName,
@@ -173,7 +173,7 @@ export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptio
       const pages = await readRangeDirect(folder.at(name), range, into).catch(() => null)
       if (pages !== null) return pages
       const { handle, path: at } = await openObject(folder, path, name)
-      return readFileExactly(handle, at, allocateRange(range, into), range.start).finally(() => handle.close())
+      return readFileExactly(handle, at, allocateRangeBuffer(range, into), range.start).finally(() => handle.close())
     },
     stream: async function* (name, range, signal) {
       signal.throwIfAborted()

@@ -379,13 +379,13 @@ export const listDockerPrecautions = (
       // `on-failure` does not count for a stop of the engine.
       boots: ['always', 'unless-stopped'].includes(inspected.HostConfig.RestartPolicy?.Name ?? ''),
       remedies: {
-        grace: { words: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
+        grace: { advice: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
         memory: {
-          words: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`,
+          advice: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`,
           commands: [],
         },
         restart: {
-          words: `set restart: unless-stopped of service ${service}, for the next container, too`,
+          advice: `set restart: unless-stopped of service ${service}, for the next container, too`,
           commands: [formatDocker('update', '--restart', 'unless-stopped', name)],
         },
       },

@@ -298,7 +298,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     workloads: null,
     rebuild: {
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
-      looseVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
+      unusedVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
       plan: async (others, signal) => (await readComposeDeployment(rebuildContext, others, signal)).plan,
     },
     builder: {

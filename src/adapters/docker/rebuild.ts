@@ -14,10 +14,10 @@ import type { DeployRequest } from '../../ports/platform.ts'
 import { detectNodeRoles, getMetadataLogDir } from '../nodes/environment.ts'
 import {
   deploymentChangedError,
+  hasLeaderInQuorumState,
   isTopicPartitionFolder,
   isVolumeProvenEmpty,
   keepsClusterData,
-  namesQuorumLeader,
   refusedChangeError,
 } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
@@ -251,7 +251,7 @@ const hasElected = async (
   const paths = listContainerDataPaths(container)
   if (!container.roles.includes('zookeeper')) {
     const folder = getMetadataLogDir(container.env) ?? paths[0] ?? ''
-    return namesQuorumLeader((await read(folder, `${METADATA_LOG_DIR}/quorum-state`)) ?? '')
+    return hasLeaderInQuorumState((await read(folder, `${METADATA_LOG_DIR}/quorum-state`)) ?? '')
   }
   // A single ZooKeeper server holds no election.
   if (isStandalone) return true

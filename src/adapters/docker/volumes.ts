@@ -132,7 +132,7 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
     text: async (path) => {
       const [file] =
         (await readEntries(path, () => true, {
-          gather: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null),
+          chooseCollector: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null),
         })) ?? []
       return file === undefined || file.folder ? null : file.content.toString('utf8')
     },

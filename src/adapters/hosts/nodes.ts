@@ -342,7 +342,7 @@ export const listHostPrecautions = (
   nodes.filter(keepsClusterData).flatMap(({ name, host, unit }): readonly NodePrecautions[] => {
     if (unit === null) return []
     const toRemedy = (words: string, ...verbs: readonly string[]) => ({
-      words: `${words} in the section [Service] of ${unit.name}`,
+      advice: `${words} in the section [Service] of ${unit.name}`,
       commands: verbs.map((verb) => formatSsh(host, ['sudo', 'systemctl', verb, unit.name])),
     })
     const precautions: NodePrecautions = {

@@ -30,7 +30,7 @@ export interface KubectlTarget {
   readonly context: string | null
   readonly kubeconfig: string | null
   /** From the last survey, by the node's name. */
-  seen(): ReadonlyMap<string, KubectlNode>
+  getLastNodes(): ReadonlyMap<string, KubectlNode>
 }
 
 /** In the images of Apache, Bitnami and Strimzi the scripts end in .sh; Apache's and Strimzi's are not on the PATH. */
@@ -47,7 +47,7 @@ export const createKubectlFormatter = ({
   namespace,
   context,
   kubeconfig,
-}: Omit<KubectlTarget, 'seen'>): KubectlFormatter => {
+}: Omit<KubectlTarget, 'getLastNodes'>): KubectlFormatter => {
   const where = compact([
     context !== null && `--context ${shellQuote(context)}`,
     kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`,
@@ -62,15 +62,15 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
   const remove = (node: string, grace: Millis): string =>
     format(`delete pod ${node} --grace-period=${Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000)}`)
   const anyBroker = (): readonly [string, KubectlNode | undefined] => {
-    const brokers = [...kubectl.seen()].filter(([, { isBroker }]) => isBroker)
+    const brokers = [...kubectl.getLastNodes()].filter(([, { isBroker }]) => isBroker)
     return brokers.find(([, { running }]) => running) ?? brokers[0] ?? ['kafka-0', undefined]
   }
   return {
     list: () => format('get pods -o wide'),
-    logs: (node) => format(`logs ${node}${containerFlag(kubectl.seen().get(node))} --tail=200`),
+    logs: (node) => format(`logs ${node}${containerFlag(kubectl.getLastNodes().get(node))} --tail=200`),
     stop: remove,
     start: (node) => {
-      const scale = kubectl.seen().get(node)?.scale
+      const scale = kubectl.getLastNodes().get(node)?.scale
       if (!scale) return format(`delete pod ${node}  # its controller creates it again`)
       const { kind, name, replicas, first } = scale
       if (first === null) return format(`scale ${kind} ${name} --replicas=${replicas}`)

@@ -98,7 +98,7 @@ const createKubeReader = (
       namespace,
       context: settings.context,
       kubeconfig: settings.kubeconfig,
-      seen: () => lastNodes,
+      getLastNodes: () => lastNodes,
     }),
     identity: async (signal) => {
       const { context, server } = client.target()
@@ -130,7 +130,7 @@ const createKubeReader = (
     permissions: (need, signal) => checkKubePermissions(client, need, signal),
     rebuild: {
       applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
-      looseVolumes: (signal) => listUnboundVolumes(client, selectors, signal),
+      unusedVolumes: (signal) => listUnboundVolumes(client, selectors, signal),
       plan: async (files, signal) => {
         const { parts: _, ...plan } = await planKubeRebuild({ client, selectors }, files, signal)
         return plan

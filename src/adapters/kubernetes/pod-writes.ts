@@ -117,7 +117,7 @@ const podUnstableError = (name: string): KdrError =>
   })
 
 /**
- * Deletes the pod with a grace of at least 120 s, and never less than the pod's own; with `hopeless`,
+ * Deletes the pod with a grace of at least 120 s, and never less than the pod's own; with `skipMinGrace`,
  * exactly the given grace. Resolves when that pod is gone; the next one may run by then. Throws
  * `member-changed`, `no-controller`, `replica-set`, `not-stopped`, `outcome-unknown`.
  */
@@ -125,7 +125,7 @@ export const stopNodePod = async (
   client: KubeClient,
   ref: NodeRef,
   roles: readonly NodeRole[],
-  { grace, hopeless }: { readonly grace: Millis; readonly hopeless?: true },
+  { grace, skipMinGrace }: { readonly grace: Millis; readonly skipMinGrace?: true },
   signal: AbortSignal,
 ): Promise<void> => {
   for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
@@ -135,7 +135,7 @@ export const stopNodePod = async (
     if (pod === null || now === null) return
     const refused = checkPodReplaceable(pod, roles)
     if (refused !== null) throw refused
-    const graceSeconds = hopeless === true ? Math.ceil(grace / 1000) : computeGraceSeconds(pod, grace)
+    const graceSeconds = skipMinGrace === true ? Math.ceil(grace / 1000) : computeGraceSeconds(pod, grace)
     if (await deleteExactPod(client, pod, graceSeconds, signal))
       return waitForPodGone(client, pod, graceSeconds, signal)
   }

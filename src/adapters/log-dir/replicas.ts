@@ -289,14 +289,17 @@ export const readTarReplicas = async (
     return parsePartitionDirName(name) === null || below.length > 0 ? { name, file: '' } : { name, file }
   }
   let scanner = createSegmentScanner('', 0)
-  const gather = (path: string, size: number): ChunkCollector | null => {
+  const chooseCollector = (path: string, size: number): ChunkCollector | null => {
     const { file } = locate(path)
     if (!SEGMENT_FILE_PATTERN.test(file))
       return file === EPOCH_CHECKPOINT_FILE || file === PARTITION_METADATA_FILE ? createChunkCollector() : null
     scanner = createSegmentScanner(path, size)
     return scanner
   }
-  for await (const { name: path, content, modifiedAt } of readTarEntries(tar, { gather, whole: true })) {
+  for await (const { name: path, content, modifiedAt } of readTarEntries(tar, {
+    chooseCollector,
+    requireEndMark: true,
+  })) {
     const { name, file } = locate(path)
     const files = partitions.get(name) ?? {}
     if (file === EPOCH_CHECKPOINT_FILE) files.epochs = content.toString('utf8')

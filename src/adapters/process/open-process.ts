@@ -137,7 +137,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     workloads: null,
     rebuild: {
       applications: (named, signal) => unlessCancelled(signal, () => listProcessApplications(state, named)),
-      looseVolumes: (signal) => unlessCancelled(signal, () => findUnmountedDataDirs(state)),
+      unusedVolumes: (signal) => unlessCancelled(signal, () => findUnmountedDataDirs(state)),
       plan: (files, signal) => unlessCancelled(signal, () => planProcessDeployment(state, stateFile, files)),
     },
     builder: {

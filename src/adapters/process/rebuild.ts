@@ -16,10 +16,10 @@ import { seconds } from '../../units.ts'
 import { generateClusterId } from '../system/cluster-id.ts'
 import {
   deploymentChangedError,
+  hasLeaderInQuorumState,
   isTopicPartitionFolder,
   isVolumeProvenEmpty,
   keepsClusterData,
-  namesQuorumLeader,
   refusedChangeError,
 } from '../system/platforms.ts'
 import { buildProcessCommands } from './commands.ts'
@@ -235,7 +235,7 @@ const hasJoinedEnsemble = async (node: ProcessNode, isStandalone: boolean): Prom
 const hasLeader = async (node: ProcessNode): Promise<boolean> => {
   const { paths, metadata } = resolveLogDirs(await readNodeProperties(node), node)
   const file = join(metadata ?? paths[0] ?? node.home, METADATA_LOG_DIR, 'quorum-state')
-  return existsSync(file) && namesQuorumLeader(readFileSync(file, 'utf8'))
+  return existsSync(file) && hasLeaderInQuorumState(readFileSync(file, 'utf8'))
 }
 
 /** Without a leader, a broker exits after 18 s (ZooKeeper) or 1 min (KRaft). */

@@ -157,7 +157,7 @@ export interface S3StoreOptions {
   /** Protects every object from deletion for this long. */
   readonly objectLock?: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number }
   /** The socket timeout, after which a request is retried. Default: 10 s, so five attempts take about 1 min. */
-  readonly silence?: Millis
+  readonly socketTimeout?: Millis
 }
 
 interface S3Clients {
@@ -219,7 +219,7 @@ const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant
   const region = await first.config.region().catch(() => 'us-east-1')
   first.destroy()
   const clients = {
-    normal: createClient(options, region, options.silence ?? SOCKET_TIMEOUT_MS),
+    normal: createClient(options, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
     slow: createClient(options, region, SLOW_SOCKET_TIMEOUT_MS),
   }
   for (const client of Object.values(clients)) {

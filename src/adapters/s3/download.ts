@@ -3,11 +3,11 @@
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { ByteRange } from '../../ports/backup-store.ts'
 import { poll } from '../../ports/retry.ts'
 import { MIB } from '../../units.ts'
-import { allocateRange, noSuchObjectError } from '../stores/objects.ts'
+import { allocateRangeBuffer, noSuchObjectError } from '../stores/objects.ts'
 import { systemClock } from '../system/clock.ts'
 import { getS3Status, isS3KeyMissing, type S3Bucket } from './bucket.ts'
 
@@ -104,7 +104,7 @@ export const readS3Range = async (
   signal: AbortSignal,
 ): Promise<Buffer> => {
   if (range.end > range.start)
-    return downloadInto(bucket, name, range.start, allocateRange(range, into), undefined, signal)
+    return downloadInto(bucket, name, range.start, allocateRangeBuffer(range, into), undefined, signal)
   await requireObject(bucket, name, range.end, signal)
   return Buffer.alloc(0)
 }
@@ -127,7 +127,7 @@ export async function* streamS3Range(
   const fetch = (piece: number): Promise<Buffer> => {
     const from = start + piece * RANGE_BYTES
     const into = (memory[piece % PREFETCH_RANGES] as Buffer).subarray(0, Math.min(RANGE_BYTES, end - from))
-    return awaitedLater(downloadInto(bucket, name, from, into, etag, combinedSignal))
+    return suppressUnhandledRejection(downloadInto(bucket, name, from, into, etag, combinedSignal))
   }
   const ahead: Promise<Buffer>[] = memory.map((_, piece) => fetch(piece))
   try {

@@ -178,7 +178,7 @@ export const createSimRebuildReader = ({ cluster, call }: SimPortContext): Rebui
         .filter(({ name, role }) => named.length === 0 || role !== 'application' || named.includes(name))
         .map((app) => toApplication(cluster, app)),
     ),
-  looseVolumes: (signal) => call('rebuild.looseVolumes', signal, () => listReleasedVolumes(cluster)),
+  unusedVolumes: (signal) => call('rebuild.looseVolumes', signal, () => listReleasedVolumes(cluster)),
   plan: (_files, signal) => call('rebuild.plan', signal, () => planDeployment(cluster)),
 })
 

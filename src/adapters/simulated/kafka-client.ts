@@ -154,14 +154,14 @@ export const handleListOffsets = async (
   signal: AbortSignal,
 ): Promise<OffsetResult> => {
   const leaderEpoch = cluster.partition(at.topic, at.partition)?.epoch ?? null
-  if (request.ask === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
-  if (request.ask === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
-  if (request.ask === 'since') return readOffsetByTime(cluster, request.time, at, signal)
+  if (request.kind === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
+  if (request.kind === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
+  if (request.kind === 'since') return readOffsetByTime(cluster, request.time, at, signal)
   const read = (ask: LeaderOffsetKind) => (partition: SimPartition) =>
     known(BigInt(getLeaderOffset(cluster, ask, partition)), `ListOffsets from broker ${partition.leader}`)
   const offset = await ('broker' in request
-    ? readLocalOffset(cluster, at, request.broker, request.ask === 'local-end', signal)
-    : readFromSimLeader(cluster, at, signal, read(request.ask)))
+    ? readLocalOffset(cluster, at, request.broker, request.kind === 'local-end', signal)
+    : readFromSimLeader(cluster, at, signal, read(request.kind)))
   return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
 }
 
@@ -281,7 +281,7 @@ export const waitForSimController = async (cluster: SimCluster, what: string, si
 }
 
 /** Asks all at once. */
-export const answerEach = async <Key, T>(
+export const requestEach = async <Key, T>(
   keys: readonly Key[],
   ask: (key: Key) => Promise<T>,
 ): Promise<ReadonlyMap<Key, T>> => new Map(await Promise.all(keys.map(async (key) => [key, await ask(key)] as const)))

@@ -39,13 +39,13 @@ import {
 } from './controller.ts'
 import { SIM_DISK_BYTES } from './disks.ts'
 import {
-  answerEach,
   connectToAnyBroker,
   findConnectError,
   handleFetch,
   handleListOffsets,
   handleOffsetForEpoch,
   readFromSimLeader,
+  requestEach,
   SIM_CLIENT_TIMEOUT_MS,
   SIM_REQUEST_TIMEOUT_MS,
   waitForAppend,
@@ -274,7 +274,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
   partialMetadata: (topics, signal) =>
     callBroker('kafka.glance', signal, (broker) => filterMetadata(buildMetadata(cluster, broker), topics)),
   logDirs: (brokers, signal) =>
-    call('kafka.logDirs', signal, () => answerEach(brokers, (id) => describeLogDirs(cluster, id, signal))),
+    call('kafka.logDirs', signal, () => requestEach(brokers, (id) => describeLogDirs(cluster, id, signal))),
   quorum: (controllers, signal) =>
     call('kafka.quorum', signal, async () => {
       if (controllers === null) await connectToAnyBroker(cluster, signal)
@@ -306,7 +306,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     }),
   configs: (type, names, keys, signal) =>
     callBroker('kafka.configs', signal, () =>
-      answerEach(names, (name) => describeConfigs(cluster, type, name, keys, signal)),
+      requestEach(names, (name) => describeConfigs(cluster, type, name, keys, signal)),
     ),
   producers: (partitions, signal) =>
     call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),

@@ -8,7 +8,7 @@ import type { ZNode, ZNodeReader, ZooKeeperReader } from '../../ports/services.t
 import { applyChroot } from '../zookeeper/open-zookeeper.ts'
 import { encodeJuteBytes, encodeJuteInt } from '../zookeeper/protocol.ts'
 import type { SimCluster } from './cluster.ts'
-import { answerEach, waitForClientTimeout } from './kafka-client.ts'
+import { requestEach, waitForClientTimeout } from './kafka-client.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { getAdvertisedAddress, isNodeUp, type SimNode } from './state.ts'
 
@@ -259,7 +259,7 @@ export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): Zoo
     ...applyChroot(all, null),
     fourLetterWord: (word, servers, signal) =>
       call(`coordination.${word}`, signal, () =>
-        answerEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal)),
+        requestEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal)),
       ),
     close: async () => undefined,
   }

@@ -65,7 +65,7 @@ export const storeLockedError = (where: string, owner: StoreLockOwner | null, hi
 }
 
 /** Memory for the bytes of a range: `into` if that is long enough. */
-export const allocateRange = ({ start, end }: ByteRange, into: Buffer | undefined): Buffer => {
+export const allocateRangeBuffer = ({ start, end }: ByteRange, into: Buffer | undefined): Buffer => {
   const length = Math.max(0, end - start)
   return into !== undefined && into.length >= length ? into.subarray(0, length) : Buffer.allocUnsafe(length)
 }

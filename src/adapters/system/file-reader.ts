@@ -109,7 +109,7 @@ async function* readTarFiles(path: string, chooseCollector: ChooseCollector): As
   file.on('error', (error) => gunzip.destroy(error)).pipe(gunzip)
   const own: ChooseCollector = (name, size) =>
     ZOOKEEPER_FILE_PATTERN.test(getBaseName(name)) ? chooseCollector(getBaseName(name), size) : null
-  for await (const { name, folder, content } of readTarEntries(gunzip, { gather: own, whole: true }))
+  for await (const { name, folder, content } of readTarEntries(gunzip, { chooseCollector: own, requireEndMark: true }))
     if (!folder && ZOOKEEPER_FILE_PATTERN.test(getBaseName(name))) yield { name: getBaseName(name), content }
 }
 

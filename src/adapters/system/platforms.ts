@@ -104,7 +104,7 @@ export const isTopicPartitionFolder = (name: string): boolean => /-\d+$/.test(na
 export const isVolumeProvenEmpty = ({ state }: NodeVolume): boolean => state.known && state.value !== 'intact'
 
 /** Every voter stores the leader it follows in its `quorum-state` (QuorumStateStore); -1: none yet. */
-export const namesQuorumLeader = (quorumState: string): boolean => /"leaderId":\d/.test(quorumState)
+export const hasLeaderInQuorumState = (quorumState: string): boolean => /"leaderId":\d/.test(quorumState)
 
 export const unknownFolderSpace = (why: string, by: string): DataFolderSpace => ({
   usable: unknown(why, by),

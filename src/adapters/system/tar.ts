@@ -30,12 +30,12 @@ export const createChunkCollector = (): ChunkCollector => {
 
 export interface TarReadOptions {
   /** Chooses the files whose content is wanted; null: skip this file. Default: keep small files. */
-  readonly gather?: (name: string, size: number) => ChunkCollector | null
+  readonly chooseCollector?: (name: string, size: number) => ChunkCollector | null
   /** Throws when the archive is cut off, that is, when it ends without an end mark. */
-  readonly whole?: boolean
+  readonly requireEndMark?: boolean
 }
 
-const collectIfSmall: NonNullable<TarReadOptions['gather']> = (_, size) =>
+const collectIfSmall: NonNullable<TarReadOptions['chooseCollector']> = (_, size) =>
   size <= SMALL_FILE_BYTES ? createChunkCollector() : null
 const EMPTY_BUFFER = Buffer.alloc(0)
 
@@ -62,7 +62,7 @@ const parsePaxPath = (content: Buffer): string | null =>
  */
 export async function* readTarEntries(
   stream: AsyncIterable<Uint8Array>,
-  { gather = collectIfSmall, whole = false }: TarReadOptions = {},
+  { chooseCollector = collectIfSmall, requireEndMark = false }: TarReadOptions = {},
 ): AsyncGenerator<TarEntry> {
   const source = stream[Symbol.asyncIterator]()
   let buffered: Buffer = Buffer.alloc(0)
@@ -71,7 +71,7 @@ export async function* readTarEntries(
     for (let left = length; left > 0; ) {
       if (buffered.length === 0) {
         const next = await source.next()
-        if (next.done === true && whole) throw new Error('the archive is cut off')
+        if (next.done === true && requireEndMark) throw new Error('the archive is cut off')
         if (next.done === true) break
         buffered = Buffer.from(next.value)
       }
@@ -100,7 +100,7 @@ export async function* readTarEntries(
       const prefix = readStringField(block, 345, 155)
       const name = longName ?? `${prefix === '' ? '' : `${prefix}/`}${readStringField(block, 0, 100)}`
       longName = null
-      const content = await take(size, gather(name, size))
+      const content = await take(size, chooseCollector(name, size))
       await take(padding, null)
       yield {
         name,

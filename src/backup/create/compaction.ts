@@ -69,11 +69,11 @@ export const createLogQueries = (
   signal: AbortSignal,
 ) => {
   const readOffset = async (
-    ask: 'log-start' | 'last-stable',
+    kind: 'log-start' | 'last-stable',
   ): Promise<Pick<OffsetResult, 'offset' | 'leaderEpoch'>> => {
     const noAnswer = (why: string) => ({ offset: unknown(why, 'ListOffsets'), leaderEpoch: null })
     const [answer] = await kafka
-      .offsets({ ask }, [{ topic, partition }], signal)
+      .offsets({ kind }, [{ topic, partition }], signal)
       .catch(onKdrError(signal, (error) => [noAnswer(errorMessage(error))]))
     return answer ?? noAnswer('no answer')
   }

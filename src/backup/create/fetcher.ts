@@ -3,7 +3,7 @@
 import { inChunks } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader, RawFetchResult } from '../../ports/kafka-backup.ts'
@@ -258,7 +258,9 @@ export const createPrefetcher = (context: FetchContext, signal: AbortSignal) => 
   /** Begins the next fetch if there is memory for it. */
   const begin = (from: FetchPosition): void => {
     const bytes = estimateFetchBytes(context, from)
-    ahead = context.memory.tryAcquire(bytes) ? awaitedLater(fetchOnce(context, from, bytes, signal)) : null
+    ahead = context.memory.tryAcquire(bytes)
+      ? suppressUnhandledRejection(fetchOnce(context, from, bytes, signal))
+      : null
   }
   /** null: no fetch has begun, or it has failed. */
   const take = async (

@@ -34,7 +34,7 @@ export interface IncrementalFacts {
   /** For each partition, the end of the leader epoch in which the parent backup ended (OffsetForLeaderEpoch). */
   readonly epochEnds: ReadonlyMap<string, Known<bigint>>
   /** The compaction settings of topics with records after the parent, by topic. */
-  readonly cleaning: ReadonlyMap<string, Known<CompactionConfig>>
+  readonly compactionConfigs: ReadonlyMap<string, Known<CompactionConfig>>
   /** For topics that exist now but not in the parent, the last backup of the chain with a topic of that name. */
   readonly former: Known<ReadonlyMap<string, string>>
   readonly now: Instant
@@ -109,7 +109,7 @@ const countPartitionsByTopic = (rows: readonly { readonly topic: string }[]): Re
  */
 export const findFullBackupReason = (
   parent: ArchiveManifest,
-  { present, plans, epochEnds, cleaning, former, now }: IncrementalFacts,
+  { present, plans, epochEnds, compactionConfigs, former, now }: IncrementalFacts,
 ): string | null => {
   if (!former.known) return `kdr cannot tell whether the chain had a new topic before: ${former.why}`
   for (const [topic, name] of former.value)
@@ -127,7 +127,7 @@ export const findFullBackupReason = (
     const planned = current.get(topic)
     if (planned === undefined) continue
     if (planned !== count) return `${topic} has ${planned} partitions now and had ${count}`
-    const risk = findTombstoneRisk(parent, topic, cleaning.get(topic), now)
+    const risk = findTombstoneRisk(parent, topic, compactionConfigs.get(topic), now)
     if (risk !== null) return risk
   }
   return null
@@ -252,7 +252,7 @@ const checkParent = async (
     present: new Set(topics.map(({ name }) => name)),
     plans,
     epochEnds: await readParentEpochEnds(ports, { parent, plans }, signal),
-    cleaning: await readCompactionConfigs(ports, { parent, plans }, signal),
+    compactionConfigs: await readCompactionConfigs(ports, { parent, plans }, signal),
     former: await findFormerTopics(ports, { parent, plans }, signal).catch(
       onKdrError(signal, (error) => unknown(errorMessage(error), ports.store.location)),
     ),

@@ -159,7 +159,7 @@ export class PartitionBackupReader {
   async #keepBatches(fetched: FetchedBatches): Promise<boolean> {
     const { fetch } = fetched
     const { valid, damage } = validateFetchedBatches(fetch.batches, this.#state.position, fetch.highWatermark)
-    const { batches, next, holed, unreadable } = selectCommittedBatches(valid, fetch.aborted, this.#state.position)
+    const { batches, next, hasGaps, unreadable } = selectCommittedBatches(valid, fetch.aborted, this.#state.position)
     const problem =
       unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASON_UNDECODABLE}: ${unreadable.why}` }
     if (next <= this.#state.position) {
@@ -172,7 +172,7 @@ export class PartitionBackupReader {
     this.#emptyFetches = 0
     this.#wait = {}
     this.#damageSeenAt = null
-    if (holed) this.#compaction.noteMissingOffsets()
+    if (hasGaps) this.#compaction.noteMissingOffsets()
     if (next < this.#state.end && problem === null) this.#fetches.begin({ at: this.#plan, offset: next })
     return this.#state.keep(batches, next, fetched)
   }

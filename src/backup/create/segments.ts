@@ -2,7 +2,7 @@
 // the archive. The batches stay in the memory of their fetch. kdr writes one segment while it fills the next. Segments
 // grow with the length of the backup.
 import { type BatchView, getBatchTimeRange, hasOffsetGaps } from '../../model/batches/batch.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { MIB } from '../../units.ts'
 import type { CompressionPolicy } from '../format/compression.ts'
 import { buildSegmentPath } from '../format/layout.ts'
@@ -150,7 +150,7 @@ export class SegmentWriter {
     const pending = this.#filling
     this.#filling = createPendingSegment()
     this.#sink.size.begin()
-    this.#writing = awaitedLater(this.#put(pending))
+    this.#writing = suppressUnhandledRejection(this.#put(pending))
   }
 
   async #put({ base, last, totals, pieces, held, bytesByCodec }: PendingSegment): Promise<void> {

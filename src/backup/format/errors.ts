@@ -10,7 +10,7 @@ export interface ArchiveProblem {
 
 export const formatArchiveProblem = ({ where, what }: ArchiveProblem): string => `${where}: ${what}`
 
-export const toProblems = (where: string, faults: readonly string[]): ArchiveProblem[] =>
+export const toArchiveProblems = (where: string, faults: readonly string[]): ArchiveProblem[] =>
   faults.map((what) => ({ what, where }))
 
 /** Thrown by code that knows the fault but not the name of the archive. */

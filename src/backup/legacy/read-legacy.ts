@@ -7,7 +7,7 @@ import { createGunzip } from 'node:zlib'
 import * as v from 'valibot'
 import { compact, unique } from '../../collections.ts'
 import { errorCode, KdrError } from '../../errors.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { MIB } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
@@ -34,7 +34,7 @@ async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buff
   const copies = async function* (): AsyncGenerator<Buffer> {
     for await (const chunk of source) yield Buffer.from(chunk)
   }
-  void awaitedLater(pipeline(copies, gunzip))
+  void suppressUnhandledRejection(pipeline(copies, gunzip))
   try {
     for await (const chunk of gunzip) yield chunk as Buffer
   } catch (error) {

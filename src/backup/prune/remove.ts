@@ -24,9 +24,9 @@ interface BackupRemoval {
  * If it throws, kdr deletes nothing.
  */
 export interface RemovalJournal {
-  announce(removal: BackupRemoval): void
-  gone(removal: BackupRemoval): void
-  stays(removal: BackupRemoval, why: string): void
+  recordIntent(removal: BackupRemoval): void
+  recordRemoved(removal: BackupRemoval): void
+  recordKept(removal: BackupRemoval, why: string): void
 }
 
 export interface PruneResult {
@@ -96,10 +96,10 @@ export const removeBackups = async (
   const locked: { name: string; why: string }[] = []
   const needed = new Set<string | null>()
   const remove = async (removal: BackupRemoval): Promise<string | null> => {
-    journal.announce(removal)
+    journal.recordIntent(removal)
     const why = await removeBackup(store, removal)
-    if (why === null) journal.gone(removal)
-    else journal.stays(removal, why)
+    if (why === null) journal.recordRemoved(removal)
+    else journal.recordKept(removal, why)
     return why
   }
   for (const removal of removals) {

@@ -34,7 +34,7 @@ import type { ManifestIndex } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata } from '../format/manifest-json.ts'
 import { hasObject, readWholeObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems } from '../verify/check-manifest.ts'
-import { type BorrowedBuffer, type IndexedManifests, openEntryReader, withBorrowed } from './read-entries.ts'
+import { type BorrowedBuffer, type IndexedManifests, openEntryReader, withBorrowedBuffer } from './read-entries.ts'
 
 type ManifestDigest = Pick<HashedManifest, 'bytes' | 'sha256'>
 
@@ -294,7 +294,7 @@ export const openArchive = async (
     })
   }
   const text = (path: string, signal: AbortSignal): Promise<string> =>
-    withBorrowed(borrowEntry(path, signal), decodeJsonText).catch((error: unknown) => {
+    withBorrowedBuffer(borrowEntry(path, signal), decodeJsonText).catch((error: unknown) => {
       throw addDamageLocation(error, `${manifest.name}: ${path}`)
     })
   const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
@@ -312,7 +312,7 @@ export const openArchive = async (
     backupManifest,
     manifest,
     index,
-    entry: (path, signal) => withBorrowed(borrowEntry(path, signal), (bytes) => Buffer.from(bytes)),
+    entry: (path, signal) => withBorrowedBuffer(borrowEntry(path, signal), (bytes) => Buffer.from(bytes)),
     segment: (_partition, { path }, signal) => borrowEntry(path, signal),
     metadata: async (signal) => {
       metadata ??= await readMetadata(signal)

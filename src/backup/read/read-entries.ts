@@ -109,7 +109,7 @@ export interface BorrowedBuffer {
 }
 
 /** Frees the memory after `use`. */
-export const withBorrowed = async <T>(
+export const withBorrowedBuffer = async <T>(
   borrowing: Promise<BorrowedBuffer>,
   use: (bytes: Buffer) => T | Promise<T>,
 ): Promise<T> => {
@@ -207,7 +207,7 @@ export const openEntryReader = (
     if (keyring === null) throw missingArchiveKeyError(manifest.name, manifest.encryption?.recipients ?? [])
     const identity = index.find(IDENTITY_ENTRY_PATH)?.entry
     if (identity === undefined) return keyring.unlock(null)
-    return withBorrowed(readRaw(identity, signal), (bytes) =>
+    return withBorrowedBuffer(readRaw(identity, signal), (bytes) =>
       keyring.unlock(bytes).catch((error: unknown) => {
         throw addDamageLocation(error, formatLocation(identity))
       }),

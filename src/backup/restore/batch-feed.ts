@@ -8,7 +8,7 @@ import { CODEC_GZIP, CODEC_ZSTD, canCompressWith } from '../../model/batches/com
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 import { BatchMerger, buildFillerBatch, isMergeableBatch } from '../../model/batches/rewrite.ts'
 import { type Slab, SlabPool } from '../../model/memory.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { type Instant, KIB, MIB, plural } from '../../units.ts'
 import type { BorrowedBuffer } from '../read/read-entries.ts'
 import {
@@ -274,7 +274,9 @@ class SegmentFeed implements BatchFeed {
   }
 
   #read(index: number, signal: AbortSignal): Promise<BorrowedBuffer> {
-    return awaitedLater(readStoredSegment(this.#segments[index] as StoredSegment, signal).then(copyIfSmall))
+    return suppressUnhandledRejection(
+      readStoredSegment(this.#segments[index] as StoredSegment, signal).then(copyIfSmall),
+    )
   }
 
   /** With --to-time, kdr must read a segment to know how many of the skipped records it has. */

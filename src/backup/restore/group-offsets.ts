@@ -5,7 +5,7 @@ import { walkBatches } from '../../model/batches/batch.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchivedGroupOffset } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
-import { withBorrowed } from '../read/read-entries.ts'
+import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from './batch-feed.ts'
 import type { RestoreArchive } from './options.ts'
 import type { PartitionRestorePlan } from './plan.ts'
@@ -39,7 +39,7 @@ const countInChainBefore = async (
     const whole = BigInt(segment.lastOffset) < offset && (toTime === null || segment.maxTimestamp <= toTime)
     count += whole
       ? segment.records
-      : await withBorrowed(readStoredSegment(at, signal), (bytes) => countInBatchesBefore(bytes, offset, toTime))
+      : await withBorrowedBuffer(readStoredSegment(at, signal), (bytes) => countInBatchesBefore(bytes, offset, toTime))
   }
   return count
 }

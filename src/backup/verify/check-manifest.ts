@@ -13,7 +13,7 @@ import {
   corruptArchiveError,
   createProblemList,
   formatArchiveProblem,
-  toProblems,
+  toArchiveProblems,
 } from '../format/errors.ts'
 import { buildStoredMember } from '../format/gzip-member.ts'
 import { computeMaxJsonBytes, computeMaxManifestBytes, parseJsonOrThrow } from '../format/json.ts'
@@ -173,7 +173,10 @@ export const checkManifestConsistency = (
     ...index.problems,
   ])
   const inFile = findManifestFileProblems(text, backupManifest, manifest)
-  return { index, problems: [...toProblems(where.file, inFile), ...toProblems(where.inArchive, inArchive)] }
+  return {
+    index,
+    problems: [...toArchiveProblems(where.file, inFile), ...toArchiveProblems(where.inArchive, inArchive)],
+  }
 }
 
 // Compares the three lists of topics in an archive: the names in the manifest, its partitions, and
@@ -257,8 +260,8 @@ export const findMetadataProblems = (
     ),
   ])
   const problems = [
-    ...toProblems(`${manifest.name}: ${METADATA_ENTRY_PATHS.topics}`, topics),
-    ...toProblems(
+    ...toArchiveProblems(`${manifest.name}: ${METADATA_ENTRY_PATHS.topics}`, topics),
+    ...toArchiveProblems(
       `${manifest.name}: ${METADATA_ENTRY_PATHS.groups}`,
       findStrayGroupOffsets(metadata, manifest.partitions),
     ),

@@ -9,7 +9,7 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { MIB } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
-import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, toProblems } from '../format/errors.ts'
+import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, toArchiveProblems } from '../format/errors.ts'
 import { readGzipMember } from '../format/gzip-member.ts'
 import {
   buildTarHeader,
@@ -28,7 +28,7 @@ import {
 import type { IndexedEntry } from '../format/manifest-index.ts'
 import { parseArchiveManifest } from '../format/manifest-json.ts'
 import { loadBackupManifests } from '../read/read-archive.ts'
-import { type IndexedManifests, openEntryReader, withBorrowed } from '../read/read-entries.ts'
+import { type IndexedManifests, openEntryReader, withBorrowedBuffer } from '../read/read-entries.ts'
 import { PART_END_MEMBER } from './check-manifest.ts'
 
 /** The problems of a segment, one line each. */
@@ -178,7 +178,7 @@ const runMemberChecks = async (
   await forEachConcurrently(members, CHECK_CONCURRENCY, async ({ where, length, check }, at) => {
     signal.throwIfAborted()
     const problems = await check().then(
-      (faults) => toProblems(where, faults),
+      (faults) => toArchiveProblems(where, faults),
       (error: unknown) => [toProblem(error, where)],
     )
     if (problems.length > 0) found.push({ at, problems })
@@ -210,8 +210,8 @@ export const verifyArchiveFiles = async (
   const entries = openEntryReader(store, archive, keyring, true)
   const checkDigest: ArchiveEntryCheck = (found) => {
     const { entry, segment } = found
-    if (entry.encrypted && keyring === null) return withBorrowed(entries.readRaw(entry, signal), () => [])
-    return withBorrowed(entries.readDecoded(found, signal), (bytes) =>
+    if (entry.encrypted && keyring === null) return withBorrowedBuffer(entries.readRaw(entry, signal), () => [])
+    return withBorrowedBuffer(entries.readDecoded(found, signal), (bytes) =>
       segment === null ? [] : findSegmentProblems(bytes, segment),
     )
   }

@@ -5,10 +5,10 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { type ArchiveProblem, createProblemList, toProblems } from '../format/errors.ts'
+import { type ArchiveProblem, createProblemList, toArchiveProblems } from '../format/errors.ts'
 import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
-import { withBorrowed } from '../read/read-entries.ts'
+import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { findGroupsWithoutOffsets, findMetadataProblems } from './check-manifest.ts'
 import type { PartitionFindings } from './results.ts'
 
@@ -235,7 +235,7 @@ const scanPartition = async (
   for (const segment of partition.segments) {
     signal.throwIfAborted()
     try {
-      await withBorrowed(archive.segment(partition, segment, signal), (bytes) => {
+      await withBorrowedBuffer(archive.segment(partition, segment, signal), (bytes) => {
         checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, bytes)
         read(bytes.length)
       })
@@ -273,7 +273,7 @@ export const verifyArchiveRecords = async (
     const lost = findGroupsWithoutOffsets(manifest, metadata).map(
       (group) => `the backup has no offsets of group ${group}`,
     )
-    note(-1, findMetadataProblems(manifest, metadata), toProblems(backupManifest.name, lost))
+    note(-1, findMetadataProblems(manifest, metadata), toArchiveProblems(backupManifest.name, lost))
   }
   let [partitions, records, bytes] = [0, 0, 0]
   const read = (more: number): void => {
@@ -293,7 +293,7 @@ export const verifyArchiveRecords = async (
       ...describeOffsetsAfterEnd(positions, partition),
       ...describeMissingSchemas(scan.schemaIds, known),
     ]
-    note(at, scan.problems, toProblems(where, warnings))
+    note(at, scan.problems, toArchiveProblems(where, warnings))
   }
   return { found, partitions, records }
 }

@@ -2,7 +2,7 @@
 // and the final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 import { createHash } from 'node:crypto'
 import { freeEachAfterUse } from '../../model/memory.ts'
-import { awaitedLater } from '../../ports/async.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreWriter } from '../../ports/backup-store.ts'
 import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import { compressGzip, compressZstd } from '../format/compression.ts'
@@ -158,11 +158,11 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
       entries.set(index, entry)
       return entry
     }
-    return awaitedLater(write().then(record))
+    return suppressUnhandledRejection(write().then(record))
   }
   const writeContent = async (content: EntryContent | Promise<EntryContent>): Promise<ManifestEntry> => {
     const pending = Promise.resolve(content)
-    const digesting = awaitedLater(pending.then(({ pieces }) => computeSha256InWorker(pieces)))
+    const digesting = suppressUnhandledRejection(pending.then(({ pieces }) => computeSha256InWorker(pieces)))
     const { part, offset, length } = await files.push(pending.then((ready) => buildEntryMember(ready, mtime)))
     const { path, pieces, encrypted } = await pending
     return { path, part, offset, length, bytes: countBytes(pieces), sha256: await digesting, encrypted }

@@ -262,7 +262,7 @@ const renderClusterPage = async (
     flags: world.flags ?? ['--cluster', world.name],
     platform: byHand ? 'only Kafka can be reached' : survey.target.platform,
     id: valueOr(survey.clusterId, null),
-    example: example.words,
+    example: example.description,
   }
   return renderRunbookPage({
     ...view,

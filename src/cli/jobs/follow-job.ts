@@ -16,7 +16,7 @@ import type { WorkerCommand } from './job-spec.ts'
 
 export interface JobTask<T> extends WorkerCommand {
   /** The command without kdr and its flags, as `backup`, `create`. */
-  readonly words: readonly string[]
+  readonly commandPath: readonly string[]
   readonly store: ChosenStore
   /** Takes each JSON line of a worker, and returns the result of the whole once a line has it. */
   onMessage(message: WorkerMessage, worker: number): T | null

@@ -175,10 +175,10 @@ export const startAndFollowJob = async <T>(
   const { signal } = interruption
   const { job, jobs, localState, chosen } = context
   const { namespace } = jobs.settings
-  const command = `kdr ${task.words.slice(0, 2).join(' ')}`
-  const follow = formatFollowCommand(invocation, task.words, chosen, job)
+  const command = `kdr ${task.commandPath.slice(0, 2).join(' ')}`
+  const follow = formatFollowCommand(invocation, task.commandPath, chosen, job)
   if (options.follow === undefined)
-    await reportOtherJobs(context, (other) => formatFollowCommand(invocation, task.words, chosen, other), signal)
+    await reportOtherJobs(context, (other) => formatFollowCommand(invocation, task.commandPath, chosen, other), signal)
   const endRun = openJobJournal(invocation, localState, {
     job,
     follow,
@@ -217,7 +217,7 @@ export const startAndFollowJob = async <T>(
  */
 export const runInClusterJob = async <T>(invocation: PodInvocation, task: JobTask<T>): Promise<T> => {
   const { follow } = invocation.options
-  const command = task.words.slice(0, 2).join(' ')
+  const command = task.commandPath.slice(0, 2).join(' ')
   const job = resolveJobName(command, follow)
   const chosen = await resolveChosenCluster(invocation)
   const localState = await openLocalState(invocation.env)

@@ -60,7 +60,7 @@ const failedSearch = (place: SearchPlace, problem: string, at: string | null = n
   problem,
 })
 
-export const describeNamespaceCluster = (
+export const buildNamespaceLocation = (
   context: string,
   namespace: string,
 ): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
@@ -69,7 +69,7 @@ export const describeNamespaceCluster = (
   platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
 })
 
-export const describeComposeCluster = (project: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
+export const buildComposeLocation = (project: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
   name: project,
   flags: ['--project', project],
   platform: { kind: 'docker', project, host: null, context: null, files: [] },
@@ -82,7 +82,7 @@ const searchKubernetes = async (
   const { findKafkaNamespaces } = await import('../../adapters/kubernetes/kafka-namespaces.ts')
   const { context, namespaces, only } = await findKafkaNamespaces(choice, signal)
   const found = namespaces.map(({ namespace, pods }) => ({
-    ...describeNamespaceCluster(context, namespace),
+    ...buildNamespaceLocation(context, namespace),
     what: pods === 0 ? 'Kubernetes, no pod left' : `Kubernetes, ${plural(pods, 'pod')}`,
   }))
   return { found, problem: only === null ? null : `kdr may list the pods of namespace ${only} only` }
@@ -137,7 +137,7 @@ const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearch
       const projects = await findKafkaProjects(engine, signal).finally(() => engine.close())
       return {
         found: projects.map(({ project, containers }) => ({
-          ...describeComposeCluster(project),
+          ...buildComposeLocation(project),
           what: `Docker, ${plural(containers, 'container')}`,
         })),
         problem: null,

@@ -45,7 +45,7 @@ export const buildConfigRequest = ({ globals, env, terminal }: Invocation): Conf
   file: globals.config,
   env,
   cwd: process.cwd(),
-  registerSecrets: (secrets) => terminal.learn(secrets),
+  registerSecrets: (secrets) => terminal.registerSecrets(secrets),
 })
 
 export const loadCommandConfig = (invocation: Invocation): LoadedConfig => loadConfig(buildConfigRequest(invocation))
@@ -72,11 +72,11 @@ const findUnreadableLabsFolder = (home: string): string | null => {
   }
 }
 
-export const describeNamedClusters = ({ config, configured, labs, hidden }: NamedClusters): string => {
+export const describeNamedClusters = ({ config, configured, labs, unreadableLabsFolder }: NamedClusters): string => {
   const names = [...configured, ...labs.map((name) => `${name} (lab)`)]
   if (names.length > 0) return `known clusters: ${names.join(', ')}`
   const none = config.path === null ? 'there is no configuration and no lab' : `${config.path} has no cluster yet`
-  return hidden === null ? none : `${none}; this user may not read ${hidden}`
+  return unreadableLabsFolder === null ? none : `${none}; this user may not read ${unreadableLabsFolder}`
 }
 
 /** The hint: `several` if there are clusters to choose from, else how to get the first one. */
@@ -126,7 +126,7 @@ export interface NamedClusters {
   readonly config: LoadedConfig
   readonly configured: readonly string[]
   readonly labs: readonly string[]
-  readonly hidden: string | null
+  readonly unreadableLabsFolder: string | null
   /** By `--cluster`, KDR_CLUSTER or the configuration's default. */
   readonly requestedName: string | undefined
   /** Asked for by `--cluster` or KDR_CLUSTER. */
@@ -138,13 +138,13 @@ export const readNamedClusters = (invocation: Invocation, labs: LabLookup): Name
   const config = loadConfig(request)
   const named = invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || undefined)
   const configured = Object.keys(config.settings.clusters ?? {})
-  const hidden = findUnreadableLabsFolder(getLabsFolder(invocation.env))
+  const unreadableLabsFolder = findUnreadableLabsFolder(getLabsFolder(invocation.env))
   return {
     request,
     config,
     configured,
     labs: labs.list(),
-    hidden,
+    unreadableLabsFolder,
     requestedName: named ?? config.settings.default,
     explicit: named !== undefined,
   }
@@ -255,7 +255,7 @@ const STABLE_CLUSTER_FLAGS = ['namespace', 'context', 'project'] as const
 interface ClusterOfRun {
   readonly cluster: string
   /** The flags that named it then; undefined: its name is enough. */
-  readonly words: readonly string[] | undefined
+  readonly clusterFlags: readonly string[] | undefined
   /**
    * The configuration that the run began with. It counts even if the operator is in another folder now, but not against
    * --config.
@@ -268,10 +268,10 @@ export const withClusterOfRun = <Options extends CommonOptions>(
   invocation: Invocation<Options>,
   run: ClusterOfRun,
 ): Invocation<Options> => {
-  const { cluster, words = [] } = run
+  const { cluster, clusterFlags = [] } = run
   const { options } = invocation
   const after = (flag: string): string | undefined =>
-    words.includes(flag) ? words[words.indexOf(flag) + 1] : undefined
+    clusterFlags.includes(flag) ? clusterFlags[clusterFlags.indexOf(flag) + 1] : undefined
   const other = STABLE_CLUSTER_FLAGS.find((name) => options[name] !== undefined && options[name] !== after(`--${name}`))
   if (other !== undefined)
     throw usageError(
@@ -284,7 +284,7 @@ export const withClusterOfRun = <Options extends CommonOptions>(
     commandConfig: after('--command-config'),
   })
   const { cluster: _, config = run.config, ...globals } = invocation.globals
-  const named = run.words === undefined ? cluster : after('--cluster')
+  const named = run.clusterFlags === undefined ? cluster : after('--cluster')
   return {
     ...invocation,
     options: { ...earlier, ...options },

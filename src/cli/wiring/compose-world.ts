@@ -231,7 +231,7 @@ export const composeWorld = async (
     bootstrap: endpoints,
     clientId: 'kdr',
     tls,
-    sasl: resolveSaslLogin(settings.sasl, { env, endpoints, learn: terminal.learn }),
+    sasl: resolveSaslLogin(settings.sasl, { env, endpoints, onSecrets: terminal.registerSecrets }),
     dial,
   }
   const kafka = openKafka({ ...kafkaSettings, requestTimeout: timeout })

@@ -11,9 +11,9 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { Invocation } from '../invocation.ts'
 import {
   ambiguousClusterError,
+  buildComposeLocation,
+  buildNamespaceLocation,
   type DiscoveredCluster,
-  describeComposeCluster,
-  describeNamespaceCluster,
   discoverClusters,
   emptyContextError,
   filterUnnamedClusters,
@@ -42,7 +42,7 @@ const readCommandConfig = (invocation: Invocation): ClientProperties | null => {
   if (file === undefined) return null
   if (file.trim() === '')
     throw usageError('--command-config is empty', "name a client.properties, as for Kafka's own tools")
-  return readClientProperties(file, { cwd: process.cwd(), registerSecrets: invocation.terminal.learn })
+  return readClientProperties(file, { cwd: process.cwd(), registerSecrets: invocation.terminal.registerSecrets })
 }
 
 /**
@@ -176,10 +176,10 @@ const selectClusterByFlags = async (
   const { bootstrap, namespace, context, project } = flags
   // Checked before kdr asks anything of a platform.
   resolveKafkaAccess(bootstrap, client)
-  if (project !== undefined) return buildAdHocCluster(describeComposeCluster(project), client, bootstrap)
+  if (project !== undefined) return buildAdHocCluster(buildComposeLocation(project), client, bootstrap)
   if (namespace !== undefined)
     return buildAdHocCluster(
-      describeNamespaceCluster(context ?? (await readCurrentKubeContext(invocation.env)), namespace),
+      buildNamespaceLocation(context ?? (await readCurrentKubeContext(invocation.env)), namespace),
       client,
       bootstrap,
     )
@@ -201,7 +201,7 @@ const findAdHocCluster = async (
     const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
     return findApiServer({ kubeconfig: null, context, env }) === null
       ? null
-      : buildAdHocCluster(describeNamespaceCluster(context, name.slice(slash + 1)), client)
+      : buildAdHocCluster(buildNamespaceLocation(context, name.slice(slash + 1)), client)
   }
   const searches = await discoverClusters(
     { env, context: null, places: ['docker'], hasOther: false },

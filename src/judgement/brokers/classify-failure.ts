@@ -345,21 +345,21 @@ export const describeFullDisk = (now: Survey, id: number): string | null => {
 
 type DiskSpaceStatus =
   /** The disk was measured as full. */
-  | { readonly room: 'none'; readonly because: string }
+  | { readonly freeSpace: 'none'; readonly because: string }
   /** The broker died of a full disk, and kdr cannot measure the disk now, for example in a pod that crashes. */
-  | { readonly room: 'unseen'; readonly because: string }
+  | { readonly freeSpace: 'unseen'; readonly because: string }
   /** `because`: the cause of the exit, if that was a full disk. */
-  | { readonly room: 'enough'; readonly because: string | null }
+  | { readonly freeSpace: 'enough'; readonly because: string | null }
 
 export const getDiskSpaceStatus = (now: Survey, id: number): DiskSpaceStatus => {
   const full = describeFullDisk(now, id)
-  if (full !== null) return { room: 'none', because: full }
+  if (full !== null) return { freeSpace: 'none', because: full }
   const { kind, because, confirm } = classifyFailure(now, id)
-  if (kind !== 'disk-full') return { room: 'enough', because: null }
+  if (kind !== 'disk-full') return { freeSpace: 'enough', because: null }
   const volumes = findBrokerNode(now, id)?.volumes ?? []
   const unreadable =
     volumes.length === 0 || volumes.some(({ usableBytes, totalBytes }) => !usableBytes.known || !totalBytes.known)
-  return { room: confirm === true && unreadable ? 'unseen' : 'enough', because }
+  return { freeSpace: confirm === true && unreadable ? 'unseen' : 'enough', because }
 }
 
 /** The broker serves without a log directory that was full: it uses that again only after a restart (KIP-112). */

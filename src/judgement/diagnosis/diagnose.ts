@@ -48,7 +48,7 @@ const buildAdvice = (
   rule: DiagnosisTableRule,
   answer: RuleResult,
   survey: Survey,
-  { takeBroker }: DiagnosisTable,
+  { scenariosWithBrokerFlag }: DiagnosisTable,
 ): DiagnosisAdvice => {
   if (answer.final === true) return { next: [], instead: usesKraft(survey) ? KRAFT_LOST_ADVICE : ZOOKEEPER_LOST_ADVICE }
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
@@ -62,7 +62,9 @@ const buildAdvice = (
     }
   const scenario = answer.scenario ?? rule.scenario
   if (scenario === null) return { next: [], instead: rule.instead ?? null }
-  const brokers = takeBroker.has(scenario) ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)]) : []
+  const brokers = scenariosWithBrokerFlag.has(scenario)
+    ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)])
+    : []
   return { next: ['recover', scenario, ...brokers, ...cluster], instead: null }
 }
 

@@ -410,7 +410,7 @@ export interface DiagnosisTable {
   /** The first rule that holds gives the verdict. */
   readonly rows: readonly DiagnosisTableRule[]
   /** Scenarios with the flag `--broker`. */
-  readonly takeBroker: ReadonlySet<string>
+  readonly scenariosWithBrokerFlag: ReadonlySet<string>
 }
 
 /** First what stops Kafka, then what endangers it, then what depends on it. */
@@ -426,6 +426,6 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
     rows: [clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort(
       (one, other) => getRuleRank(one) - getRuleRank(other),
     ),
-    takeBroker: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
+    scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
   }
 }

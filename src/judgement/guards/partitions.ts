@@ -288,9 +288,15 @@ export const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal
 // lost.
 
 /** If kdr knows the state of an unfit disk, another survey changes nothing. */
-type DiskFitness = { readonly fit: true } | { readonly fit: false; readonly because: string; readonly seen: boolean }
+type DiskFitness =
+  | { readonly fit: true }
+  | { readonly fit: false; readonly because: string; readonly stateKnown: boolean }
 
-const unfitDisk = (because: string, stateKnown: boolean): DiskFitness => ({ fit: false, because, seen: stateKnown })
+const unfitDisk = (because: string, stateKnown: boolean): DiskFitness => ({
+  fit: false,
+  because,
+  stateKnown: stateKnown,
+})
 
 export const getDiskFitness = (node: ClusterNode | undefined): DiskFitness => {
   if (node === undefined) return unfitDisk('the node of this broker, and so its volume, could not be read', false)
@@ -392,11 +398,11 @@ const checkEmptyDisk = (
   const others = unique(endangered.flatMap((row) => listElectableReplicas(row) ?? [])).filter(
     (id) => id !== target.broker,
   )
-  const instead = adviseEmptyDisk(others, disk.seen)
+  const instead = adviseEmptyDisk(others, disk.stateKnown)
   const partitions = endangered.map(formatPartition)
   // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that
   // loss by typing it.
-  const alone = disk.seen && endangered.every(({ replicas }) => replicas.length === 1)
+  const alone = disk.stateKnown && endangered.every(({ replicas }) => replicas.length === 1)
   return buildRefusal('G2', because, partitions, instead, { force: alone ? forceAsLoss(partitions) : null })
 }
 

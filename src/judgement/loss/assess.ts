@@ -221,7 +221,7 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
     const report = reports.get(`${found?.topic.id} ${was.topic.id} ${was.partition}`) ?? null
     return assessPartition({
       ...shared,
-      lookedAt: now.takenAt,
+      surveyedAt: now.takenAt,
       was,
       now: found,
       trace: traces.get(formatSavedPartition(was)) ?? null,

@@ -215,7 +215,7 @@ const findTopicChange = (table: PartitionTable, { name, id }: IsrBaseline['topic
 }
 
 /** Topics for which unclean election was on, or may have been. */
-const listUncleanTopics = (
+const listUncleanElectionTopics = (
   table: PartitionTable,
   { topics }: IsrBaseline,
   observed: readonly string[],
@@ -280,7 +280,7 @@ export const measureRecordLoss = (
       partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, brokers]),
     ),
   )
-  const unclean = listUncleanTopics(table, before, uncleanSeen)
+  const unclean = listUncleanElectionTopics(table, before, uncleanSeen)
   const counts = { lost: 0, served: 0, compared: 0 }
   for (const row of table.rows()) {
     const name = formatPartition(row)

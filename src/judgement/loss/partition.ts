@@ -81,7 +81,7 @@ interface PartitionHistory {
   readonly hidden: boolean
   /** The baseline is of another cluster, which this one may mirror. */
   readonly mirrored: boolean
-  readonly lookedAt: Instant
+  readonly surveyedAt: Instant
   readonly trace: DivergencePoint | null
   readonly restored: RestoredPartitionReport | null
 }
@@ -139,9 +139,9 @@ const computeLossWindow = (from: Instant | null, { was, against }: PartitionHist
 const formatTime = (at: Instant): string => formatInstant(at).replace(/\.\d+Z$/, 'Z')
 
 /** After a backup, records may have been written that nothing describes. */
-const computeWindowSinceBackup = ({ against: { survey }, lookedAt }: PartitionHistory): LossWindow => ({
+const computeWindowSinceBackup = ({ against: { survey }, surveyedAt }: PartitionHistory): LossWindow => ({
   from: survey.takenAt,
-  to: Math.max(lookedAt, survey.takenAt),
+  to: Math.max(surveyedAt, survey.takenAt),
 })
 
 const formatLostCount = (history: PartitionHistory, lost: number): string =>

@@ -251,8 +251,8 @@ export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): b
       describeFullDisk(now, broker) !== null ||
       findOverfullDisks(now, broker, diskUsed).size > 0
     )
-  const { room, because } = getDiskSpaceStatus(now, broker)
-  return room !== 'enough' || because !== null
+  const { freeSpace, because } = getDiskSpaceStatus(now, broker)
+  return freeSpace !== 'enough' || because !== null
 }
 
 /** Serving brokers that need disk space: those with a full disk, else those with one that is nearly full. */

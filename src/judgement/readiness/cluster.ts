@@ -173,7 +173,7 @@ const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): Readines
   return failReadiness(evidence, 'set cleanup.policy=compact', commands, 'critical')
 }
 
-export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
+export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
   {
     id: 'replication-factor',
     title: 'Replicas of topics',

@@ -55,7 +55,7 @@ const failWithRemedy = (
     names.includes(member) ? (remedies[subject] ?? []) : [],
   )
   const commands = found.flatMap((remedy) => remedy.commands)
-  return failReadiness(evidence, found[0]?.words ?? fallback, commands, severity)
+  return failReadiness(evidence, found[0]?.advice ?? fallback, commands, severity)
 }
 
 /** Nodes of one role that share a machine, by machine. */

@@ -12,7 +12,7 @@ import {
   type ReadinessSeverity,
   unknownReadiness,
 } from './check.ts'
-import { CLUSTER_READINESS_CHECKS, TOPIC_CHECKS } from './cluster.ts'
+import { CLUSTER_READINESS_CHECKS, TOPIC_READINESS_CHECKS } from './cluster.ts'
 import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 
 // What a recovery would rely on, and whether it was tested recently: backups, their verification, and drills.
@@ -110,7 +110,7 @@ const checkDrills = ({
 
 const READINESS_CHECKS: readonly ReadinessCheck[] = [
   ...CLUSTER_READINESS_CHECKS,
-  ...TOPIC_CHECKS,
+  ...TOPIC_READINESS_CHECKS,
   ...PLATFORM_READINESS_CHECKS,
   { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
   { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },

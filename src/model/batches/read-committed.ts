@@ -39,14 +39,14 @@ export const createCommittedFilter = (aborted: readonly AbortedRange[]): ((batch
 export interface CommittedBatches {
   readonly batches: BatchView[]
   readonly next: bigint
-  readonly holed: boolean
+  readonly hasGaps: boolean
   /** An unreadable marker before `next`. The records after it need another fetch from there. */
   readonly unreadable: { readonly next: bigint; readonly why: string } | null
 }
 
 /**
  * Batches with records at `from` or later, without control batches, aborted and empty ones. The first may begin before
- * `from`. `next` is the offset after every complete batch, visible or not. `holed`: some offsets before it have no
+ * `from`. `next` is the offset after every complete batch, visible or not. `hasGaps`: some offsets before it have no
  * record, because compaction removed it. Stops before a marker that cannot be read.
  */
 export const selectCommittedBatches = (
@@ -57,18 +57,18 @@ export const selectCommittedBatches = (
   const isCommitted = createCommittedFilter(aborted)
   const batches: BatchView[] = []
   let next = from
-  let holed = false
+  let hasGaps = false
   for (const batch of validBatches) {
     let kept: boolean
     try {
       kept = isCommitted(batch)
     } catch (error) {
       if (!(error instanceof KdrError)) throw error
-      return { batches, next, holed, unreadable: { next: batch.lastOffset + 1n, why: errorMessage(error) } }
+      return { batches, next, hasGaps, unreadable: { next: batch.lastOffset + 1n, why: errorMessage(error) } }
     }
-    if (batch.baseOffset > next || hasOffsetGaps(batch)) holed = true
+    if (batch.baseOffset > next || hasOffsetGaps(batch)) hasGaps = true
     if (kept && batch.lastOffset >= from && batch.count > 0) batches.push(batch)
     if (batch.lastOffset >= next) next = batch.lastOffset + 1n
   }
-  return { batches, next, holed, unreadable: null }
+  return { batches, next, hasGaps, unreadable: null }
 }

@@ -45,7 +45,7 @@ import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
-import { buildLookPhase } from '../phases.ts'
+import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
 /** For a page that is printed without a backup. */
@@ -88,7 +88,7 @@ export const buildCompleteLossSteps = ({
       loss: createUnknownLossMeter('records written after the backup cannot be counted', 'backup'),
     }
     return [
-      buildLookPhase(
+      buildInspectionPhase(
         lost.step,
         chosen.step,
         coverage.step,

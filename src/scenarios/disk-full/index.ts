@@ -25,8 +25,8 @@ const diskFullRule: DiagnosisRule = {
     // Another scenario or a manual repair comes first, as after a power cut.
     const simple = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
     if (!simple || broker === undefined) return RULE_NOT_APPLICABLE
-    const { room, because } = getDiskSpaceStatus(facts.survey, broker)
-    return room === 'enough'
+    const { freeSpace, because } = getDiskSpaceStatus(facts.survey, broker)
+    return freeSpace === 'enough'
       ? RULE_NOT_APPLICABLE
       : { ...answer, because: `${answer.because}. Its disk is full: ${because}` }
   },
@@ -75,7 +75,7 @@ export const diskFullScenario: Scenario = {
     const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))
     return {
       survey: projectNode(lost.survey, node.name, { volumes }),
-      words: `as if the disk of broker ${id} were full`,
+      description: `as if the disk of broker ${id} were full`,
     }
   },
   need: () => 'recover',

@@ -12,7 +12,7 @@ import { growBrokerVolume, moveLargestReplicas } from '../../steps/disks/grow-or
 import { checkSpaceToStart, measureBrokerDisk } from '../../steps/disks/measure.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
-import { buildLookPhase, prepareBrokerRecovery } from '../phases.ts'
+import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 /**
@@ -39,14 +39,14 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
     leaveHealthy: true,
     serving: (now) => listServingWithFullDisk(now, diskUsed),
   })
-  const { from, looks, verify } = prepareBrokerRecovery(failed, options)
+  const { from, inspections, verify } = prepareBrokerRecovery(failed, options)
   const measured = measureBrokerDisk({ ...from, diskUsed })
   const full = { ...from, measured, diskUsed }
   const clearing = deleteBrokerLeftovers(from)
   const freeSpace = checkSpaceToStart({ ...full, clearing })
   const restarted = { ...failed, value: () => ({ ...failed.value(), healthy: freeSpace.needsRestart() }) }
   return [
-    buildLookPhase(...looks, measured.step),
+    buildInspectionPhase(...inspections, measured.step),
     phase(
       'room',
       'Make room on the disk',

@@ -8,7 +8,7 @@ import { identifyOutage } from '../../steps/brokers/outage.ts'
 import { allowParallelPodStart, checkPodOrder, restoreOrderedPodStart } from '../../steps/brokers/pod-order.ts'
 import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
 import {
-  checkLogEndsKept,
+  checkNoLogTruncated,
   createLossMeter,
   describeStaleLeaderRisk,
   describeUnboundedLoss,
@@ -16,8 +16,8 @@ import {
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import {
   checkHangingTransactions,
-  electEachWithLoss,
   electPreferredIfAnyLost,
+  electUncleanLeaders,
   judgeLeaderlessPartitions,
   requirePartitionLeaders,
 } from '../../steps/partitions/leaderless.ts'
@@ -32,11 +32,11 @@ import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { removeReplicationThrottle, setReplicationThrottle } from '../../steps/partitions/throttle.ts'
 import {
   disableUncleanElection,
-  recordUncleanTopics,
+  recordUncleanElectionTopics,
   reportRemainingOverrides,
 } from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
-import { buildLookPhase, buildVerifyPhase } from '../phases.ts'
+import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryOptions): readonly RunbookPart[] => {
@@ -50,7 +50,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
   const judged = judgeLeaderlessPartitions(electionInputs)
   const rest = planBrokerStarts(outage, 'plan-rest', disks)
   const moves = planReplicaMoves(outage)
-  const switched = recordUncleanTopics()
+  const switched = recordUncleanElectionTopics()
   const revived = reviveEachBroker(outage, starts, 'revive', disks)
   const others = reviveEachBroker(outage, rest, 'rest', disks)
   const overrides = () => [...(switched.valueOrNull()?.on ?? []), ...revived.uncleanSeen(), ...others.uncleanSeen()]
@@ -58,7 +58,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
     through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
     before: () => outage.before(),
     thresholds,
-    extraChecks: checkLogEndsKept(snapshot, judged),
+    extraChecks: checkNoLogTruncated(snapshot, judged),
     extraAspects: ['logs'] as const,
     scope: excludeGoneBrokers(outage),
     loss: createLossMeter(disks, {
@@ -70,7 +70,14 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
   return [
-    buildLookPhase(inspectBrokerDisks(), outage.step, snapshot.step, priorProblems.step, order.step, recorded.step),
+    buildInspectionPhase(
+      inspectBrokerDisks(),
+      outage.step,
+      snapshot.step,
+      priorProblems.step,
+      order.step,
+      recorded.step,
+    ),
     phase(
       'revive',
       'Bring the dead brokers back in place',
@@ -85,7 +92,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       'lost',
       'Decide about partitions that no broker can lead without loss',
       judged.step,
-      electEachWithLoss(judged, electionInputs),
+      electUncleanLeaders(judged, electionInputs),
     ),
     phase(
       'rest',

@@ -23,7 +23,7 @@ import {
   rollRegistryInstances,
   waitForRegistry,
 } from '../../steps/registry/restart.ts'
-import { buildLookPhase } from '../phases.ts'
+import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly RunbookPart[] => {
@@ -41,7 +41,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
   }
   const priorProblems = recordPriorProblems(proof)
   return [
-    buildLookPhase(
+    buildInspectionPhase(
       from.step,
       priorProblems.step,
       disks.record('record-replicas').step,

@@ -9,13 +9,13 @@ import { reconnectBroker, startFailedBroker, waitForBrokerRejoin } from '../../s
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
-import { buildLookPhase, prepareBrokerRecovery } from '../phases.ts'
+import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
-  const { from, looks, verify } = prepareBrokerRecovery(identifyFailedBroker(options), options)
+  const { from, inspections, verify } = prepareBrokerRecovery(identifyFailedBroker(options), options)
   return [
-    buildLookPhase(...looks, classifyBrokerFailure(from)),
+    buildInspectionPhase(...inspections, classifyBrokerFailure(from)),
     phase(
       'restore',
       'Bring the broker back',

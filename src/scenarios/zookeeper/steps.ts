@@ -36,9 +36,9 @@ import {
   type ZkSnapshotFiles,
 } from '../../steps/quorum/snapshot.ts'
 import { planClusterStop, stopEachBroker, stopEmptyZooKeepers } from '../../steps/quorum/stop-cluster.ts'
-import { emptyForeignNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
+import { clearForeignZooKeeperNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { transferOrphanedVotes } from '../../steps/quorum/votes.ts'
-import { buildLookPhase } from '../phases.ts'
+import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 type NodeSelector = typeof listEmptyQuorumNodes
@@ -92,7 +92,7 @@ const restoreFromSnapshot = (
     readZkSnapshot(snapshot, from).step,
     found.step,
     compareSnapshotWithDisks('compare-disks', snapshot, from).step,
-    emptyForeignNodes(from),
+    clearForeignZooKeeperNodes(from),
     stopEmptyZooKeepers(from),
     stopEachBroker(found),
     scaleDownStatefulSets(found),
@@ -222,7 +222,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     extraChecks: checkQuorumHealth,
   }
   return [
-    buildLookPhase(quorum.step, captureQuorumEvidence(from).step, recorded.step),
+    buildInspectionPhase(quorum.step, captureQuorumEvidence(from).step, recorded.step),
     phase(
       'restore',
       'Bring the quorum back; the brokers stay up',

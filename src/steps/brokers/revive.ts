@@ -21,7 +21,7 @@ import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import {
   disableUncleanElection,
-  recordUncleanTopics,
+  recordUncleanElectionTopics,
   type UncleanElectionTopics,
 } from '../partitions/unclean-election.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
@@ -103,7 +103,7 @@ export const reviveEachBroker = (
 ): BrokerRevival => {
   const uncleanChecks = new Map<number, Decision<UncleanElectionTopics>>()
   const getUncleanCheck = (broker: number): Decision<UncleanElectionTopics> => {
-    const found = uncleanChecks.get(broker) ?? recordUncleanTopics()
+    const found = uncleanChecks.get(broker) ?? recordUncleanElectionTopics()
     uncleanChecks.set(broker, found)
     return found
   }

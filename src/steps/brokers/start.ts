@@ -41,7 +41,7 @@ export const getLastLogSignal = (node: ClusterNode | undefined): string | undefi
  * After a crash a broker first recovers its logs, which may take hours. This is its newest log line about that: it
  * changes while recovery goes on.
  */
-export const findLogRecoverySign = ({ signals }: ClusterNode): { readonly activity?: string } =>
+export const findLogRecoveryActivity = ({ signals }: ClusterNode): { readonly activity?: string } =>
   omitUndefined({ activity: valueOr(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
 
 /**
@@ -64,7 +64,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
       ? { state: 'under-way', detail }
       : { state: 'not-started', detail, fatalReason: `${name} exited again: ${classifyFailure(now, broker).because}` }
   }
-  const recovery = findLogRecoverySign(node)
+  const recovery = findLogRecoveryActivity(node)
   if (!now.brokers.known)
     return {
       state: 'under-way',

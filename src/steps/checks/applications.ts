@@ -102,13 +102,13 @@ const PARALLEL_FETCHES = 16
 
 const readTopicOffsets = async (
   world: WriteWorld,
-  ask: 'high-watermark' | 'last-stable',
+  kind: 'high-watermark' | 'last-stable',
   topic: string,
   signal: AbortSignal,
 ) => {
   const { partitions } = await world.kafka.metadata(signal)
   const at = Array.from(partitions.rowsOf(topic), ({ partition }) => ({ topic, partition }))
-  return world.kafka.offsets({ ask }, at, signal)
+  return world.kafka.offsets({ kind }, at, signal)
 }
 
 /**

@@ -92,7 +92,7 @@ const hasTopicOfPartition = ({ partitions }: Survey, name: string): boolean =>
 /**
  * Compares log end offsets with the snapshot: a committed offset may go back only by a loss that the operator typed.
  */
-export const checkLogEndsKept =
+export const checkNoLogTruncated =
   (snapshot: Decision<OutageSnapshot>, judged: Decision<LeaderlessVerdicts>) =>
   (now: Survey): readonly HealthCheck[] => {
     const check = { id: 'log-ends', title: 'No log end offset is below the committed offset' }

@@ -149,7 +149,7 @@ export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDel
     resolve: async (world) => {
       const { broker, member: name } = from.value()
       const now = await waitForCrashExit(world, from.value())
-      if (getDiskSpaceStatus(now, broker).room === 'enough') return { nothing: 'no disk was seen to be full' }
+      if (getDiskSpaceStatus(now, broker).freeSpace === 'enough') return { nothing: 'no disk was seen to be full' }
       const state = getNodeState(findNodeByName(now, name))
       if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
       if (state !== 'stopped') return { nothing: `${name} is ${state}: only Kafka itself deletes files there` }
@@ -188,7 +188,7 @@ export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDel
     expect: withLeftoversDeleted,
     done: (now, { broker }) => {
       if (cleared !== null) return { state: 'done', detail: `${formatBytes(cleared.bytes)} were deleted` }
-      return describeFullDisk(now, broker) === null && getDiskSpaceStatus(now, broker).room === 'enough'
+      return describeFullDisk(now, broker) === null && getDiskSpaceStatus(now, broker).freeSpace === 'enough'
         ? { state: 'done', detail: 'the disk has room' }
         : { state: 'not-started', detail: 'the disk is still full' }
     },

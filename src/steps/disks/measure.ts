@@ -327,12 +327,12 @@ export const checkSpaceToStart = ({
     const { broker, member } = from.value()
     if (isBrokerUp(now, broker) && !restarts) return `${member} serves, and needs no restart`
     const grown = listGrownClaims(measured.value(), claims)
-    const { room, because } = getDiskSpaceStatus(now, broker)
+    const { freeSpace, because } = getDiskSpaceStatus(now, broker)
     // A file system that grows with its pod still looks full.
-    if (room === 'none' && claims.some(({ pending }) => pending))
+    if (freeSpace === 'none' && claims.some(({ pending }) => pending))
       return `the file system of ${joinTruncated(grown)} grows when ${member} starts`
-    if (room === 'none') return { full: because }
-    if (room === 'enough') return `${member} has room to start`
+    if (freeSpace === 'none') return { full: because }
+    if (freeSpace === 'enough') return `${member} has room to start`
     if (grown.length > 0) return `${joinTruncated(grown)} has been grown`
     if (clearing.freedEnough() === false) return { full: because }
     // The question before the start says what the broker died of, and asks whether there is free space now.

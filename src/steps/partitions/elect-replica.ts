@@ -22,7 +22,7 @@ import type { BrokerStartInputs } from '../brokers/stop.ts'
 import { surveyUntil } from '../polling.ts'
 import { noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
-import { describeRefused, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
+import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 
 interface ChosenLeader extends TopicPartition {
   /** The same replicas with the chosen one first; null: the controller would elect it anyway. */
@@ -52,7 +52,9 @@ const reorderReplicas = async (
 ): Promise<void> => {
   const refused = await world.change.kafka.reassign(orders, signal)
   if (refused.size > 0)
-    throw new KdrError(`Kafka refused the new replica order of ${describeRefused(refused)}`, { code: 'not-reordered' })
+    throw new KdrError(`Kafka refused the new replica order of ${describeKafkaRefusals(refused)}`, {
+      code: 'not-reordered',
+    })
   const hasNewOrder = async (): Promise<boolean> => {
     const { partitions } = await world.kafka.metadata(signal)
     return orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())
@@ -75,7 +77,7 @@ export const electChosenLeaders = async (
   const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
   const refused = await world.change.kafka.electLeaders('unclean', partitions, signal)
   if (refused.size > 0)
-    throw new KdrError(`Kafka elected no leader for ${describeRefused(refused)}`, { code: 'not-elected' })
+    throw new KdrError(`Kafka elected no leader for ${describeKafkaRefusals(refused)}`, { code: 'not-elected' })
 }
 
 export const formatElectionCommands = (
@@ -137,7 +139,7 @@ export const restoreReplicaOrder = (
     act: async (world, { orders }, signal) => {
       const refused = await world.change.kafka.reassign(orders, signal)
       if (refused.size > 0)
-        throw new KdrError(`Kafka refused the replica order of ${describeRefused(refused)}`, {
+        throw new KdrError(`Kafka refused the replica order of ${describeKafkaRefusals(refused)}`, {
           code: 'reassignment-refused',
         })
     },

@@ -327,7 +327,7 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
     },
   })
 
-export const electEachWithLoss = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart =>
+export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart =>
   forEach({
     id: 'lost',
     title: 'For each partition that no broker can lead without loss',

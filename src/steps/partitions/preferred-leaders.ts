@@ -62,7 +62,7 @@ const waitForLeaderResponses = async (
   let pending = batch
   let lastAnswerAt = clock.monotonic()
   const listSilent = async () => {
-    const offsets = await kafka.offsets({ ask: 'high-watermark' }, pending, signal)
+    const offsets = await kafka.offsets({ kind: 'high-watermark' }, pending, signal)
     const silent = offsets.flatMap(({ offset, ...at }) =>
       offset.known || ACCEPTED_ERRORS.has(offset.why) ? [] : [{ ...at, why: offset.why }],
     )

@@ -20,7 +20,7 @@ import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { type PlannedThrottle, planThrottles } from './throttle.ts'
-import { describeRefused, formatReassignCommand } from './tool-commands.ts'
+import { describeKafkaRefusals, formatReassignCommand } from './tool-commands.ts'
 
 export interface ReplicaMovePlan {
   readonly moves: readonly ReplicaMove[]
@@ -164,7 +164,7 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
 }
 
 const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
-  `${refused.size} partitions were refused: ${describeRefused(refused)}`
+  `${refused.size} partitions were refused: ${describeKafkaRefusals(refused)}`
 
 /** The survey without the brokers that were given up: the rest must be healthy. */
 export const excludeGoneBrokers =
@@ -276,7 +276,7 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
         ([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS',
       )
       if (errors.length > 0)
-        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${describeRefused(errors)}`, {
+        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${describeKafkaRefusals(errors)}`, {
           code: 'reassignment-refused',
         })
     },

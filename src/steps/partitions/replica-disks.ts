@@ -47,7 +47,7 @@ import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { getNodeState } from '../nodes.ts'
 import { callWithin, surveyUntil } from '../polling.ts'
-import { listUncleanTopics } from './unclean-election.ts'
+import { listUncleanElectionTopics } from './unclean-election.ts'
 
 /** A disk that hangs delays a recovery by this long, and by some more for each partition of the cluster. */
 const LISTING_TIMEOUT_MS = minutes(5)
@@ -318,7 +318,7 @@ export const createReplicaDisks = (
     const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
     const table = valueOr(now.partitions, null)
-    const uncleanTopics = listUncleanTopics(now)
+    const uncleanTopics = listUncleanElectionTopics(now)
     const currentFacts = { ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) }
     const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
     const compared = selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts, notYetStarted)

@@ -64,5 +64,5 @@ export const formatAlterConfigCommand = (
 }
 
 /** Kafka's errors, by the names of the partitions or topics that it has refused. */
-export const describeRefused = (refused: Iterable<readonly [string, string]>, limit?: number): string =>
+export const describeKafkaRefusals = (refused: Iterable<readonly [string, string]>, limit?: number): string =>
   joinTruncatedBy([...refused], ([name, error]) => `${name}: ${error}`, limit)

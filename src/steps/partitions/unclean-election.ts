@@ -21,7 +21,7 @@ const isAnyBrokerUp = (now: Survey): boolean => listSurveyedBrokerIds(now).some(
 const canAlterWithoutBroker = ({ coordination }: Survey): boolean =>
   coordination.known && coordination.value.kind === 'kraft'
 
-export const listUncleanTopics = ({ partitions }: Survey): readonly string[] =>
+export const listUncleanElectionTopics = ({ partitions }: Survey): readonly string[] =>
   partitions.known
     ? partitions.value.topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name)
     : []
@@ -35,13 +35,13 @@ export interface UncleanElectionTopics {
 }
 
 /** Runs before each start: where unclean election was on at any time, a stale replica may have been elected. */
-export const recordUncleanTopics = (): Decision<UncleanElectionTopics> =>
+export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =>
   decide<UncleanElectionTopics>({
     id: 'see-unclean',
     title: 'Check whether unclean election is on',
     why: 'If it is on, a broker that started earlier may lead although it lacks records.',
     budget: { expected: seconds(2), deadline: minutes(1) },
-    resolve: async (world) => ({ target: { on: listUncleanTopics(await world.survey()) } }),
+    resolve: async (world) => ({ target: { on: listUncleanElectionTopics(await world.survey()) } }),
     preview: (_, commands) => ({
       sentence: 'check which topics have unclean election on',
       commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'topics'])],
@@ -64,7 +64,7 @@ export const disableUncleanElection = (): Step =>
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
       const now = await world.survey()
-      const topics = listUncleanTopics(now)
+      const topics = listUncleanElectionTopics(now)
       if (topics.length > 0 && (isAnyBrokerUp(now) || canAlterWithoutBroker(now))) return { target: { topics } }
       if (!isAnyBrokerUp(now)) return { nothing: 'no broker answers yet: kdr checks again before each start' }
       if (!now.partitions.known && isProjected(now)) return { nothing: CHECKED_LATER }

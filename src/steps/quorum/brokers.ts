@@ -32,7 +32,7 @@ import { formatDuration, type Instant, type Millis, minutes, seconds } from '../
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { type BrokerRevival, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
-import { findLogRecoverySign } from '../brokers/start.ts'
+import { findLogRecoveryActivity } from '../brokers/start.ts'
 import {
   buildStartStep,
   getNodeState,
@@ -215,7 +215,7 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
         }
       }
       const { status, because } = getBrokerStatus(now, broker)
-      if (status !== 'up') return { state: 'under-way', detail: because, ...findLogRecoverySign(observed.node) }
+      if (status !== 'up') return { state: 'under-way', detail: because, ...findLogRecoveryActivity(observed.node) }
       // These partitions need a leader before the next broker starts, because that broker may lack records.
       const waiting = listPartitionRows(now).filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length
       if (waiting === 0) return { state: 'done', detail: `broker ${broker} serves` }

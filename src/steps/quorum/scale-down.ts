@@ -18,7 +18,7 @@ import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
   type ClusterStopPlan,
   describeRestoredData,
-  FORCED_STOP,
+  FORCED_STOP_OPTIONS,
   findNamedStatefulSet,
   isBrokerOrZooKeeper,
   listStatefulSetNodes,
@@ -124,7 +124,7 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
       for (const set of sets) await platform.workloads.scale(set, 0, signal)
       // The StatefulSet may have changed the pod first. The next survey shows the result.
       for (const pod of running)
-        await platform.stop(pod, FORCED_STOP, signal).catch(onCode(undefined, 'member-changed'))
+        await platform.stop(pod, FORCED_STOP_OPTIONS, signal).catch(onCode(undefined, 'member-changed'))
     },
     expect: (now, { members }) => {
       const brokers = valueOr(now.brokers, []).flatMap(({ id, member }) =>

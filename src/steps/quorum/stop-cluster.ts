@@ -26,7 +26,7 @@ import type { QuorumStepInputs } from './failed-quorum.ts'
  * (KafkaServer.shutdown, controlledShutdown). So the platform kills it after this time, and it recovers its logs later.
  * The other brokers save their high watermarks meanwhile.
  */
-export const FORCED_STOP = { grace: seconds(6), hopeless: true } as const
+export const FORCED_STOP_OPTIONS = { grace: seconds(6), skipMinGrace: true } as const
 
 export const quorumLostGuard = <T>(): Guard<T> => ({
   name: 'G5',
@@ -96,7 +96,7 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
     guards: [unmanagedNodeGuard(), quorumLostGuard()],
-    stop: FORCED_STOP,
+    stop: FORCED_STOP_OPTIONS,
     resolve: async (world) => {
       const now = await world.survey()
       const back = describeRestoredData(now)

@@ -40,7 +40,7 @@ import {
   toQuorumNodeTarget,
   waitForQuorumNode,
 } from './repair-node.ts'
-import { FORCED_STOP, resolveRunningNode } from './stop-cluster.ts'
+import { FORCED_STOP_OPTIONS, resolveRunningNode } from './stop-cluster.ts'
 
 // Nodes of the quorum that exited after their start: their logs say why. A ZooKeeper with a truncated transaction log
 // (after a full disk, for example) exits at every start. If the others have quorum, the leader sends it all data again.
@@ -254,7 +254,7 @@ const stopForeignNode = (name: string): Step =>
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(10), deadline: minutes(5) },
     guards: [unmanagedNodeGuard(), foreignEnsembleGuard],
-    stop: FORCED_STOP,
+    stop: FORCED_STOP_OPTIONS,
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveRunningNode(now, name)),
     describe: ({ member }) => ({
       sentence: `stop ${member}, which has no data of this cluster`,
@@ -300,7 +300,7 @@ const moveForeignDataAside = (name: string): Step =>
     },
   })
 
-export const emptyForeignNodes = ({ from }: QuorumStepInputs): RunbookPart =>
+export const clearForeignZooKeeperNodes = ({ from }: QuorumStepInputs): RunbookPart =>
   forEach({
     id: 'foreign-members',
     title: 'each ZooKeeper node that has no data of this cluster: stop it, move its data aside',

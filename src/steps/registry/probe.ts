@@ -50,8 +50,8 @@ const fetchOldestWithSchema = async (
     : []
   const at = rows.map(({ partition }) => ({ topic, partition }))
   const [starts, ends] = await Promise.all([
-    world.kafka.offsets({ ask: 'log-start' }, at, signal),
-    world.kafka.offsets({ ask: 'high-watermark' }, at, signal),
+    world.kafka.offsets({ kind: 'log-start' }, at, signal),
+    world.kafka.offsets({ kind: 'high-watermark' }, at, signal),
   ])
   for (const [index, topicPartition] of at.entries()) {
     const [start, end] = [starts[index]?.offset, ends[index]?.offset]

@@ -270,13 +270,13 @@ export const maxBigInt = (a: bigint, b: bigint): bigint => (a < b ? b : a)
  * start offset once a minute (log.flush.start.offset.checkpoint.interval.ms). One that dies earlier forgets the
  * deletion, unless another replica has it.
  */
-export const startsBeforeBase = (now: Survey, plan: PartitionRestorePlan): boolean => {
+export const startsBeforeBaseOffset = (now: Survey, plan: PartitionRestorePlan): boolean => {
   const extent = findTargetExtent(now, plan)
   return extent !== null && plan.how === 'preserved' && extent.start < plan.base
 }
 
-export const listPartitionsBeforeBase = (restore: RestoreContext, now: Survey): readonly PartitionRestorePlan[] =>
-  restore.plan.value().partitions.filter((plan) => startsBeforeBase(now, plan))
+export const listPartitionsBeforeBaseOffset = (restore: RestoreContext, now: Survey): readonly PartitionRestorePlan[] =>
+  restore.plan.value().partitions.filter((plan) => startsBeforeBaseOffset(now, plan))
 
 export const countUnloadedRecords = (now: Survey, plan: PartitionRestorePlan): bigint => {
   const extent = findTargetExtent(now, plan)

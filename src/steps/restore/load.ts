@@ -22,14 +22,14 @@ import {
   findTargetExtent,
   formatTargetPartition,
   getPlannedEndOffset,
-  listPartitionsBeforeBase,
+  listPartitionsBeforeBaseOffset,
   maxBigInt,
   noForeignRecordsGuard,
   openStoredPartitions,
   type RestoreContext,
   type RestoreLoadScope,
   restoresData,
-  startsBeforeBase,
+  startsBeforeBaseOffset,
   sumPlannedRecords,
   sumUnloadedRecords,
   toTargetPartition,
@@ -74,8 +74,8 @@ const assertOnlyFiller = async (
 
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const plans = restore.plan.value().partitions.filter(({ how, base }) => how === 'preserved' && base > 0n)
-  const { now, leaders } = await waitForReplicatedEnds(world, plans, startsBeforeBase, signal)
-  const pending = plans.filter((plan) => startsBeforeBase(now, plan))
+  const { now, leaders } = await waitForReplicatedEnds(world, plans, startsBeforeBaseOffset, signal)
+  const pending = plans.filter((plan) => startsBeforeBaseOffset(now, plan))
   await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) =>
     assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal),
   )
@@ -122,7 +122,7 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     guards: [noForeignRecordsGuard(restore)],
     budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS },
     resolve: resolveWithOffsets(restore, (now) => {
-      const left = listPartitionsBeforeBase(restore, now)
+      const left = listPartitionsBeforeBaseOffset(restore, now)
       if (left.length === 0) return { nothing: 'every partition is already at its offset' }
       const records = sumBy(left, (plan) => Number(plan.base - (findTargetExtent(now, plan)?.start ?? 0n)))
       return { target: { partitions: left.length, records } }
@@ -140,7 +140,7 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     done: (now) => {
       const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
       if (unreadable !== null) return { state: 'unknown', detail: unreadable }
-      const left = listPartitionsBeforeBase(restore, now).length
+      const left = listPartitionsBeforeBaseOffset(restore, now).length
       return left === 0
         ? { state: 'done', detail: 'every partition begins at the offset of its first record' }
         : { state: 'not-started', detail: `${plural(left, 'partition')} not there yet` }

@@ -142,7 +142,7 @@ export const waitForReplicatedEnds = async (
       ([broker]) => broker >= 0,
     )
     const ends = await Promise.all(
-      byLeader.map(([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)),
+      byLeader.map(([broker, rows]) => world.kafka.offsets({ kind: 'local-end', broker }, rows, signal)),
     )
     const endsByPartition = new PartitionMap(ends.flat().map((answer) => [answer, answer]))
     const why = describeUnreplicated(plans, leaders, endsByPartition, now)

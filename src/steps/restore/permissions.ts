@@ -40,7 +40,7 @@ import {
   readChosenMetadata,
   restoresData,
   restoresMetadata,
-  startsBeforeBase,
+  startsBeforeBaseOffset,
 } from './context.ts'
 import { getInitialTopicConfigs, toNewTopics } from './topics.ts'
 
@@ -201,7 +201,7 @@ const listTopicNeeds = (
     (plan) => plan.records > 0 && (isUnwritten(plan) || countUnloadedRecords(now, plan) > 0n),
   )
   const filling = partitions.some(
-    (plan) => plan.how === 'preserved' && plan.base > 0n && (isUnwritten(plan) || startsBeforeBase(now, plan)),
+    (plan) => plan.how === 'preserved' && plan.base > 0n && (isUnwritten(plan) || startsBeforeBaseOffset(now, plan)),
   )
   const current =
     existing && !replaced

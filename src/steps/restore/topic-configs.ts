@@ -12,13 +12,13 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { minutes, plural } from '../../units.ts'
-import { describeRefused, formatAlterConfigCommand } from '../partitions/tool-commands.ts'
+import { describeKafkaRefusals, formatAlterConfigCommand } from '../partitions/tool-commands.ts'
 import {
   checkLoadProgress,
   findTopicOverrides,
   indexTopicPlans,
   listLoadOnlyConfigs,
-  listPartitionsBeforeBase,
+  listPartitionsBeforeBaseOffset,
   type RestoreContext,
   restoresData,
 } from './context.ts'
@@ -69,7 +69,9 @@ const alterTopicConfigs = async (
 ): Promise<void> => {
   const refused = await change.restore.alterTopics(changesByTopic, signal)
   if (refused.size > 0)
-    throw new KdrError(`Kafka refused the settings of ${describeRefused(refused, 3)}`, { code: 'settings-refused' })
+    throw new KdrError(`Kafka refused the settings of ${describeKafkaRefusals(refused, 3)}`, {
+      code: 'settings-refused',
+    })
 }
 
 /** A null among the changes: the settings of that topic could not be read. */
@@ -177,7 +179,8 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
     // Once the final settings are restored, a resumed run does not suspend them again.
     skip: (now) => {
       if (!restoresData(restore)) return 'no data is restored'
-      return checkLoadProgress(restore, now).state === 'done' && listPartitionsBeforeBase(restore, now).length === 0
+      return checkLoadProgress(restore, now).state === 'done' &&
+        listPartitionsBeforeBaseOffset(restore, now).length === 0
         ? 'every record is already loaded'
         : null
     },

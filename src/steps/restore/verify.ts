@@ -37,7 +37,7 @@ import {
   formatTargetPartition,
   getStoredPartition,
   listLoadOnlyConfigs,
-  listPartitionsBeforeBase,
+  listPartitionsBeforeBaseOffset,
   openStoredPartitions,
   type RestoreContext,
   readChosenMetadata,
@@ -269,7 +269,7 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
       const loaded = checkLoadProgress(restore, now)
       if (loaded.state !== 'done')
         return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
-      const [returned] = listPartitionsBeforeBase(restore, now)
+      const [returned] = listPartitionsBeforeBaseOffset(restore, now)
       if (returned !== undefined) {
         const detail =
           `${formatTargetPartition(returned)} begins with empty records again: ` +

@@ -28,15 +28,15 @@ const TOPICS: readonly TopicMetadata[] = Array.from({ length: 6 }, (_, at) => ({
 const stage = (trouble: (at: TopicPartition, times: number) => Known<bigint> | null) => {
   const { ports } = createSimulation({ seed: 1, mode: 'kraft' })
   const asked: Record<string, number> = {}
-  const offsets: KafkaReader['offsets'] = async ({ ask }, rows) => {
-    if (rows.some(({ partition }) => leaderOf(partition) === 2)) asked[ask] = (asked[ask] ?? 0) + 1
+  const offsets: KafkaReader['offsets'] = async ({ kind }, rows) => {
+    if (rows.some(({ partition }) => leaderOf(partition) === 2)) asked[kind] = (asked[kind] ?? 0) + 1
     return rows.map(({ topic, partition }) => {
-      const other = leaderOf(partition) === 2 ? trouble({ topic, partition }, asked[ask] ?? 0) : null
+      const other = leaderOf(partition) === 2 ? trouble({ topic, partition }, asked[kind] ?? 0) : null
       return {
         topic,
         partition,
         leaderEpoch: null,
-        offset: other ?? known(ask === 'log-start' ? 1n : BigInt(partition + 1), 'ListOffsets'),
+        offset: other ?? known(kind === 'log-start' ? 1n : BigInt(partition + 1), 'ListOffsets'),
       }
     })
   }

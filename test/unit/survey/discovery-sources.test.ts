@@ -282,7 +282,7 @@ describe('the partition table', () => {
 describe('the ZooKeeper quorum', () => {
   const ADDRESSES = ['127.0.0.1:19011', '127.0.0.1:19012', '127.0.0.1:19013']
   const NOT_SERVING = 'This ZooKeeper instance is not currently serving requests\n'
-  const words = (...answers: readonly (string | null)[]): ZooKeeperResponses['words'] => {
+  const words = (...answers: readonly (string | null)[]): ZooKeeperResponses['fourLetterReplies'] => {
     const srvr = new Map(
       ADDRESSES.slice(0, answers.length).map((address, at): [string, Known<string>] => [
         address,
@@ -293,8 +293,8 @@ describe('the ZooKeeper quorum', () => {
   }
   const srvr = (mode: string) =>
     `Zookeeper version: 3.6.4\nLatency min/avg/max: 0/1.1/4\nMode: ${mode}\nNode count: 45\n`
-  const read = (said: ZooKeeperResponses['words']): ZooKeeperResponses => ({
-    words: said,
+  const read = (said: ZooKeeperResponses['fourLetterReplies']): ZooKeeperResponses => ({
+    fourLetterReplies: said,
     registrations: asKnown([]),
     clusterId: asKnown('c'),
     controller: asKnown(1),

@@ -35,10 +35,10 @@ const reader = ({
   const asked: (readonly TopicPartition[])[] = []
   const held = ({ topic, partition }: TopicPartition) => topic === 'orders' && partition === 3
   const kafka = {
-    offsets: async ({ ask }: { ask: string }, rows: readonly TopicPartition[]) =>
+    offsets: async ({ kind }: { kind: string }, rows: readonly TopicPartition[]) =>
       rows.map((at) => ({
         ...at,
-        offset: known(ask === 'last-stable' && held(at) ? 10n : 20n, TEST_SOURCE),
+        offset: known(kind === 'last-stable' && held(at) ? 10n : 20n, TEST_SOURCE),
         leaderEpoch: 0,
       })),
     producers: async (rows: readonly TopicPartition[]) => {

@@ -224,7 +224,7 @@ describe('ZooKeepers', () => {
       new Map(SERVERS.map((server, at) => [server, known(texts[at] ?? '', server)]))
     const nothing = unknown('not read', 'ZooKeeper')
     const read = (texts: readonly string[]) => ({
-      words: asKnown({ srvr: words(texts), mntr: words([]) }),
+      fourLetterReplies: asKnown({ srvr: words(texts), mntr: words([]) }),
       ...{ registrations: nothing, clusterId: nothing, controller: nothing, migrating: nothing, topics: nothing },
     })
     expect(buildZooKeeperView(read([out, out, 'Mode: leader']), SERVERS, asKnown(zookeepers)).quorum.known).toBe(false)

@@ -4,7 +4,12 @@ import { formatPartition } from '../../../model/partitions.ts'
 import type { EpochEndResult, OffsetQuery, OffsetResult, TopicPartition } from '../../../ports/kafka.ts'
 import type { Millis } from '../../../units.ts'
 import type { BrokerRoute, ClusterClient } from '../connection/cluster.ts'
-import { mayOffer, type PartitionResponse, requestByRoute, requestFromLeaders } from '../connection/routing.ts'
+import {
+  isOfferedOrUnreachable,
+  type PartitionResponse,
+  requestByRoute,
+  requestFromLeaders,
+} from '../connection/routing.ts'
 import {
   CONSUMER_REPLICA_ID,
   DEBUGGING_REPLICA_ID,
@@ -85,9 +90,9 @@ const TIMESTAMP_BY_QUERY = {
 }
 
 const toListOffsetsFields = (query: OffsetQuery) => ({
-  replica: query.ask.startsWith('local-') ? DEBUGGING_REPLICA_ID : CONSUMER_REPLICA_ID,
-  isolation: query.ask === 'last-stable' ? READ_COMMITTED : READ_UNCOMMITTED,
-  timestamp: query.ask === 'since' ? BigInt(query.time) : TIMESTAMP_BY_QUERY[query.ask],
+  replica: query.kind.startsWith('local-') ? DEBUGGING_REPLICA_ID : CONSUMER_REPLICA_ID,
+  isolation: query.kind === 'last-stable' ? READ_COMMITTED : READ_UNCOMMITTED,
+  timestamp: query.kind === 'since' ? BigInt(query.time) : TIMESTAMP_BY_QUERY[query.kind],
 })
 
 /** Latest records before Kafka 3.0. That takes about 50 requests, so kdr asks only for partitions without a leader. */
@@ -126,9 +131,9 @@ const listLocalOffsets = async (
   const route = endpoint === undefined ? { why: `broker ${query.broker} is not registered` } : { endpoint }
   // Brokers before Kafka 3.0 cannot return the latest record (KIP-734).
   if (
-    query.ask === 'local-epoch' &&
+    query.kind === 'local-epoch' &&
     endpoint !== undefined &&
-    !(await mayOffer(cluster, endpoint, 'read', ListOffsets, signal))
+    !(await isOfferedOrUnreachable(cluster, endpoint, 'read', ListOffsets, signal))
   )
     return searchLeaderlessLatest(cluster, partitions, route, signal)
   const routes = partitions.map(() => route)

@@ -10,7 +10,7 @@ import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import {
   findGroupRoutes,
-  mayOffer,
+  isOfferedOrUnreachable,
   openControllerChannel,
   readCoordinatorView,
   requestFromController,
@@ -196,7 +196,7 @@ export const listScramUsers = async (
 ): Promise<Known<readonly ScramUser[]>> => {
   const endpoint = await cluster.controller(signal)
   // KRaft before 3.5 has no SCRAM users (KIP-900), and brokers do not offer this request.
-  if (!(await mayOffer(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal)))
+  if (!(await isOfferedOrUnreachable(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal)))
     return known([], `ApiVersions from ${endpoint}`)
   return readOrUnknown(`DescribeUserScramCredentials from ${endpoint}`, signal, async (by) => {
     const answer = await cluster.request(endpoint, 'configs', DescribeUserScramCredentials, null, signal)

@@ -59,7 +59,7 @@ const findWritableTopics = async (
   const rows = [...writable].flatMap((topic) =>
     Array.from({ length: counts.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
   )
-  for (const { topic, offset } of await listPartitionOffsets(cluster, { ask: 'high-watermark' }, rows, signal))
+  for (const { topic, offset } of await listPartitionOffsets(cluster, { kind: 'high-watermark' }, rows, signal))
     if (!offset.known) writable.delete(topic)
   return writable
 }

@@ -109,7 +109,7 @@ export interface KafkajsConnectOptions {
   readonly sasl: SaslCredentials | null
   readonly timeout: Millis
   /** Called when the program on that port sends data that no broker would send. */
-  readonly unreadable: (why: unknown) => void
+  readonly onUnreadable: (why: unknown) => void
 }
 
 /** Always a new object, because kafkajs stores its authenticator in it. */
@@ -139,7 +139,7 @@ export const createKafkajsConnection = (
   const connection = pool.pool[0] as KafkajsConnection
   suppressIdleTimer(connection)
   setReauthThreshold(connection, options.timeout)
-  catchMalformedResponses(connection, options.unreadable)
+  catchMalformedResponses(connection, options.onUnreadable)
   return { broker, connection }
 }
 
@@ -169,7 +169,7 @@ const MAX_RESPONSE_BYTES = 256 * MIB
 /** kafkajs parses inside the socket's data handler, where an exception would end the process. */
 const catchMalformedResponses = (
   connection: KafkajsConnection,
-  unreadable: KafkajsConnectOptions['unreadable'],
+  unreadable: KafkajsConnectOptions['onUnreadable'],
 ): void => {
   const read = connection.processData.bind(connection)
   let failed = false

@@ -190,7 +190,7 @@ export class BrokerLink {
       tls: tls !== null,
       socketFactory: createSocketFactory(dial, tls, onCreated),
       timeout: requestTimeout,
-      unreadable: (cause) => this.destroy(unreadableDataError(this.endpoint, cause)),
+      onUnreadable: (cause) => this.destroy(unreadableDataError(this.endpoint, cause)),
     })
     this.#connection = connection
     await broker.connect()

@@ -43,7 +43,7 @@ export const listRefusedRows = <Row extends TopicPartition>(
 }
 
 /** True also where the broker does not answer: the request itself then says why. */
-export const mayOffer = (
+export const isOfferedOrUnreachable = (
   cluster: ClusterClient,
   endpoint: string,
   lane: RequestLane,

@@ -176,13 +176,13 @@ interface SaslEnvironment {
   /** `host:port` of brokers. */
   readonly endpoints: readonly string[]
   /** Receives every token before kdr prints anything, so that it can be redacted. */
-  readonly learn: (secrets: readonly string[]) => void
+  readonly onSecrets: (secrets: readonly string[]) => void
 }
 
 /** All connections share one token, and one request for it. */
 const cacheToken = (
   fetch: () => Promise<ExpiringToken>,
-  learn: SaslEnvironment['learn'],
+  learn: SaslEnvironment['onSecrets'],
 ): (() => Promise<BearerToken>) => {
   let current: Promise<ExpiringToken> | null = null
   let until = 0
@@ -208,17 +208,17 @@ const cacheToken = (
 
 export const resolveSaslLogin = (
   login: KafkaLogin | null,
-  { env, endpoints, learn }: SaslEnvironment,
+  { env, endpoints, onSecrets }: SaslEnvironment,
 ): SaslCredentials | null => {
   if (login === null) return null
   if (login.mechanism === 'aws-msk-iam')
     return {
       mechanism: 'oauthbearer',
-      token: cacheToken(async () => (await import('./msk-iam.ts')).createMskIamToken(login, endpoints), learn),
+      token: cacheToken(async () => (await import('./msk-iam.ts')).createMskIamToken(login, endpoints), onSecrets),
     }
   if (login.mechanism !== 'oauthbearer') return login
   const { token, server, extensions } = login
   if (server !== undefined)
-    return { mechanism: 'oauthbearer', token: cacheToken(() => fetchOAuthToken(server, extensions, env), learn) }
+    return { mechanism: 'oauthbearer', token: cacheToken(() => fetchOAuthToken(server, extensions, env), onSecrets) }
   return { mechanism: 'oauthbearer', token: async () => ({ value: token?.() ?? '', extensions }) }
 }

@@ -2,7 +2,7 @@
 // succeeded: when the connection ends without one, the outcome is unknown.
 import { KdrError } from '../../../errors.ts'
 import { KAFKA_TOOL_ENV_PREFIX } from '../../../model/kafka-tools.ts'
-import { awaitedLater, raceAbort } from '../../../ports/async.ts'
+import { raceAbort, suppressUnhandledRejection } from '../../../ports/async.ts'
 import type { ExecResult } from '../../../ports/platform.ts'
 import { KIB, MIB } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
@@ -92,7 +92,7 @@ const collectOutput = (pod: string) => {
       stderr: String(bytes(STDERR_CHANNEL)),
     }
   })
-  return { listener, result: awaitedLater(result) }
+  return { listener, result: suppressUnhandledRejection(result) }
 }
 
 const STDIN_FRAME_BYTES = 256 * KIB

@@ -63,9 +63,9 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
   /** `rolls`: a change of the template restarts the pods. */
   const remedy = (text: string, command: string | null, rolls = false): PlatformRemedy => {
     if (manager !== null)
-      return { words: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }
+      return { advice: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }
     const after = rolls ? '. Kubernetes then restarts the pods one by one' : ''
-    return { words: `${text}${after}`, commands: command === null || name === undefined ? [] : [command] }
+    return { advice: `${text}${after}`, commands: command === null || name === undefined ? [] : [command] }
   }
   const patch = (spec: object): string =>
     kubectl(`patch statefulset ${shellQuote(name ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
@@ -101,7 +101,7 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
         : kubectl(`patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${onePodAtATime}`),
     ),
     reclaim: {
-      words: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',
+      advice: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',
       commands: volumes.map((volume) =>
         kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retain}`, 'cluster'),
       ),

@@ -88,22 +88,22 @@ const checkNewestBackup = async (
     now: world.ports.clock.now(),
     command: (name) => `kdr backup verify ${shellQuote(name)}`,
   }
-  const { taken } = await withStore(chosen, async (store) =>
+  const { selected } = await withStore(chosen, async (store) =>
     chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal),
   )
-  if (taken === null) return BACKUP.fail(`${chosen.where} has no backup`, 'kdr backup create')
-  if (clusterId.known && taken.clusterId !== clusterId.value) {
+  if (selected === null) return BACKUP.fail(`${chosen.where} has no backup`, 'kdr backup create')
+  if (clusterId.known && selected.clusterId !== clusterId.value) {
     const other =
-      `the newest backup, ${taken.name}, has cluster id ${taken.clusterId ?? 'unknown'}, ` +
+      `the newest backup, ${selected.name}, has cluster id ${selected.clusterId ?? 'unknown'}, ` +
       `but this cluster has ${clusterId.value}`
     return BACKUP.fail(`${other}: a rebuilt cluster has a new id, and needs a backup of its own`, 'kdr backup create')
   }
-  const loss = computeBackupLossWindow(taken, criteria)
+  const loss = computeBackupLossWindow(selected, criteria)
   const fix = `back up more often: kdr backup create --incremental, at least every ${formatDuration(RPO_TARGET_MS)}`
   return BACKUP.passIf(
     loss <= RPO_TARGET_MS,
     'backup',
-    `a restore of ${taken.name} would lose the records of at most ${formatDuration(loss)}`,
+    `a restore of ${selected.name} would lose the records of at most ${formatDuration(loss)}`,
     fix,
   )
 }

@@ -87,7 +87,7 @@ export const buildBackupCriteria = async (
 
 interface BackupChoice {
   /** null if there is none. */
-  readonly taken: BackupCandidate | null
+  readonly selected: BackupCandidate | null
   /** Newest first, with the chosen one. */
   readonly all: readonly BackupCandidate[]
 }
@@ -133,12 +133,12 @@ const findNewestUsableBackup = async (
       knownDefect === null &&
       (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain)))
     )
-      return { taken: null, all: [...checked, ...all.slice(checked.length)], next: candidate }
+      return { selected: null, all: [...checked, ...all.slice(checked.length)], next: candidate }
     const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
     const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
     checked.push(inspected)
     if (inspected.defect === null)
-      return { taken: inspected, all: [...checked, ...all.slice(checked.length)], next: null }
+      return { selected: inspected, all: [...checked, ...all.slice(checked.length)], next: null }
     if (knownDefect !== null) continue
     if (inspected.defect.kind === 'partial') partials += 1
     else {
@@ -146,7 +146,7 @@ const findNewestUsableBackup = async (
       chains.add(chain)
     }
   }
-  return { taken: null, all: checked, next: null }
+  return { selected: null, all: checked, next: null }
 }
 
 const EXIT_BY_DEFECT: Readonly<Record<BackupDefect['kind'], ExitName>> = {
@@ -186,7 +186,7 @@ export class UnusableBackupError extends KdrError {
 
   constructor(
     named: DefectiveBackup,
-    { taken: best, all, next: unchecked }: BackupSearchResult,
+    { selected: best, all, next: unchecked }: BackupSearchResult,
     criteria: BackupCriteria,
   ) {
     const what =
@@ -230,20 +230,20 @@ export const chooseRebuildBackup = async (
   const listed = await listRebuildCandidates(store, signal)
   if (criteria.name !== null) return chooseNamedBackup(search, listed, criteria.name)
   const found = await findNewestUsableBackup(search, await filterOwnBackups(search, listed))
-  const { taken, all } = found
-  const newer = taken === null ? all : all.slice(0, all.indexOf(taken))
+  const { selected, all } = found
+  const newer = selected === null ? all : all.slice(0, all.indexOf(selected))
   // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups
   // of some topics only are skipped unless there is nothing else; the table shows them.
   const defective = newer.filter(hasDefect)
   const whole = defective.filter(({ defect }) => defect.kind !== 'partial')
   const better =
-    taken === null
+    selected === null
       ? (whole[0] ?? defective[0])
       : whole.find(
-          (candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(taken, criteria)),
+          (candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(selected, criteria)),
         )
   if (better !== undefined) throw new UnusableBackupError(better, found, criteria)
-  return { taken, all }
+  return { selected, all }
 }
 
 /** The backup that the operator names, even if it is incomplete. Throws if it is damaged or the key does not fit. */
@@ -265,7 +265,7 @@ const chooseNamedBackup = async (
   const inspected = isReadable ? await inspectCandidate(search, found) : found
   if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
     throw await buildUnusableBackupError(search, listed, inspected)
-  return { taken: inspected, all: listed.map((each) => (each === found ? inspected : each)) }
+  return { selected: inspected, all: listed.map((each) => (each === found ? inspected : each)) }
 }
 
 /**

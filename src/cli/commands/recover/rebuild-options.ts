@@ -112,11 +112,11 @@ const pinBackup = async (invocation: RecoverInvocation, world: World, lost: bool
       given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
     const criteria = await buildBackupCriteria(invocation, world, chosen, { name, toTime, lost })
     try {
-      const { taken, all } = await chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal)
-      printCandidates(invocation, all, taken, criteria)
-      return taken === null
+      const { selected, all } = await chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal)
+      printCandidates(invocation, all, selected, criteria)
+      return selected === null
         ? NO_BACKUP
-        : { backup: buildFullRestoreOptions(chosen.where, taken, criteria.toTime), backupOf: taken.clusterId }
+        : { backup: buildFullRestoreOptions(chosen.where, selected, criteria.toTime), backupOf: selected.clusterId }
     } catch (error) {
       if (error instanceof UnusableBackupError && lost) printCandidates(invocation, error.all, null, criteria)
       throw error

@@ -52,7 +52,7 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
   try {
     const runInvocation = withClusterOfRun(invocation, {
       cluster: started.cluster,
-      words: started.clusterFlags,
+      clusterFlags: started.clusterFlags,
       config: started.config,
     })
     return await withWorld(runInvocation, 'read', async (world) => {

@@ -67,7 +67,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     )
   const runInvocation = withClusterOfRun(invocation, {
     cluster,
-    words: past.started?.clusterFlags,
+    clusterFlags: past.started?.clusterFlags,
     config: past.started?.config,
   })
   if (id === RESTORE_RUNBOOK_ID)

@@ -29,7 +29,7 @@ const kubectl = (seen: Readonly<Record<string, KubectlNode>>) =>
     namespace: 'kafka',
     context: null,
     kubeconfig: null,
-    seen: () => new Map(Object.entries(seen)),
+    getLastNodes: () => new Map(Object.entries(seen)),
   })
 
 describe('kubectl commands', () => {
@@ -65,7 +65,7 @@ describe('kubectl commands', () => {
       namespace: 'kafka',
       context: 'prod',
       kubeconfig: '/home/a b/config',
-      seen: () => new Map(),
+      getLastNodes: () => new Map(),
     })
     expect(commands.list()).toBe("kubectl -n kafka --context prod --kubeconfig '/home/a b/config' get pods -o wide")
   })

@@ -109,10 +109,10 @@ it('applications are ready once their listeners accept connections', async () =>
 })
 
 it('volumes that may not be mounted are listed, each with its mount command', async () => {
-  expect(await open().rebuild.looseVolumes(never)).toEqual([])
+  expect(await open().rebuild.unusedVolumes(never)).toEqual([])
   const { disks: _, ...state } = readProcessState(one.stateFile)
   writeFileSync(one.stateFile, JSON.stringify({ ...state, tools: '/opt/kafka/bin' }))
-  const loose = await open().rebuild.looseVolumes(never)
+  const loose = await open().rebuild.unusedVolumes(never)
   expect(loose.map(({ name }) => name)).toEqual(['ctl1', 'ctl2', 'kafka1', 'kafka2'].map(one.data))
   expect(loose[0]).toMatchObject({ state: { known: false }, giveBack: expect.stringContaining('mount /dev/______') })
 })

@@ -118,7 +118,7 @@ describe('with KRaft', () => {
     symlinkSync(join(one.folder, 'bin'), tools)
     const { disks: _, ...state } = readProcessState(one.stateFile)
     writeFileSync(one.stateFile, JSON.stringify({ ...state, tools }))
-    const lost = (await open().rebuild.looseVolumes(never)).map(({ name }) => name)
+    const lost = (await open().rebuild.unusedVolumes(never)).map(({ name }) => name)
     expect(lost).toEqual(NODES.map(one.data))
     await expect(open().deploy({ lost: lost.slice(1) })).rejects.toMatchObject({
       code: 'old-data',

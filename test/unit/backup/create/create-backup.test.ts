@@ -163,7 +163,7 @@ describe('a full backup', () => {
     const kafka = {
       ...cluster.kafka,
       offsets: async (...asked: Parameters<typeof cluster.kafka.offsets>) => {
-        order.push(asked[0].ask)
+        order.push(asked[0].kind)
         return cluster.kafka.offsets(...asked)
       },
     }
@@ -463,7 +463,7 @@ describe('an incomplete backup', () => {
     const late = new Set(['last-stable', 'high-watermark', 'log-start'])
     const offsets: typeof cluster.kafka.offsets = async (question, rows) => {
       const answers = await cluster.kafka.offsets(question, rows)
-      return late.delete(question.ask)
+      return late.delete(question.kind)
         ? answers.map((answer) => ({ ...answer, offset: unknown('no answer within 2 s', 'ListOffsets') }))
         : answers
     }

@@ -74,7 +74,7 @@ const facts = (change: Partial<IncrementalFacts> = {}): IncrementalFacts => ({
   present: new Set(['t']),
   plans: [plan()],
   epochEnds: new Map([['t-0', known(150n, 'test')]]),
-  cleaning: new Map([['t', known({ compacted: false, deleteRetention: 86_400_000 }, 'test')]]),
+  compactionConfigs: new Map([['t', known({ compacted: false, deleteRetention: 86_400_000 }, 'test')]]),
   former: known(new Map(), 'test'),
   now: parseInstant('2026-01-15T02:00:00.000Z'),
   ...change,
@@ -118,12 +118,12 @@ describe('whyFull', () => {
       {},
     ],
     ['a gap comes from damaged batches', { gaps: [{ from: '40', to: '45', why: 'undecodable: …' }] }, {}],
-    ['it is compacted, and still has its tombstones', {}, { cleaning: compacted }],
+    ['it is compacted, and still has its tombstones', {}, { compactionConfigs: compacted }],
     [
       'it is compacted and has no new records',
       {},
       {
-        cleaning: new Map(),
+        compactionConfigs: new Map(),
         now: parseInstant('2027-01-01T00:00:00Z'),
         plans: [plan({ end: 100n })],
         epochEnds: new Map([['t-0', known(100n, 'test')]]),
@@ -179,12 +179,17 @@ describe('whyFull', () => {
       { gaps: [{ from: '40', to: '100', why: 'no leader' }] },
       {},
     ],
-    ['tombstones may be gone', /compacted/, {}, { cleaning: compacted, now: parseInstant('2026-01-15T04:00:00.000Z') }],
+    [
+      'tombstones may be gone',
+      /compacted/,
+      {},
+      { compactionConfigs: compacted, now: parseInstant('2026-01-15T04:00:00.000Z') },
+    ],
     [
       'its cleanup policy is unknown',
       /cannot tell whether t is compacted/,
       {},
-      { cleaning: new Map([['t', unknown('refused', 'test')]]) },
+      { compactionConfigs: new Map([['t', unknown('refused', 'test')]]) },
     ],
   ])('requires a full backup if %s', (_, reason, change, seen) => {
     expect(findFullBackupReason(parentOf(before(change)), facts(seen))).toMatch(reason)

@@ -45,9 +45,9 @@ const planOf = async (store: BackupStore) => planPrune(await readStoreInventory(
 const recording = () => {
   const lines: string[] = []
   const record: RemovalJournal = {
-    announce: ({ name }) => void lines.push(`delete ${name}`),
-    gone: ({ name }) => void lines.push(`gone ${name}`),
-    stays: ({ name }) => void lines.push(`stays ${name}`),
+    recordIntent: ({ name }) => void lines.push(`delete ${name}`),
+    recordRemoved: ({ name }) => void lines.push(`gone ${name}`),
+    recordKept: ({ name }) => void lines.push(`stays ${name}`),
   }
   return { lines, record }
 }
@@ -89,7 +89,7 @@ describe('prune', () => {
     const before = await listObjectNames(store)
     const record = {
       ...recording().record,
-      announce: () => {
+      recordIntent: () => {
         throw new Error('the journal cannot be written')
       },
     }
@@ -103,7 +103,7 @@ describe('prune', () => {
     const { store } = await stored()
     const stop = new AbortController()
     const { record } = recording()
-    const stopping = { ...record, gone: () => stop.abort() }
+    const stopping = { ...record, recordRemoved: () => stop.abort() }
     const pruned = await removeBackups(store, listBackupRemovals(await planOf(store)), stopping, stop.signal)
     expect(pruned).toMatchObject({ removed: [{ name: A1 }], stopped: true })
     expect((await scanBackupStore(store, signal)).backups.map(({ name }) => name)).toEqual([A, B])

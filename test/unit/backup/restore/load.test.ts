@@ -88,7 +88,7 @@ const load = async (
 
 const endsOf = async (simulation: Simulation, count: number): Promise<readonly bigint[]> => {
   const rows = Array.from({ length: count }, (_, partition) => ({ topic: TOPIC, partition }))
-  return (await simulation.ports.kafka.offsets({ ask: 'high-watermark' }, rows, signal)).map(({ offset }) =>
+  return (await simulation.ports.kafka.offsets({ kind: 'high-watermark' }, rows, signal)).map(({ offset }) =>
     offset.known ? offset.value : -1n,
   )
 }

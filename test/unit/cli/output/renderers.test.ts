@@ -35,7 +35,7 @@ const screen = (given: Partial<Terminal> = {}): Screen => {
     redraw: () => {},
     json: () => {},
     redact: (line) => line,
-    learn: () => {},
+    registerSecrets: () => {},
     ...given,
     text: () => text,
   }

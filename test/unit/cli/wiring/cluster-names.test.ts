@@ -31,7 +31,7 @@ const choose = (text: string | null, { has = labs(), cluster = undefined as stri
     options: {},
     globals,
     env: { XDG_CONFIG_HOME: folder },
-    terminal: { learn: () => {} },
+    terminal: { registerSecrets: () => {} },
   } as unknown as Invocation
   return chooseNamedCluster(invocation, has)
 }

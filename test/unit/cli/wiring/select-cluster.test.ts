@@ -34,7 +34,7 @@ const find = (
   options: Readonly<Record<string, string>> = {},
   { half = 'read' as 'read' | 'write', has = labs(), cluster = undefined as string | undefined } = {},
 ) => {
-  const terminal = { learn: () => {}, err: (line: string) => told.push(line), quiet: false }
+  const terminal = { registerSecrets: () => {}, err: (line: string) => told.push(line), quiet: false }
   const interruption = { signal: new AbortController().signal }
   return selectCluster(
     { args: [], options, globals: { cluster }, env: around.env, terminal, interruption } as unknown as Invocation,
@@ -266,10 +266,10 @@ describe('--command-config', () => {
 })
 
 describe('a resumed run', () => {
-  const resumed = (options: Readonly<Record<string, string>>, words: readonly string[] | undefined) => {
+  const resumed = (options: Readonly<Record<string, string>>, clusterFlags: readonly string[] | undefined) => {
     const { options: all, globals } = withClusterOfRun({ options, globals: {} } as unknown as Invocation, {
       cluster: 'production/events',
-      words,
+      clusterFlags,
     })
     return { ...all, ...globals }
   }

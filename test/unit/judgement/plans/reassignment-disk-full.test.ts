@@ -108,7 +108,7 @@ describe('a broker that died of a full disk', () => {
     ['how full it is now was not seen', unknown<number>('its pod crashes', 'test'), 'unseen', 'recover disk-full'],
     ['there is room again', known(60 * GB, 'test'), 'enough', 'recover single-broker'],
   ] as const)('%s', (_, free, room, command) => {
-    expect(getDiskSpaceStatus(dead(free), 2).room).toBe(room)
+    expect(getDiskSpaceStatus(dead(free), 2).freeSpace).toBe(room)
     expect(next(dead(free))).toBe(command)
     expect(diagnoseCluster(dead(free)).verdict).toBe('single-broker')
   })

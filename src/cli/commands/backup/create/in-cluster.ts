@@ -200,7 +200,7 @@ export const createBackupInCluster = async (invocation: CreateInvocation): Promi
   const began = performance.now()
   try {
     const document = await runInClusterJob<BackupResultJson>(invocation, {
-      words: ['backup', 'create'],
+      commandPath: ['backup', 'create'],
       args: buildWorkerArgs(invocation, count),
       workers: count,
       store,

@@ -138,7 +138,7 @@ export const openPruneJournal = (
     asked: (gate) => void journal.record({ type: 'gate.asked', ...PRUNE_GATE_REF, gate }),
     answered: (answer) => void journal.record({ type: 'gate.answered', ...PRUNE_GATE_REF, ...answer }),
     record: {
-      announce: ({ name, objects }) => {
+      recordIntent: ({ name, objects }) => {
         since = clock.monotonic()
         const preview = {
           sentence: `Delete ${name} from ${where}`,
@@ -154,7 +154,7 @@ export const openPruneJournal = (
         })
         progress.open = name
       },
-      gone: ({ name, objects }) => {
+      recordRemoved: ({ name, objects }) => {
         progress.gone += 1
         progress.open = null
         const seconds = (clock.monotonic() - since) / 1000
@@ -168,7 +168,7 @@ export const openPruneJournal = (
           proves: null,
         })
       },
-      stays: ({ name }, why) => {
+      recordKept: ({ name }, why) => {
         progress.open = null
         journal.record({ type: 'step.failed', ...toStepRef(name), why, hint: null, kind: 'refused' })
       },

@@ -218,7 +218,7 @@ export class RestorePods implements RestoreWorkerPods {
   }
 
   /** Whether this run has pods that are running or complete. */
-  async areLeft(run: string, signal: AbortSignal): Promise<boolean> {
+  async hasRemainingPods(run: string, signal: AbortSignal): Promise<boolean> {
     const state = await this.#context.jobs.runner.state(getRestoreJobName('load', run), signal)
     return state === 'at-work' || state === 'complete'
   }

@@ -242,7 +242,7 @@ const openRestoreSession = async (
         world,
         session.localState,
         options,
-        (run) => jobs.loaders.areLeft(run, signal),
+        (run) => jobs.loaders.hasRemainingPods(run, signal),
         signal,
       )
       return detached && { resume: detached }

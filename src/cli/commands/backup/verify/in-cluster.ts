@@ -39,7 +39,7 @@ export const verifyBackupInCluster = async (invocation: BackupVerifyInvocation):
   const progress = new VerifyWorkersProgress()
   try {
     const document = await runInClusterJob<BackupVerificationJson>(invocation, {
-      words: ['backup', 'verify', given],
+      commandPath: ['backup', 'verify', given],
       args: compact([
         'backup',
         'verify',

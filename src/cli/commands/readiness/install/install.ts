@@ -194,7 +194,7 @@ const printSchedule = async (
     keepsByConfiguration: settings.keep.days !== null || settings.keep.full !== null,
     storeFlags: scheduler === 'kubernetes' ? [] : buildStoreArgs(invocation),
     workers: workers ?? null,
-    lab: lab?.words ?? null,
+    lab: lab?.drillArgs ?? null,
   })
   if (scheduler === 'kubernetes') {
     const { notes, documents, setting } = buildKubernetesSchedule(invocation, chosen, jobs, lab)

@@ -146,7 +146,7 @@ interface ScheduledDrillLab {
   readonly name: string
   readonly settings: ClusterSettings
   /** Arguments of `kdr drill <scenario>`. */
-  readonly words: readonly string[]
+  readonly drillArgs: readonly string[]
 }
 
 /** Throws `not-disposable`, `usageError`, and what choosing a cluster throws. */
@@ -154,7 +154,7 @@ export const resolveDisposableLab = async (invocation: Invocation, name: string)
   const { env, interruption } = invocation
   const labs = await openLabLookup(env)
   const { kind, settings } = chooseNamedCluster(withClusterName(invocation, name), labs)
-  if (kind === 'lab') return { name, settings, words: ['--cluster', name] }
+  if (kind === 'lab') return { name, settings, drillArgs: ['--cluster', name] }
   if (settings.platform.kind !== 'kubernetes')
     throw new KdrError(`${name} is not a lab: kdr drills only clusters that may be lost`, {
       code: 'not-disposable',
@@ -162,7 +162,7 @@ export const resolveDisposableLab = async (invocation: Invocation, name: string)
       hint: `kdr lab up --name ${shellQuote(`${name}-lab`)} makes one`,
     })
   await openDisposableFaults({ ...settings.platform, cluster: name, env }, interruption.signal)
-  return { name, settings, words: ['--platform', 'kubernetes', '--cluster', name] }
+  return { name, settings, drillArgs: ['--platform', 'kubernetes', '--cluster', name] }
 }
 
 /** A drill deletes and creates what it recovers. It may not read Secrets. */

@@ -149,7 +149,7 @@ it('the epoch is that of the record with the latest time, in any order of times'
     { leader: 1, log: at(6, 1n) },
   ])
   const partitions = [0, 1, 2, 3, 4, 5].map((partition) => ({ topic: 't', partition }))
-  const answers = await listPartitionOffsets(asked, { ask: 'local-epoch', broker: 1 }, partitions, never)
+  const answers = await listPartitionOffsets(asked, { kind: 'local-epoch', broker: 1 }, partitions, never)
   expect(answers.map(({ leaderEpoch }) => leaderEpoch)).toEqual([7, 5, null, 0, null, null])
   expect(answers.slice(4).map(({ offset }) => (offset.known ? null : offset.why))).toEqual([
     'KAFKA_STORAGE_ERROR',

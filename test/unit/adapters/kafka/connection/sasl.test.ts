@@ -33,7 +33,7 @@ afterEach(() => {
 
 const learned: string[] = []
 const open = (login: KafkaLogin, endpoints: readonly string[] = []) => {
-  const sasl = resolveSaslLogin(login, { env: {}, endpoints, learn: (secrets) => void learned.push(...secrets) })
+  const sasl = resolveSaslLogin(login, { env: {}, endpoints, onSecrets: (secrets) => void learned.push(...secrets) })
   if (sasl === null || !('token' in sasl)) throw new Error('no token')
   return sasl.token
 }

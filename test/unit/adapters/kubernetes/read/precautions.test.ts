@@ -106,5 +106,5 @@ it('prints no command where another tool would undo it', () => {
     })
   const { grace } = ofKafka(helm).remedies
   expect(grace).toMatchObject({ commands: [] })
-  expect(grace?.words).toContain('manages these pods')
+  expect(grace?.advice).toContain('manages these pods')
 })

@@ -17,7 +17,7 @@ it('names each setting once, from the file or by default', async () => {
     'clusters:\n  a: { platform: { docker: { project: kafka } }, stability: { interval: 5s } }\n  b: { platform: { docker: { project: kafka } } }\n',
   )
   const shown: { settings: { path: string; value: unknown; origin: string }[] }[] = []
-  const terminal = { format: 'json', learn: () => {}, json: (value: never) => shown.push(value) }
+  const terminal = { format: 'json', registerSecrets: () => {}, json: (value: never) => shown.push(value) }
   const invocation = {
     args: [],
     env: { HOME: home, XDG_STATE_HOME: home },

@@ -17,7 +17,7 @@ it('does not take a store that it cannot read for one without drills', async () 
       globals: {},
       env,
       interruption,
-      terminal: { learn: () => {} },
+      terminal: { registerSecrets: () => {} },
     } as unknown as Invocation)
   }
   expect((await drills({ store: join(home, 'gone') })).drillsUnseen).toContain('gone')

@@ -55,8 +55,8 @@ describe('with backups of several clusters, kdr', () => {
     const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
-    const { taken, all } = await choose(store)
-    expect([taken?.name, all.length]).toEqual([SECOND, 3])
+    const { selected, all } = await choose(store)
+    expect([selected?.name, all.length]).toEqual([SECOND, 3])
   })
 
   it('suggests none of another cluster if a damaged backup has no cluster id', async () => {
@@ -78,23 +78,23 @@ describe('with backups of several clusters, kdr', () => {
       message: expect.stringContaining('other broker addresses than localhost:9092'),
       hint: expect.stringContaining(`recover --backup ${FULL}`),
     })
-    expect((await choose(store, { name: FULL })).taken?.name).toBe(FULL)
+    expect((await choose(store, { name: FULL })).selected?.name).toBe(FULL)
   })
 
   it('chooses the newest one after the cluster was rebuilt', async () => {
     const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
-    expect((await choose(store)).taken?.name).toBe('full_backup_20261123_053000')
+    expect((await choose(store)).selected?.name).toBe('full_backup_20261123_053000')
   })
 
   it('chooses none of a partly restored cluster, unless there is no other', async () => {
     const store = createMemoryStore()
     await chain(store)
-    expect((await choose(store, { answering: { id: 'cluster', since: NOW } })).taken?.name).toBe(SECOND)
+    expect((await choose(store, { answering: { id: 'cluster', since: NOW } })).selected?.name).toBe(SECOND)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
     expect(
-      (await choose(store, { answering: { id: 'other', since: Date.parse('2026-11-23T05:20:00Z') } })).taken?.name,
+      (await choose(store, { answering: { id: 'other', since: Date.parse('2026-11-23T05:20:00Z') } })).selected?.name,
     ).toBe(SECOND)
   })
 
@@ -102,7 +102,7 @@ describe('with backups of several clusters, kdr', () => {
     const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
-    expect((await choose(store, { answering: { id: 'cluster', since: NOW - minutes(5) } })).taken?.name).toBe(SECOND)
+    expect((await choose(store, { answering: { id: 'cluster', since: NOW - minutes(5) } })).selected?.name).toBe(SECOND)
   })
 
   it('chooses none if the cluster that answers may be the lost one or a later one', async () => {
@@ -142,6 +142,6 @@ describe('with backups of several clusters, kdr', () => {
     await chain(store)
     await other(store, 'full_backup_20261123_043000', '2026-11-23T04:30:00Z', 'localhost:9092')
     await expect(choose(store, { endpoints })).rejects.toMatchObject({ code: 'several-clusters', exit: 'usage' })
-    expect((await choose(store, { endpoints, name: SECOND })).taken?.name).toBe(SECOND)
+    expect((await choose(store, { endpoints, name: SECOND })).selected?.name).toBe(SECOND)
   })
 })

@@ -72,8 +72,8 @@ describe('the newest backup', () => {
   it('is chosen with its chain, and lacks the records written since it began', async () => {
     const store = createMemoryStore()
     await chain(store)
-    const { taken, all } = await choose(store)
-    expect(taken?.name).toBe(SECOND)
+    const { selected, all } = await choose(store)
+    expect(selected?.name).toBe(SECOND)
     expect(all.map(({ name }) => name)).toEqual([SECOND, FIRST, FULL])
     expect(all.map((each) => computeBackupLossWindow(each, wanted))).toEqual([minutes(30), minutes(90), minutes(150)])
   })
@@ -110,7 +110,7 @@ describe('the newest backup', () => {
       sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }),
     })
     const opener = await createArchiveKeyring({ identities: [KEY], passphrases: [] })
-    expect((await chooseRebuildBackup(store, wanted, opener, NO_ABORT)).taken?.name).toBe(SECOND)
+    expect((await chooseRebuildBackup(store, wanted, opener, NO_ABORT)).selected?.name).toBe(SECOND)
   })
 
   it('is damaged if an earlier backup of its chain was cut off', async () => {
@@ -136,7 +136,7 @@ describe('the newest backup', () => {
     const store = createMemoryStore()
     await chain(store)
     store.objects.delete(`${SECOND}.tar.gz`)
-    expect((await choose(store, { toTime: Date.parse('2026-11-23T04:00:00Z') })).taken?.name).toBe(FIRST)
+    expect((await choose(store, { toTime: Date.parse('2026-11-23T04:00:00Z') })).selected?.name).toBe(FIRST)
     expect((await refused(choose(store, { toTime: Date.parse('2026-11-23T04:30:00Z') }))).exit).toBe('corrupt')
   })
 })
@@ -211,9 +211,9 @@ describe('a backup of some topics only', () => {
     const store = createMemoryStore()
     await chain(store, { change: (manifest) => ({ ...manifest, left_out: left.slice(1) }) })
     await audit(store)
-    const { taken, all } = await choose(store)
-    expect(taken?.name).toBe(SECOND)
-    const lines = formatCandidateTable(all, taken, (each) => computeBackupLossWindow(each, wanted), 80)
+    const { selected, all } = await choose(store)
+    expect(selected?.name).toBe(SECOND)
+    const lines = formatCandidateTable(all, selected, (each) => computeBackupLossWindow(each, wanted), 80)
     expect(lines[1]).toMatch(new RegExp(`^${AUDIT} .* PARTIAL$`))
     expect(lines).toContain(`  ${AUDIT}: it leaves out 1 topic: orders`)
   })
@@ -225,9 +225,9 @@ describe('a backup of some topics only', () => {
       exit: 'backupIncomplete',
       hint: `to use ${AUDIT} despite that: recover --backup ${AUDIT}`,
     })
-    const { taken, all } = await choose(store, { name: AUDIT })
-    expect(taken).toMatchObject({ name: AUDIT, defect: { kind: 'partial' } })
-    expect(all).toEqual([taken])
+    const { selected, all } = await choose(store, { name: AUDIT })
+    expect(selected).toMatchObject({ name: AUDIT, defect: { kind: 'partial' } })
+    expect(all).toEqual([selected])
   })
 })
 
@@ -235,8 +235,8 @@ describe('a named backup', () => {
   it('is chosen even if it has gaps or a newer one exists', async () => {
     const store = createMemoryStore()
     await chain(store, { change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }) })
-    expect((await choose(store, { name: FULL })).taken?.name).toBe(FULL)
-    expect((await choose(store, { name: SECOND })).taken).toMatchObject({
+    expect((await choose(store, { name: FULL })).selected?.name).toBe(FULL)
+    expect((await choose(store, { name: SECOND })).selected).toMatchObject({
       name: SECOND,
       defect: { kind: 'incomplete' },
     })

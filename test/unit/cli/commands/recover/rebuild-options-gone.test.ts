@@ -42,7 +42,7 @@ const judged = async (platform: ReturnType<typeof openProcess>, words: readonly 
   const options = words.length === 0 ? {} : { gone: await typed(words.join(',')) }
   const world = { ports: { platform, clock: systemClock } } as unknown as World
   const given = await expandGoneFlag({ options, interruption: { signal: never } } as unknown as Invocation, world)
-  const volumes = asKnown((await platform.rebuild?.looseVolumes(never)) ?? [])
+  const volumes = asKnown((await platform.rebuild?.unusedVolumes(never)) ?? [])
   const lost = {
     ...makeHealthySurvey('kraft'),
     brokers: UNKNOWN_VALUE,

@@ -97,9 +97,9 @@ describe('a prune that does not finish', () => {
     const { store, plan, run, said, exits, interruption } = await stage()
     const record: RemovalJournal = {
       ...run.record,
-      announce: (removal) => {
+      recordIntent: (removal) => {
         if (removal.name === B) interruption.raise('SIGINT')
-        run.record.announce(removal)
+        run.record.recordIntent(removal)
       },
     }
     const pruned = await removeBackups(store, listBackupRemovals(plan), record, interruption.signal)

@@ -11,7 +11,7 @@ const TEST_FILES = readdirSync(import.meta.dirname, { recursive: true })
 
 const assigned = new Set()
 
-/** Takes the files that match a pattern, as `real/drill` or `unit/*`, unless an earlier call has taken them. */
+/** Takes the files that match a pattern, as `unit/*` or `real/(drill|manual)`, unless an earlier call has taken them. */
 const take = (...patterns) =>
   patterns.flatMap((pattern) => {
     const matcher = new RegExp(`^test/${pattern.replaceAll('*', '.*')}\\.test\\.ts$`)
@@ -21,9 +21,18 @@ const take = (...patterns) =>
     return files
   })
 
-// Without real servers, but too slow for the quick run: every module through the bundle, and runs killed around all
-// their effects.
-const SLOW_FILES = take('bundle/*', 'simulated/*kill')
+// Without real servers, but too slow for the quick run.
+const SLOW_FILES = take(
+  // They start kdr or other programs many times.
+  'bundle/*',
+  'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion)',
+  'unit/adapters/process/(rebuild|control)',
+  'unit/model/memory-heap-growth',
+  // They write or damage many archives.
+  'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|write/write-archive|format/encryption)',
+  // They play hundreds of runs.
+  'simulated/(*kill|seeds|home|every-scenario|disk-full|restore-backup|complete-loss*)',
+)
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
 const QUICK = [
@@ -33,8 +42,17 @@ const QUICK = [
 ]
 
 const CI = [
-  { name: 'slow', minutes: 3, workers: 2, files: SLOW_FILES },
-  { name: 'real', minutes: 9, workers: 2, ...NEEDS_KAFKA, files: take('real/*') },
+  { name: 'slow', minutes: 6, workers: 2, files: SLOW_FILES },
+  {
+    name: 'real',
+    minutes: 9,
+    workers: 2,
+    ...NEEDS_KAFKA,
+    files: take(
+      'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-stores|released-4)',
+      'real/(manual|installed|alerts|printed-commands|terminal|secrets)',
+    ),
+  },
 ]
 
 /** Two lanes beside each other: one real recovery on every platform, and every image and manifest. */

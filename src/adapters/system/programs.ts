@@ -109,7 +109,10 @@ export const startProgram = async (
   })
   const exit = new Promise<ProgramExit>((resolve) => {
     const onAbort = () => resolve({ code: null, signal: null, error: null, stderr })
-    if (forceKillAfter === undefined) signal?.addEventListener('abort', onAbort, { once: true })
+    if (forceKillAfter === undefined) {
+      signal?.addEventListener('abort', onAbort, { once: true })
+      if (signal?.aborted) onAbort()
+    }
     result
       .catch((error: Error) => ({ code: null, signal: null, error }))
       .then((ended) => resolve({ ...ended, stderr }))

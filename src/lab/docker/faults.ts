@@ -4,6 +4,7 @@ import {
   type DockerContainer,
   hasProcess,
   inspectContainer,
+  isContainerUp,
   listContainerNetworks,
   listProjectContainers,
 } from '../../adapters/docker/containers.ts'
@@ -157,7 +158,12 @@ const createDockerPlatform = (
       return brokers.map((broker) => ({ ...broker, address: lab.bootstrap[broker.id - 1] ?? '' }))
     },
     listRunning: async (role) => (await listRole(role)).filter(isRunning),
-    killQuorum: async (role) => killAll(await listRole(role)),
+    killQuorum: async (role) => {
+      const all = await listRole(role)
+      // Also one that is restarting: its restart policy would bring it back.
+      await Promise.all(all.filter(isContainerUp).map(kill))
+      return all
+    },
     stopRegistries: async () => {
       const all = await listRole('schema-registry')
       // The engine refuses to stop a registry that has ended.

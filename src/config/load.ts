@@ -7,7 +7,7 @@ import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import type { Known } from '../model/known.ts'
 import type { NodeRole } from '../model/node.ts'
-import { REGISTRY_DEFAULTS } from '../model/schema-registry.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { parseConfig } from './parse.ts'
 import type { SecretSource, TlsPem, UserCredentials } from './references.ts'
@@ -196,7 +196,7 @@ export const DEFAULT_REGISTRY_SETTINGS: SchemaRegistrySettings = {
   urls: [],
   ca: null,
   auth: null,
-  ...REGISTRY_DEFAULTS,
+  ...DEFAULT_REGISTRY_TOPIC_AND_GROUP,
 }
 
 interface ZooKeeperAccess {

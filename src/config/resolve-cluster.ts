@@ -5,7 +5,7 @@ import { errorMessage, KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { type Known, known, unknown } from '../model/known.ts'
-import { REGISTRY_DEFAULTS } from '../model/schema-registry.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import { type Millis, minutes } from '../units.ts'
 import {
@@ -76,7 +76,11 @@ const resolveRegistry = (
   path: string,
   resolver: ReferenceResolver,
 ): SchemaRegistrySettings => {
-  const { urls = [], topic = REGISTRY_DEFAULTS.topic, group = REGISTRY_DEFAULTS.group } = section
+  const {
+    urls = [],
+    topic = DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic,
+    group = DEFAULT_REGISTRY_TOPIC_AND_GROUP.group,
+  } = section
   return { ...resolveRestService({ ...section, urls }, path, resolver), topic, group }
 }
 

@@ -13,9 +13,6 @@ export const getKraftView = ({ coordination }: Survey): KraftView | null =>
 export const getZooKeeperView = ({ coordination }: Survey): ZooKeeperView | null =>
   coordination.known && coordination.value.kind === 'zookeeper' ? coordination.value : null
 
-export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] =>
-  partitions.known ? [...partitions.value.rows()] : []
-
 export const listTopicNames = (rows: readonly PartitionRow[]): readonly string[] =>
   unique(rows.map(({ topic }) => topic))
 

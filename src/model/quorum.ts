@@ -147,7 +147,7 @@ const ZOOKEEPER_SERVER_PATTERN = /[^\s,;=]+:\d+:\d+(:observer)?/g
  * From the configuration of the nodes; null if they differ or have no such setting. There is no other source while no
  * quorum answers, and ZooKeeper before 3.5 never reports the number.
  */
-export const countConfiguredVotes = (
+export const countConfiguredVoters = (
   nodes: Known<readonly ClusterNode[]>,
   kind: 'zookeeper' | 'kraft',
 ): number | null => {

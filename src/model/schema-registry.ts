@@ -125,7 +125,7 @@ export interface RegistryInstance {
 /**
  * The topic and the group that Confluent's registry uses by default for its schemas and for the election of its leader.
  */
-export const REGISTRY_DEFAULTS = { topic: '_schemas', group: 'schema-registry' } as const
+export const DEFAULT_REGISTRY_TOPIC_AND_GROUP = { topic: '_schemas', group: 'schema-registry' } as const
 
 /** An instance with its advertised URL, from the group. */
 export interface RegistryIdentity {

@@ -325,17 +325,18 @@ export interface RebuildWriter {
 // A port can say what a request still waits for. If the request times out, the survey reports this and not only the
 // timeout.
 
-export interface PendingReason {
+export interface RequestTimeoutReason {
   /** Completes "no answer within 4 s: …". */
   readonly what: string
   readonly hint: string
 }
 
-const pendingReasons = new WeakMap<AbortSignal, () => PendingReason | null>()
+const pendingReasons = new WeakMap<AbortSignal, () => RequestTimeoutReason | null>()
 
 /** `describe` is called after the signal has aborted the request; null: there is nothing to add. */
-export const setPendingReason = (signal: AbortSignal, describe: () => PendingReason | null): void => {
+export const setRequestTimeoutReason = (signal: AbortSignal, describe: () => RequestTimeoutReason | null): void => {
   pendingReasons.set(signal, describe)
 }
 
-export const getPendingReason = (signal: AbortSignal): PendingReason | null => pendingReasons.get(signal)?.() ?? null
+export const getRequestTimeoutReason = (signal: AbortSignal): RequestTimeoutReason | null =>
+  pendingReasons.get(signal)?.() ?? null

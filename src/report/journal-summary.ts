@@ -57,7 +57,7 @@ export const secondsBetween = (from: string, to: string): number =>
   Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)
 
 /** Who ran kdr when it wrote this line. */
-export const findActorAt = (lines: readonly JournalLine[], line: JournalLine): string => {
+export const findActorOfJournalLine = (lines: readonly JournalLine[], line: JournalLine): string => {
   const last = lines.filter(isLineType('run.started', 'run.resumed')).findLast(({ seq }) => seq <= line.seq)
   return last === undefined ? 'unknown' : `${last.actor.user}@${last.actor.host}`
 }

@@ -7,7 +7,7 @@ import {
   describeDrillScore,
   describePageDelivery,
   describeStepFailure,
-  findActorAt,
+  findActorOfJournalLine,
   findNextLine,
   findPreviousLine,
   formatDetailWithTime,
@@ -162,7 +162,7 @@ export const buildTimeline = (lines: readonly JournalLine[]): readonly TimelineE
 const stripGateSuffix = (text: string): string => capitalizeSentence(text.replace(/ \([a-z-]+, on [^()]*\)$/, ''))
 
 const describeApprover = (lines: readonly JournalLine[], line: JournalLineOf<'gate.answered'>): string => {
-  const actor = findActorAt(lines, line)
+  const actor = findActorOfJournalLine(lines, line)
   if (line.by === 'operator') return actor
   return line.by === 'drill' ? 'the drill' : `${actor}, beforehand by ${line.answer}`
 }
@@ -193,7 +193,7 @@ const toFailureDecision = (
 ): Omit<ReportDecision, 'at'> => {
   const next = lines[line.seq + 1]
   return {
-    who: line.by === 'operator' ? findActorAt(lines, line) : 'kdr, unattended',
+    who: line.by === 'operator' ? findActorOfJournalLine(lines, line) : 'kdr, unattended',
     what: `${FAILURE_CHOICE_LABELS[line.choice] ?? line.choice}: ${formatStepName(lines, line)}`,
     why: next?.type === 'step.skipped' ? next.reason : (findPreviousLine(lines, line, 'step.failed')?.why ?? null),
   }
@@ -210,7 +210,7 @@ const toDecision = (lines: readonly JournalLine[], line: JournalLine): Omit<Repo
     }
   if (line.type !== 'guard.refused' || !line.forced) return null
   return {
-    who: findActorAt(lines, line),
+    who: findActorOfJournalLine(lines, line),
     what: `Override the guard ${getGuardName(line.guard)}`,
     why: capitalizeSentence(line.because),
   }

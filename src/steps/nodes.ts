@@ -2,14 +2,11 @@
 // it.
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type Step, type StepPreview, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
-import { getBrokerStatus } from '../judgement/brokers/status.ts'
 import { known, valueOr } from '../model/known.ts'
 import type { ClusterNode, NodeVolume, NodeWorkload } from '../model/node.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import type { PlatformWriter } from '../ports/platform.ts'
 import { projectNode } from '../survey/projection.ts'
-
-export const isBrokerUp = (now: Survey, broker: number): boolean => getBrokerStatus(now, broker).status === 'up'
 
 /** null: the node or its state could not be read. */
 export const getNodeState = (node: ClusterNode | undefined) => (node === undefined ? null : valueOr(node.state, null))

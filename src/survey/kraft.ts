@@ -3,7 +3,7 @@
 import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
-  countConfiguredVotes,
+  countConfiguredVoters,
   countMajority,
   isVoterActive,
   type KraftView,
@@ -42,7 +42,7 @@ const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly Clust
   const notRunning = controllers.filter(isNodeDown)
   const voting = state.known ? state.value.voters.length : 0
   const total =
-    voting > 0 ? voting : Math.min(countConfiguredVotes(nodes, 'kraft') ?? controllers.length, controllers.length)
+    voting > 0 ? voting : Math.min(countConfiguredVoters(nodes, 'kraft') ?? controllers.length, controllers.length)
   // Standby controllers, and volume claims that an old scale-down left behind, have no vote, so it does not matter that
   // they do not run.
   const down = notRunning.length - Math.max(0, controllers.length - total)

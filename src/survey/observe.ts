@@ -29,7 +29,7 @@ import {
   type SurveyTimeBudget,
   unknownNotAsked,
 } from './requests.ts'
-import { DEFAULT_REGISTRY_SURVEY, readRegistryView } from './schema-registry.ts'
+import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
 const EMPTY_REBUILD_QUERY: RebuildQuery = { applications: [], deployment: [] }
@@ -68,7 +68,7 @@ const readRegistryAspect = async (context: SurveyContext, nodes: Survey['members
   return readRegistryView(
     {
       ...context,
-      settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY,
+      settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY_SETTINGS,
       timeout: timeLeft('second'),
       readsSchemas: wants('schemas'),
     },

@@ -6,7 +6,7 @@ import { type Known, known, unknown, type ValueSource } from '../model/known.ts'
 import { NOT_ASKED_REASON, type Survey, type SurveyAspect } from '../model/survey.ts'
 import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
-import { getPendingReason } from '../ports/platform.ts'
+import { getRequestTimeoutReason } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { formatDuration, type Millis } from '../units.ts'
 
@@ -58,7 +58,7 @@ export const readOrThrow = async <T>(
 
 /** Adds what the port still waited for. */
 const explainTimeout = (message: string, signal: AbortSignal): Error => {
-  const pending = getPendingReason(signal)
+  const pending = getRequestTimeoutReason(signal)
   return pending === null
     ? new Error(message)
     : new KdrError(`${message}: ${pending.what}`, { code: 'timeout', hint: pending.hint })

@@ -9,9 +9,9 @@ import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
 import { SchemasTopicState } from '../model/schema-records.ts'
 import {
   compareSchemaVersions,
+  DEFAULT_REGISTRY_TOPIC_AND_GROUP,
   isCanarySubject,
   type RawSchemaRecord,
-  REGISTRY_DEFAULTS,
   type RegistryIdentity,
   type RegistryInstance,
   type RegistryLeader,
@@ -153,7 +153,10 @@ export const toRawSchemaRecord = ({ offset, key, value }: KafkaRecord): RawSchem
   value: value?.toString('base64') ?? null,
 })
 
-export const DEFAULT_REGISTRY_SURVEY: RegistrySurveySettings = { urls: [], ...REGISTRY_DEFAULTS }
+export const DEFAULT_REGISTRY_SURVEY_SETTINGS: RegistrySurveySettings = {
+  urls: [],
+  ...DEFAULT_REGISTRY_TOPIC_AND_GROUP,
+}
 
 interface RegistrySurveyContext extends RequestScope {
   readonly ports: Pick<ReadPorts, 'registry' | 'kafka'>
@@ -345,8 +348,18 @@ const applyNodeSettings = (
   context: RegistrySurveyContext,
   nodes: Known<readonly ClusterNode[]>,
 ): RegistrySurveyContext => {
-  const topic = resolveNodeSetting(nodes, 'kafkastore.topic', context.settings.topic, REGISTRY_DEFAULTS.topic)
-  const group = resolveNodeSetting(nodes, 'schema.registry.group.id', context.settings.group, REGISTRY_DEFAULTS.group)
+  const topic = resolveNodeSetting(
+    nodes,
+    'kafkastore.topic',
+    context.settings.topic,
+    DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic,
+  )
+  const group = resolveNodeSetting(
+    nodes,
+    'schema.registry.group.id',
+    context.settings.group,
+    DEFAULT_REGISTRY_TOPIC_AND_GROUP.group,
+  )
   return { ...context, settings: { ...context.settings, topic, group } }
 }
 

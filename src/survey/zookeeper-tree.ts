@@ -15,7 +15,7 @@ import { mapConcurrently } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
 
 /** The voting servers, from the ensemble's own configuration. */
-export interface EnsembleVotes {
+export interface EnsembleVoterConfig {
   /** Server ids. */
   readonly voters: readonly number[]
   /**
@@ -168,7 +168,7 @@ export interface BrokerRegistration {
 export interface ZooKeeperResponses {
   readonly fourLetterReplies: Known<Readonly<Record<'srvr' | 'mntr', ReadonlyMap<string, Known<string>>>>>
   /** Omitted or null: the ensemble does not report which servers vote. */
-  readonly votes?: Known<EnsembleVotes | null>
+  readonly votes?: Known<EnsembleVoterConfig | null>
   /** The chroot of these values; omitted: the root. */
   readonly chroot?: string
   readonly registrations: Known<readonly BrokerRegistration[]>

@@ -4,7 +4,7 @@ import { unique } from '../collections.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
-  countConfiguredVotes,
+  countConfiguredVoters,
   countMajority,
   hasServerMode,
   type ZooKeeperServer,
@@ -16,7 +16,7 @@ import type { Millis } from '../units.ts'
 import { type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
 import {
   type ClusterHints,
-  type EnsembleVotes,
+  type EnsembleVoterConfig,
   findAndReadClusterZnodes,
   ZOOKEEPER_SOURCE,
   type ZooKeeperRequester,
@@ -26,7 +26,7 @@ import {
 const CONFIG_ZNODE = '/zookeeper/config'
 
 /** In the format of QuorumMaj and QuorumHierarchical; null: the configuration does not say, as before 3.5. */
-const parseEnsembleVotes = (config: string): EnsembleVotes | null => {
+const parseEnsembleVotes = (config: string): EnsembleVoterConfig | null => {
   const servers = [...config.matchAll(/^server\.(\d+)=([^;\n]*)/gm)]
   const voters = servers.filter(([, , where]) => !/:observer\s*$/.test(where ?? '')).map(([, id]) => Number(id))
   return voters.length === 0 ? null : { voters, weighted: /^(?:group|weight)\./m.test(config) }
@@ -86,7 +86,10 @@ const buildZooKeeperServer = (
 }
 
 /** Voting servers, from the ensemble's configuration, or else all servers that do not report to be observers. */
-const listVoters = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null): readonly ZooKeeperServer[] =>
+const listVoters = (
+  servers: readonly ZooKeeperServer[],
+  votes: EnsembleVoterConfig | null,
+): readonly ZooKeeperServer[] =>
   servers.filter(
     (server) =>
       !hasServerMode(server, 'observer') &&
@@ -97,7 +100,7 @@ const listVoters = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | 
  * The number of votes, from the ensemble's configuration or else from that of all its servers (`configured`): before
  * 3.5, and without a quorum, the ensemble does not report it.
  */
-const countEnsembleVotes = (votes: EnsembleVotes | null, configured: number | null): Known<number> => {
+const countEnsembleVotes = (votes: EnsembleVoterConfig | null, configured: number | null): Known<number> => {
   if (votes?.weighted === true) return unknown('the votes have weights or groups', CONFIG_ZNODE)
   if (votes !== null) return known(votes.voters.length, CONFIG_ZNODE)
   if (configured !== null) return known(configured, 'configuration of its servers')
@@ -106,7 +109,7 @@ const countEnsembleVotes = (votes: EnsembleVotes | null, configured: number | nu
 
 const computeEnsembleMajority = (
   servers: readonly ZooKeeperServer[],
-  votes: EnsembleVotes | null,
+  votes: EnsembleVoterConfig | null,
   configured: number | null,
 ): Known<number> => {
   const count = countEnsembleVotes(votes, configured)
@@ -122,7 +125,7 @@ const computeEnsembleMajority = (
  */
 const checkZooKeeperQuorum = (
   servers: readonly ZooKeeperServer[],
-  votes: EnsembleVotes | null,
+  votes: EnsembleVoterConfig | null,
   served: Known<unknown>,
   configured: number | null,
 ): Known<boolean> => {
@@ -195,7 +198,7 @@ export const buildZooKeeperView = (
 ): ZooKeeperView => {
   const servers = addresses.map((address) => buildZooKeeperServer(address, read.fourLetterReplies, nodes))
   const votes = read.votes?.known === true ? read.votes.value : null
-  const configured = countConfiguredVotes(nodes, 'zookeeper')
+  const configured = countConfiguredVoters(nodes, 'zookeeper')
   const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknownNotAsked(CONFIG_ZNODE), configured)
   // Without a quorum the tree is not reliable: a single server may have old data.
   const tree = <T>(value: Known<T>): Known<T> =>

@@ -6,7 +6,7 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRole } from '../../model/node.ts'
-import { type ExecResult, type PendingReason, setPendingReason } from '../../ports/platform.ts'
+import { type ExecResult, type RequestTimeoutReason, setRequestTimeoutReason } from '../../ports/platform.ts'
 import { type Instant, MIB, toInstantOrNull } from '../../units.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
 import { readProcStatFields } from '../system/actor.ts'
@@ -89,7 +89,7 @@ export const inspectContainer = (
   ).then(toContainer, onEngineStatus(404))
 
 /** While a command is starting in a container, the engine still lists the container, but `docker inspect` waits. */
-const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: number): PendingReason | null => {
+const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: number): RequestTimeoutReason | null => {
   // If no container has answered, the engine itself may be slow.
   if (pending.length === 0 || pending.length === total) return null
   const names = pending
@@ -114,7 +114,7 @@ export const listProjectContainers = async (
   )
   const ours = listed.filter((each) => each.Labels[COMPOSE_SERVICE_LABEL] !== undefined && !isOneOff(each))
   const pending = new Set(ours)
-  setPendingReason(signal, () => describeHungInspects([...pending], ours.length))
+  setRequestTimeoutReason(signal, () => describeHungInspects([...pending], ours.length))
   const inspect = async (each: Docker.ContainerInfo) => {
     const container = await inspectContainer(engine, each.Id, signal)
     pending.delete(each)

@@ -17,7 +17,13 @@ import { getClaimsFingerprint, openPodInspector, type PodInspector } from './rea
 import { readPodNodes } from './read/nodes.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
 import { listKubePrecautions } from './read/precautions.ts'
-import { buildRoster, getOrdinalRange, getRolesOfPod, parseRoleSelectors, type RosterEntry } from './read/roster.ts'
+import {
+  type ExpectedKubeNode,
+  getOrdinalRange,
+  getRolesOfPod,
+  listExpectedKubeNodes,
+  parseRoleSelectors,
+} from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
@@ -26,7 +32,7 @@ import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts
 
 // The read half: nothing here changes the cluster.
 
-const computeScaleUp = ({ name, roles, statefulSet, deployment }: RosterEntry): KubectlNode['scale'] => {
+const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedKubeNode): KubectlNode['scale'] => {
   if (statefulSet === null)
     return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
   const { first, replicas } = getOrdinalRange(statefulSet)
@@ -39,7 +45,7 @@ const computeScaleUp = ({ name, roles, statefulSet, deployment }: RosterEntry): 
   }
 }
 
-const toKubectlNode = (node: ClusterNode, entry: RosterEntry | undefined): KubectlNode => ({
+const toKubectlNode = (node: ClusterNode, entry: ExpectedKubeNode | undefined): KubectlNode => ({
   container: entry?.container?.name ?? null,
   image: entry?.container?.image ?? '',
   isBroker: node.roles.includes('broker'),
@@ -63,7 +69,9 @@ const readRosterEntry = async (
   signal: AbortSignal,
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
-  const roster = new Map(buildRoster(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]))
+  const roster = new Map(
+    listExpectedKubeNodes(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]),
+  )
   const entry = roster.get(name)
   if (entry === undefined) throw noSuchNodeError(cluster, name, roster.keys())
   return { entry, claims: getClaimsFingerprint(entry, snapshot) }
@@ -151,7 +159,7 @@ const createKubeWriter = (
   const roles = parseRoleSelectors(settings.selectors)
   const withDiskPod = openDiskPodRunner(client)
   const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
-  const find = async (name: string, signal: AbortSignal): Promise<RosterEntry> =>
+  const find = async (name: string, signal: AbortSignal): Promise<ExpectedKubeNode> =>
     (await findWithClaims(name, signal)).entry
   const exec = async (ref: NodeRef, argv: readonly string[], signal: AbortSignal) => {
     const { pod } = await find(ref.name, signal)

@@ -1,7 +1,7 @@
 // The world before anything breaks: every node has run for an hour, every replica is in sync, and every
 // leader is the preferred one.
 import { compact } from '../../collections.ts'
-import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
 import { hours } from '../../units.ts'
 import { createSeededRandom, type VirtualTime } from './clock.ts'
 import { SimCluster } from './cluster.ts'
@@ -137,7 +137,8 @@ export const buildSimCluster = (overrides: SimClusterOverrides, time: VirtualTim
       topic.assignments ?? assignRoundRobin(options.ids, topic.partitions, topic.replicationFactor ?? 3)
     createSimTopic(cluster, { name: topic.name, assignments, configs: topic.configs ?? {} })
   }
-  if (options.registries > 0 && !cluster.topics.has(REGISTRY_DEFAULTS.topic)) createSimSchemasTopic(cluster)
+  if (options.registries > 0 && !cluster.topics.has(DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic))
+    createSimSchemasTopic(cluster)
   const process = { later: () => {}, exit: () => {}, serve: () => {} }
   for (const node of listSimRegistries(cluster)) bootRegistry(cluster, node, process)
   cluster.ensemble.onChange = () => onQuorumChange(cluster)

@@ -1,7 +1,7 @@
 // The Faults port over the simulated cluster: which nodes each fault hits and how, as in a lab of real processes.
 import { compact } from '../../collections.ts'
 import type { NodeState } from '../../model/node.ts'
-import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
 import {
   COMMON_FAULTS,
   DISK_FAULTS,
@@ -212,9 +212,9 @@ const stopRegistries = async (cluster: SimCluster, signal: AbortSignal): Promise
 /** Like a real loss: the topic is recreated empty while the registries are down, and no error reports it. */
 const injectSchemaLoss = async (cluster: SimCluster, signal: AbortSignal): Promise<readonly SimNode[]> => {
   const nodes = await stopRegistries(cluster, signal)
-  deleteSimTopic(cluster, REGISTRY_DEFAULTS.topic)
+  deleteSimTopic(cluster, DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic)
   createSimSchemasTopic(cluster)
-  cluster.recordEffect('fault', 0, 'delete-topic', REGISTRY_DEFAULTS.topic)
+  cluster.recordEffect('fault', 0, 'delete-topic', DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic)
   for (const node of nodes) startSimNode(cluster, node)
   await waitForSimState(cluster, 60_000, signal, () => nodes.every(isNodeUp))
   return nodes
@@ -222,12 +222,12 @@ const injectSchemaLoss = async (cluster: SimCluster, signal: AbortSignal): Promi
 
 /** As in a real lab: only one broker has the topic, and that broker dies. */
 const killSchemasHost = (cluster: SimCluster, brokerId: number | undefined): readonly SimNode[] => {
-  const partition = cluster.partition(REGISTRY_DEFAULTS.topic, 0)
+  const partition = cluster.partition(DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic, 0)
   const host = cluster.brokers.find(
     ({ id, state }) => id === (brokerId ?? partition?.replicas.at(-1)) && state === 'running',
   )
   if (partition === undefined || host === undefined)
-    throw impossibleFaultError(`no running broker has ${REGISTRY_DEFAULTS.topic}`, 'nothing-to-break')
+    throw impossibleFaultError(`no running broker has ${DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic}`, 'nothing-to-break')
   partition.topic.configs.set('min.insync.replicas', '1')
   reassignSimPartition(cluster, partition, [host.id])
   injectSimKill(cluster, host)

@@ -110,9 +110,9 @@ export const getSimLastStable = (cluster: SimCluster, partition: SimPartition): 
   return Math.min(getSimHighWatermark(cluster, partition), open === null ? Number.POSITIVE_INFINITY : Number(open))
 }
 
-type LeaderOffsetKind = 'high-watermark' | 'last-stable' | 'log-start'
+type SimOffsetKind = 'high-watermark' | 'last-stable' | 'log-start'
 
-const getLeaderOffset = (cluster: SimCluster, ask: LeaderOffsetKind, partition: SimPartition): number => {
+const getLeaderOffset = (cluster: SimCluster, ask: SimOffsetKind, partition: SimPartition): number => {
   if (ask === 'log-start') return cluster.getLog(partition.leader, partition).start
   if (ask === 'last-stable') return getSimLastStable(cluster, partition)
   // An open transaction has at least its first record. The seeded one has none in the log, so it is added here.
@@ -157,7 +157,7 @@ export const handleListOffsets = async (
   if (request.kind === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
   if (request.kind === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
   if (request.kind === 'since') return readOffsetByTime(cluster, request.time, at, signal)
-  const read = (ask: LeaderOffsetKind) => (partition: SimPartition) =>
+  const read = (ask: SimOffsetKind) => (partition: SimPartition) =>
     known(BigInt(getLeaderOffset(cluster, ask, partition)), `ListOffsets from broker ${partition.leader}`)
   const offset = await ('broker' in request
     ? readLocalOffset(cluster, at, request.broker, request.kind === 'local-end', signal)

@@ -3,7 +3,7 @@
 import { KdrError } from '../../errors.ts'
 import { computeCoordinatorPartition, type GroupDescription, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { SchemasTopicState } from '../../model/schema-records.ts'
-import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
 import type { Millis } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
 import { appendToLeader, autoCreateTopic, getAppendStatus } from './controller.ts'
@@ -31,10 +31,13 @@ const hasServingLeader = (cluster: SimCluster, partition: SimPartition | undefin
   partition !== undefined && partition.leader >= 0 && cluster.isUp(partition.leader)
 
 const findSchemasPartition = (cluster: SimCluster): SimPartition | undefined =>
-  cluster.partition(REGISTRY_DEFAULTS.topic, 0)
+  cluster.partition(DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic, 0)
 
 /** A group's partition of `__consumer_offsets`, where its leader answers. */
-const findGroupPartition = (cluster: SimCluster, group: string = REGISTRY_DEFAULTS.group): SimPartition | null => {
+const findGroupPartition = (
+  cluster: SimCluster,
+  group: string = DEFAULT_REGISTRY_TOPIC_AND_GROUP.group,
+): SimPartition | null => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   const partition =
     partitions.length === 0 ? undefined : partitions[computeCoordinatorPartition(group, partitions.length)]
@@ -102,7 +105,7 @@ export const createSimSchemasTopic = (cluster: SimCluster): void => {
   const replicas = cluster.registeredIds.slice(0, 3)
   const minIsr = String(Math.min(2, replicas.length))
   autoCreateTopic(cluster, {
-    name: REGISTRY_DEFAULTS.topic,
+    name: DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic,
     assignments: [replicas],
     configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr },
   })
@@ -148,7 +151,7 @@ export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, key: ob
 export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescription => {
   if (findGroupPartition(cluster, group) === null)
     throw new KdrError(`group ${group} has no coordinator`, { code: 'no-coordinator' })
-  return group === REGISTRY_DEFAULTS.group && listSimRegistries(cluster).length > 0
+  return group === DEFAULT_REGISTRY_TOPIC_AND_GROUP.group && listSimRegistries(cluster).length > 0
     ? describeRegistryGroup(cluster)
     : { state: 'Dead', protocolType: '', members: [] }
 }

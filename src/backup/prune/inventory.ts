@@ -18,8 +18,8 @@ import {
 } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { isParentOf, scanBackupStore } from '../read/catalog.ts'
-import { loadBackupManifests } from '../read/read-archive.ts'
-import { classifyUnlistedArchives, readPartEnding, type UnlistedArchive } from '../read/unlisted-archives.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
 import { listPendingShardedBackups, type PendingShardedBackup } from '../shards/shard-files.ts'
 import { listStoredObjects } from '../small-objects.ts'
 
@@ -163,7 +163,7 @@ const inspectBackup = async (
     broken: why,
   })
   try {
-    const { manifest, problems } = await loadBackupManifests(store, backupManifest.name, signal)
+    const { manifest, problems } = await loadManifestPair(store, backupManifest.name, signal)
     const [problem] = problems
     if (problem !== undefined) return broken(formatArchiveProblem(problem))
     return {
@@ -182,7 +182,7 @@ const inspectBackup = async (
 const readChainId = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string | null> => {
   for (const part of await listStoredObjects(store, `${name}.`, signal)) {
     if (!part.name.endsWith('.tar.gz')) continue
-    const ending = await readPartEnding(store, part, signal)
+    const ending = await readFinalManifestOfPart(store, part, signal)
     if (typeof ending === 'object') return ending.manifest.chain.id
   }
   return null

@@ -34,7 +34,7 @@ import type { ManifestIndex } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata } from '../format/manifest-json.ts'
 import { hasObject, readWholeObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems } from '../verify/check-manifest.ts'
-import { type BorrowedBuffer, type IndexedManifests, openEntryReader, withBorrowedBuffer } from './read-entries.ts'
+import { type BorrowedBuffer, type IndexedManifestPair, openEntryReader, withBorrowedBuffer } from './read-entries.ts'
 
 type ManifestDigest = Pick<HashedManifest, 'bytes' | 'sha256'>
 
@@ -117,7 +117,7 @@ class ManifestEntryParser {
  * manifest file says about its text, if there is one. Throws ArchiveDamageError, `archive-corrupt`, `format-unknown`,
  * and the store's errors.
  */
-export const readManifestAt = async (
+export const readArchiveManifestInRange = async (
   store: BackupStoreReader,
   part: string,
   range: ByteRange,
@@ -233,7 +233,7 @@ const readFinalManifest = async (
       what: `it is not at the place that ${toManifestFileName(backupManifest.name)} names`,
     })
   try {
-    const found = await readManifestAt(
+    const found = await readArchiveManifestInRange(
       store,
       part.name,
       { start: offset, end: offset + length },
@@ -247,17 +247,17 @@ const readFinalManifest = async (
   }
 }
 
-export interface LoadedManifests extends IndexedManifests {
+export interface CheckedManifestPair extends IndexedManifestPair {
   /** Contradictions between the manifest file, the sizes of the parts and the manifest. */
   readonly problems: readonly ArchiveProblem[]
 }
 
 /** Throws `no-such-backup`, `archive-corrupt`, `format-unknown` if it cannot read a manifest at all. */
-export const loadBackupManifests = async (
+export const loadManifestPair = async (
   store: BackupStoreReader,
   name: string,
   signal: AbortSignal,
-): Promise<LoadedManifests> => {
+): Promise<CheckedManifestPair> => {
   const where = toManifestFileName(name)
   const text = await readManifestFileText(store, name, signal)
   const backupManifest = parseBackupManifest(text, where)
@@ -281,7 +281,7 @@ export const openArchive = async (
   keyring: ArchiveKeyring | null,
   signal: AbortSignal,
 ): Promise<IndexedArchive> => {
-  const manifests = await loadBackupManifests(store, name, signal)
+  const manifests = await loadManifestPair(store, name, signal)
   for (const problem of manifests.problems) throw corruptArchiveError(problem)
   const { backupManifest, manifest, index } = manifests
   const entries = openEntryReader(store, manifests, keyring, false)

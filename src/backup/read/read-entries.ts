@@ -153,7 +153,7 @@ const transformBorrowed = async (
   }
 }
 
-export interface IndexedManifests {
+export interface IndexedManifestPair {
   readonly backupManifest: BackupManifest
   readonly manifest: ArchiveManifest
   readonly index: ManifestIndex
@@ -165,7 +165,7 @@ export interface IndexedManifests {
  */
 export const openEntryReader = (
   store: BackupStoreReader,
-  manifests: IndexedManifests,
+  manifests: IndexedManifestPair,
   keyring: ArchiveKeyring | null,
   verifyCrc: boolean,
 ): ArchiveEntryReader => {

@@ -29,7 +29,7 @@ import { hasObject, putSmallObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems, PART_END_MEMBER } from '../verify/check-manifest.ts'
 import { withStoreLock } from '../write/store-lock.ts'
 import { STORE_READ_CONCURRENCY } from './catalog.ts'
-import { readManifestAt } from './read-archive.ts'
+import { readArchiveManifestInRange } from './read-archive.ts'
 
 interface FinalManifest {
   readonly manifest: ArchiveManifest
@@ -88,7 +88,7 @@ const findDeflatedMemberStart = async (
 }
 
 /** The end of a part. Throws the store's errors. */
-export const readPartEnding = async (
+export const readFinalManifestOfPart = async (
   store: BackupStoreReader,
   { name, bytes }: StoredObject,
   signal: AbortSignal,
@@ -107,7 +107,7 @@ export const readPartEnding = async (
   const start = await findDeflatedMemberStart(store, name, end, size, signal)
   if (start === null) return 'unclear'
   try {
-    const found = await readManifestAt(store, name, { start, end }, null, signal)
+    const found = await readArchiveManifestInRange(store, name, { start, end }, null, signal)
     // Any other deflated member at the end is a segment, or the provisional manifest of a part without entries.
     if (found === null || found.manifest.status === 'in-progress') return 'none'
     return {
@@ -181,7 +181,7 @@ const classifyByEnd = async (
   { name, parts }: ArchivePartGroup,
   signal: AbortSignal,
 ): Promise<UnlistedArchive> => {
-  const ending = await readPartEnding(store, parts.at(-1) as StoredObject, signal)
+  const ending = await readFinalManifestOfPart(store, parts.at(-1) as StoredObject, signal)
   if (ending === 'none') return { name, parts, kind: 'unfinished', chain: null }
   return ending === 'unclear'
     ? { name, parts, kind: 'unclear', chain: null }
@@ -265,7 +265,7 @@ export const rebuildManifestFile = async (
       code: 'no-such-backup',
       exit: 'noSuchStore',
     })
-  const ending = await readPartEnding(store, last, signal)
+  const ending = await readFinalManifestOfPart(store, last, signal)
   if (ending === 'none')
     throw cannotRebuildError(
       name,

@@ -23,7 +23,7 @@ import { METADATA_ENTRY_PATHS, toPartFileName } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
 import { ArchiveManifestParser } from '../format/manifest-json.ts'
 import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
-import { loadBackupManifests, openArchive } from '../read/read-archive.ts'
+import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { overlayManifestFile } from '../read/unlisted-archives.ts'
 import { hasObject, removeIfPermitted } from '../small-objects.ts'
 import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../verify/check-manifest.ts'
@@ -278,7 +278,7 @@ const verifyParts = async (
   signal: AbortSignal,
 ) => {
   if (checksummed && sumBy(parts, ({ bytes }) => bytes) > MAX_FULL_VERIFY_BYTES)
-    return checkPartBoundaries(store, await loadBackupManifests(store, name, signal), signal)
+    return checkPartBoundaries(store, await loadManifestPair(store, name, signal), signal)
   const problems = await verifyArchiveFiles(store, name, null, ignoreProgress, signal)
   if (checksummed || problems.length > 0) return problems
   const archive = await openArchive(store, name, null, signal)
@@ -352,7 +352,7 @@ const readSealedResult = async (
   signal: AbortSignal,
 ): Promise<SealResult | null> => {
   if (!(await hasObject(store, toManifestFileName(name), signal))) return null
-  const { manifest, backupManifest, problems } = await loadBackupManifests(store, name, signal)
+  const { manifest, backupManifest, problems } = await loadManifestPair(store, name, signal)
   for (const problem of problems) throw corruptArchiveError(problem)
   return { ...buildBackupResult(manifest, backupManifest, null), unchecked: false }
 }

@@ -27,8 +27,8 @@ import {
 } from '../format/manifest.ts'
 import type { IndexedEntry } from '../format/manifest-index.ts'
 import { parseArchiveManifest } from '../format/manifest-json.ts'
-import { loadBackupManifests } from '../read/read-archive.ts'
-import { type IndexedManifests, openEntryReader, withBorrowedBuffer } from '../read/read-entries.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import { type IndexedManifestPair, openEntryReader, withBorrowedBuffer } from '../read/read-entries.ts'
 import { PART_END_MEMBER } from './check-manifest.ts'
 
 /** The problems of a segment, one line each. */
@@ -106,7 +106,7 @@ type ArchiveEntryCheck = (found: IndexedEntry) => Promise<readonly string[]>
 /** The members of all parts, in order, without the final manifest, which kdr has already read. */
 function* listMemberChecks(
   store: BackupStoreReader,
-  archive: IndexedManifests,
+  archive: IndexedManifestPair,
   checkEntry: ArchiveEntryCheck,
   signal: AbortSignal,
 ): Generator<GzipMemberCheck> {
@@ -169,7 +169,7 @@ const toProblem = (error: unknown, where: string): ArchiveProblem => {
 /** The problems in the order of the members. */
 const runMemberChecks = async (
   members: Iterable<GzipMemberCheck>,
-  { backupManifest }: IndexedManifests,
+  { backupManifest }: IndexedManifestPair,
   progress: VerifyProgressListener,
   signal: AbortSignal,
 ) => {
@@ -201,7 +201,7 @@ export const verifyArchiveFiles = async (
   signal: AbortSignal,
   span = WHOLE_SPAN,
 ): Promise<readonly ArchiveProblem[]> => {
-  const archive = await loadBackupManifests(store, name, signal).catch((error: unknown) =>
+  const archive = await loadManifestPair(store, name, signal).catch((error: unknown) =>
     toProblem(error, toManifestFileName(name)),
   )
   if ('what' in archive) return [archive]
@@ -229,7 +229,7 @@ export const verifyArchiveFiles = async (
  */
 export const checkPartBoundaries = (
   store: BackupStoreReader,
-  archive: IndexedManifests,
+  archive: IndexedManifestPair,
   signal: AbortSignal,
 ): Promise<readonly ArchiveProblem[]> => {
   const members = listMemberChecks(store, archive, async () => [], signal)
@@ -242,7 +242,7 @@ export const checkPartBoundaries = (
  */
 export const checkArchiveCrcs = (
   store: BackupStoreReader,
-  archive: IndexedManifests,
+  archive: IndexedManifestPair,
   progress: VerifyProgressListener,
   signal: AbortSignal,
 ) => {

@@ -28,7 +28,7 @@ import { applyColours, sanitiseText, type Terminal } from '../terminal.ts'
 const REMOVED_GUARDS = ['G3', 'G4']
 
 /** `orders:0-2,5` becomes orders-0, orders-1, orders-2, orders-5; `all` stays `all`. Throws `usageError`. */
-export const parseAcceptedLoss = (text: string): readonly string[] => {
+export const parseAcceptLossFlag = (text: string): readonly string[] => {
   const names = text === ALL_PARTITIONS ? [text] : parsePartitionRanges(text)
   if (names !== null) return names
   throw usageError(
@@ -47,7 +47,7 @@ export const parseGrants = ({
 }: ApprovalInvocation): ApprovalGrants => ({
   allow,
   confirm: confirm ?? null,
-  acceptLoss: acceptLoss.flatMap(parseAcceptedLoss),
+  acceptLoss: acceptLoss.flatMap(parseAcceptLossFlag),
 })
 
 /**

@@ -84,7 +84,7 @@ export const findBackupStore = (invocation: Invocation): ChosenStore | null => {
 }
 
 /** The store of an earlier run, with today's configuration of stores. */
-export const chooseStoreAt = (invocation: Invocation, where: string): ChosenStore => {
+export const chooseStoreByLocation = (invocation: Invocation, where: string): ChosenStore => {
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)
@@ -203,7 +203,7 @@ export const createLazyArchiveSource = (
 ): ArchiveSource & { close(): Promise<void> } => {
   let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
   const openSource = async () => {
-    const chosen = chooseStoreAt(invocation, where)
+    const chosen = chooseStoreByLocation(invocation, where)
     const store = await openBackupStore(chosen, { create: false })
     return { store, source: await createArchiveSource(chosen, store) }
   }

@@ -409,7 +409,10 @@ const checkEmptyDisk = (
 export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   checkDisk(now, target, getDiskFitness(findBrokerNode(now, target.broker)))
 
-export const emptyDiskGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G2', check: checkDiskBeforeStart })
+export const noEmptyDiskLeaderGuard = <T extends BrokerTarget>(): Guard<T> => ({
+  name: 'G2',
+  check: checkDiskBeforeStart,
+})
 
 /**
  * If the platform restarts every stopped node, a stop is also a start: the disk must be fit, and must survive the stop.

@@ -58,7 +58,10 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
  * OWNER: operators such as Strimzi and Confluent for Kubernetes have their own way to do this, and kdr does not compete
  * with them. Argo CD, Flux and Helm restore declared values (replicas, templates), but a restart does not change those.
  */
-export const unmanagedNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({ name: 'OWNER', check: checkOwner })
+export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
+  name: 'OWNER',
+  check: checkOwner,
+})
 
 const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
   const node = findTargetNode(now, target)
@@ -134,7 +137,7 @@ const listTargetNodes = (now: Survey, { members: nodes }: StatefulSetNodesTarget
   nodes.flatMap((name) => findNodeByName(now, name) ?? [])
 
 /** OWNER of a StatefulSet: a tool that manages it would restore it, or fail at its next apply. */
-export const unmanagedStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
+export const noToolManagesStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
   name: 'OWNER',
   check: (now, target) =>
     compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),

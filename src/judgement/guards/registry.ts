@@ -76,7 +76,7 @@ export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T>
 })
 
 /** MEMORY: schemas that exist only in the memory of an instance are lost with it, unless a manifest has them. */
-export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(
+export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
   manifest: () => readonly SchemaKey[],
 ): Guard<T> => ({
   name: 'MEMORY',
@@ -107,7 +107,7 @@ export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(
  * EMPTY: kdr restores only into a registry that has no other schemas than the manifest. Confluent's registry answers
  * 42205 otherwise, and kdr never forces it.
  */
-export const unexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
+export const noUnexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
   name: 'EMPTY',
   check: (now) => {
     const stored = getRegistryView(now)?.stored

@@ -24,13 +24,13 @@ import {
   checkNotSurvivor,
   checkUncleanKnown,
   checkUncleanOff,
-  emptyDiskGuard,
   getDiskFitness,
   hasQuorumRole,
   labelBroker,
   minIsrGuard,
+  noEmptyDiskLeaderGuard,
 } from './partitions.ts'
-import { canRestartGuard, disruptionBudgetGuard, unmanagedNodeGuard } from './platform.ts'
+import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from './platform.ts'
 
 // G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is
 // lost. A combined node of that quorum still starts, because it brings the quorum back.
@@ -142,7 +142,7 @@ const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefu
   findBrokerNode(now, target.broker)?.revives === 'always' ? checkUncleanKnown(now, target) : null
 
 const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Guard<T>[] => [
-  unmanagedNodeGuard(),
+  noToolManagesNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
   restart,
@@ -182,10 +182,10 @@ const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal 
 }
 
 const buildStartGuards = <T extends BrokerTarget>(checkUnclean: Guard<T>['check']): readonly Guard<T>[] => [
-  unmanagedNodeGuard(),
+  noToolManagesNodeGuard(),
   { name: 'G1', check: checkNotServing },
   { name: 'UNCLEAN', check: checkUnclean },
-  emptyDiskGuard(),
+  noEmptyDiskLeaderGuard(),
   { name: 'G2', check: checkCoStartedBrokers },
   { name: 'G5', check: checkQuorumBeforeStart },
 ]
@@ -405,14 +405,14 @@ const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardT
 }
 
 export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
-  unmanagedNodeGuard(),
+  noToolManagesNodeGuard(),
   { name: 'CLUSTER', check: checkSameCluster },
   { name: 'G2', check: checkQuorumNodeStart },
   { name: 'G2', check: checkCombinedNodeStart },
 ]
 
 export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
-  unmanagedNodeGuard(),
+  noToolManagesNodeGuard(),
   disruptionBudgetGuard(),
   canRestartGuard(),
   { name: 'CLUSTER', check: checkSameCluster },

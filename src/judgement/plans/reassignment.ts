@@ -11,6 +11,7 @@ import {
 import {
   findBrokerById,
   findBrokerNode,
+  listPartitionRows,
   listSurveyedBrokerIds,
   type Survey,
   type SurveyedBroker,
@@ -19,7 +20,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PartitionSize } from '../../ports/platform.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../brokers/classify-failure.ts'
 import { isBrokerUp } from '../brokers/status.ts'
-import { isMeasured, listLogDirSizes, listPartitionRows, listVolumeSizes } from '../survey-views.ts'
+import { isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 
 // Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan
 // respects racks, and never leaves fewer replicas than min.insync.replicas needs.

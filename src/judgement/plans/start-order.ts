@@ -8,14 +8,13 @@ import {
   listElectableReplicas,
   type PartitionRow,
 } from '../../model/partitions.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
 import { isBrokerUp } from '../brokers/status.ts'
 import { joinNames, joinTruncated } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
-import { listPartitionRows } from '../survey-views.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
 // How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from

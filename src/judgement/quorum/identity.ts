@@ -4,7 +4,7 @@ import { METADATA_LOG_DIR } from '../../model/disks.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
-import { countConfiguredVotes, isFollowingLeader, type KraftView, type ZooKeeperView } from '../../model/quorum.ts'
+import { countConfiguredVoters, isFollowingLeader, type KraftView, type ZooKeeperView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
@@ -216,7 +216,7 @@ export const findForeignEnsemble = (now: Survey): ForeignEnsemble | null => {
 /** The number of votes, from the quorum itself or else from the configuration of its nodes; null: not known. */
 const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): number | null => {
   const reported = view.kind === 'kraft' ? view.voters : view.votes
-  if (reported?.known !== true) return view.kind === 'kraft' ? countConfiguredVotes(nodes, 'kraft') : null
+  if (reported?.known !== true) return view.kind === 'kraft' ? countConfiguredVoters(nodes, 'kraft') : null
   return typeof reported.value === 'number' ? reported.value : reported.value.length
 }
 

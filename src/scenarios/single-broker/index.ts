@@ -9,8 +9,8 @@ import {
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
-import { listPartitionRows } from '../../judgement/survey-views.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
+import { listPartitionRows } from '../../model/survey.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'

@@ -22,7 +22,7 @@ import {
   handOverLostQuorum,
   identifyFailedQuorum,
   listEmptyQuorumNodes,
-  listSurvivingNodes,
+  listFailedNodesWithData,
   type QuorumStepInputs,
   sortNodesForStart,
 } from '../../steps/quorum/failed-quorum.ts'
@@ -37,7 +37,7 @@ import {
 } from '../../steps/quorum/snapshot.ts'
 import { planClusterStop, stopEachBroker, stopEmptyZooKeepers } from '../../steps/quorum/stop-cluster.ts'
 import { clearForeignZooKeeperNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
-import { transferOrphanedVotes } from '../../steps/quorum/votes.ts'
+import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
@@ -66,7 +66,7 @@ const repairAllNodes = (id: string, from: QuorumStepInputs): readonly RunbookPar
     `${id}-with-data`,
     'each node with its data: reconnect, stop what is frozen, start, wait',
     from,
-    listSurvivingNodes,
+    listFailedNodesWithData,
   ),
   repairEachNode(
     `${id}-empty`,
@@ -150,7 +150,7 @@ const repairQuorum = (
             '4b-survivors',
             'each node with its data: reconnect, stop what is frozen, start, wait',
             from,
-            listSurvivingNodes,
+            listFailedNodesWithData,
           ),
           running,
           repairEachNode(
@@ -228,7 +228,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
       'Bring the quorum back; the brokers stay up',
       repairing,
       repairExitedNodes(from),
-      ...transferOrphanedVotes(from),
+      ...replaceVotersOfLostDisks(from),
       waitForQuorum(from),
     ),
     phase(

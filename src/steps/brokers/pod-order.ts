@@ -3,7 +3,7 @@
 // recreates the StatefulSet without touching its pods, and restores the policy at the end.
 import { act, type Decision, decide, type Guard, type GuardRefusal, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { claimRetentionGuard, unmanagedStatefulSetGuard } from '../../judgement/guards/platform.ts'
+import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
@@ -161,7 +161,7 @@ const buildPolicyChangeStep = (
     effect: 'delete',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(5), deadline: minutes(5) },
-    guards: [unmanagedStatefulSetGuard(), claimRetentionGuard(), missingPodsFitGuard(disks), hasQuorumGuard()],
+    guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), missingPodsFitGuard(disks), hasQuorumGuard()],
     challenge: ({ sets }) => sets.map(({ name }) => name).join(','),
     resolve: async (world) => {
       if (order.value().blocked.length === 0) return { nothing: NO_POD_WAITS }

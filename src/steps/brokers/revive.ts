@@ -9,14 +9,13 @@ import {
   type RunbookPart,
   type Step,
 } from '../../engine/step.ts'
-import { getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
 import { type BrokerStartOrder, type PlannedBrokerStart, planStartOrder } from '../../judgement/plans/start-order.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { isBrokerUp } from '../nodes.ts'
 import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import {

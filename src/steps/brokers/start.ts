@@ -3,7 +3,7 @@
 import { omitUndefined } from '../../collections.ts'
 import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
@@ -16,7 +16,6 @@ import {
   buildStartStep,
   getNodeState,
   isAutoRestarting,
-  isBrokerUp,
   type NodeTarget,
   observeNode,
   unknownNodeState,

@@ -3,7 +3,7 @@
 import { compact } from '../../collections.ts'
 import { type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, hasQuorum } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
@@ -12,7 +12,7 @@ import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { projectBroker, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
-import { buildStopStep, getNodeState, isBrokerUp, type NodeTarget, observeNode, withNodeStopped } from '../nodes.ts'
+import { buildStopStep, getNodeState, type NodeTarget, observeNode, withNodeStopped } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { describeBrokerMove, type FailedBrokerInputs, hasNewIncarnation } from './failed-broker.ts'
 

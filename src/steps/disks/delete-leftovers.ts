@@ -9,9 +9,9 @@ import {
   getDiskSpaceStatus,
   isServingWithoutLogDir,
 } from '../../judgement/brokers/classify-failure.ts'
-import { isOutOfService } from '../../judgement/brokers/status.ts'
+import { isBrokerUp, isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { known } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -20,7 +20,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectBroker } from '../../survey/projection.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
 import type { FailedBroker, FailedBrokerInputs } from '../brokers/failed-broker.ts'
-import { getNodeState, isBrokerUp, withNodeStopped, withVolumesChanged } from '../nodes.ts'
+import { getNodeState, withNodeStopped, withVolumesChanged } from '../nodes.ts'
 import { surveyUntil } from '../polling.ts'
 import { type LeftoverDeletion, type MeasuredDiskInputs, readBoundClaims, readNodeDiskUsage } from './measure.ts'
 
@@ -144,7 +144,7 @@ export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDel
     recheckOnResume: true,
     aspects: ['members'],
     budget: { expected: seconds(10), deadline: minutes(30) },
-    guards: [unmanagedNodeGuard(), brokerStoppedGuard],
+    guards: [noToolManagesNodeGuard(), brokerStoppedGuard],
     challenge: ({ member }) => member,
     resolve: async (world) => {
       const { broker, member: name } = from.value()

@@ -6,7 +6,7 @@ import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
   findOverfullDisks,
   formatReplicaMove,
@@ -99,7 +99,7 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
     recheckOnResume: true,
     aspects: ['members'],
     budget: { expected: minutes(2), deadline: minutes(10) },
-    guards: [unmanagedNodeGuard()],
+    guards: [noToolManagesNodeGuard()],
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member } = from.value()

@@ -8,6 +8,7 @@ import {
   getDiskSpaceStatus,
   isServingWithoutLogDir,
 } from '../../judgement/brokers/classify-failure.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isDiskFull } from '../../model/disks.ts'
@@ -19,7 +20,7 @@ import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/pla
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
 import type { FailedBrokerInputs } from '../brokers/failed-broker.ts'
-import { isBrokerUp, listNodeVolumes } from '../nodes.ts'
+import { listNodeVolumes } from '../nodes.ts'
 import { formatAlterConfigCommand } from '../partitions/tool-commands.ts'
 import { callWithin } from '../polling.ts'
 

@@ -2,13 +2,13 @@
 // and records that only other replicas have are deleted (KIP-106).
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
 import { listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { isProjected, projectUncleanOff, projectUnknownUncleanOff } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { isBrokerUp } from '../nodes.ts'
 
 const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 

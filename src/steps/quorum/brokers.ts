@@ -10,7 +10,7 @@ import {
   type StepProgress,
   type StepResolution,
 } from '../../engine/step.ts'
-import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, hasQuorum, isBrokerUp, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
@@ -37,7 +37,6 @@ import {
   buildStartStep,
   getNodeState,
   isAutoRestarting,
-  isBrokerUp,
   observeNode,
   unknownNodeState,
   withNodeRunning,

@@ -10,7 +10,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
 import { getNodeState } from '../nodes.ts'
-import { listSurvivingNodes, type QuorumStepInputs } from './failed-quorum.ts'
+import { listFailedNodesWithData, type QuorumStepInputs } from './failed-quorum.ts'
 
 const FOUR_LETTER_WORDS = ['srvr', 'mntr'] as const
 
@@ -114,7 +114,7 @@ const summarizeCopies = ({ files, left }: SurvivorCopies): string => {
 }
 
 export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorCopies> => {
-  const nodes = () => listSurvivingNodes(from.value())
+  const nodes = () => listFailedNodesWithData(from.value())
   return decide<SurvivorCopies>({
     id: 'copy-survivor',
     title: 'Copy the data of the surviving node',

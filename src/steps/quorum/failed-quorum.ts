@@ -33,7 +33,7 @@ interface FailedQuorum {
 export type QuorumStepInputs = { readonly from: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
 
 /** Nodes with their data, or whose disks could not be read yet. Empty before the decision. */
-export const listSurvivingNodes = (quorum: FailedQuorum | null): readonly string[] =>
+export const listFailedNodesWithData = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk }) => disk !== 'blank').map(({ name }) => name)
 /** Combined nodes that lack records come last. */
 export const sortNodesForStart = ({ disks }: QuorumStepInputs, names: readonly string[]): readonly string[] =>

@@ -4,7 +4,7 @@
 import { act, type Decision, type Step, type StepResolution } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { claimRetentionGuard, unmanagedStatefulSetGuard } from '../../judgement/guards/platform.ts'
+import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
@@ -106,7 +106,7 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
     effect: 'stop',
     aspects: ['members', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(30) },
-    guards: [unmanagedStatefulSetGuard(), claimRetentionGuard(), quorumLostGuard()],
+    guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), quorumLostGuard()],
     challenge: ({ sets, running }) => (sets.length > 0 ? sets : running).map(({ name }) => name).join(','),
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveScaleDown(now, found.value())),
     preview: (target) => ({

@@ -4,7 +4,7 @@ import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { findClusterMismatch, findForeignDisk } from '../../judgement/quorum/identity.ts'
 import {
   buildOrdinalConstraint,
@@ -284,7 +284,7 @@ export const installZkSnapshot = (
     effect: 'change',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(10), deadline: minutes(10) },
-    guards: [unmanagedNodeGuard(), allNodesStoppedGuard, allDisksBlankGuard],
+    guards: [noToolManagesNodeGuard(), allNodesStoppedGuard, allDisksBlankGuard],
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {
         if (snapshot === null) return NO_SNAPSHOT_GIVEN

@@ -11,7 +11,7 @@ import {
   type StepResolution,
 } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
@@ -95,7 +95,7 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
     why: 'While kdr replaces the metadata, no broker may register, and no ZooKeeper node may elect a leader.',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
-    guards: [unmanagedNodeGuard(), quorumLostGuard()],
+    guards: [noToolManagesNodeGuard(), quorumLostGuard()],
     stop: FORCED_STOP_OPTIONS,
     resolve: async (world) => {
       const now = await world.survey()

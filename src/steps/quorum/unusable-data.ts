@@ -11,7 +11,7 @@ import {
 } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
@@ -31,7 +31,12 @@ import {
   withVolumesChanged,
 } from '../nodes.ts'
 import { callWithin, surveyUntil } from '../polling.ts'
-import { listSurvivingNodes, QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import {
+  listFailedNodesWithData,
+  QUORUM_ASPECTS,
+  type QuorumStepInputs,
+  resolveFromQuorumSurvey,
+} from './failed-quorum.ts'
 import {
   findQuorumNode,
   type QuorumNodeInputs,
@@ -202,7 +207,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
     id: 'exited-members',
     title: 'each node that exited again: find out why, repair it, start it',
     items: (now) =>
-      listSurvivingNodes(inputs.from.valueOrNull())
+      listFailedNodesWithData(inputs.from.valueOrNull())
         .filter((member) => hasExited(now, { ...inputs, member }))
         .sort((a, b) => Number(isLateNode(inputs, b)) - Number(isLateNode(inputs, a)))
         .map((member) => ({ key: member, title: member, parts: repairExitedNode({ ...inputs, member }) })),
@@ -253,7 +258,7 @@ const stopForeignNode = (name: string): Step =>
     why: 'It serves a tree without the topics and users of this cluster. kdr replaces its data with the copy.',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(10), deadline: minutes(5) },
-    guards: [unmanagedNodeGuard(), foreignEnsembleGuard],
+    guards: [noToolManagesNodeGuard(), foreignEnsembleGuard],
     stop: FORCED_STOP_OPTIONS,
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveRunningNode(now, name)),
     describe: ({ member }) => ({
@@ -278,7 +283,7 @@ const moveForeignDataAside = (name: string): Step =>
     effect: 'delete',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(5) },
-    guards: [unmanagedNodeGuard(), nodeStoppedGuard],
+    guards: [noToolManagesNodeGuard(), nodeStoppedGuard],
     challenge: ({ member }) => member,
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {

@@ -11,7 +11,7 @@ import {
   type StepResolution,
 } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
@@ -127,7 +127,7 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
   },
 }
 
-export const transferVote = (vote: VoteTransfer): Step =>
+export const replaceKraftVoter = (vote: VoteTransfer): Step =>
   act<VoteTransfer>({
     id: 'move-vote',
     title: 'Give the vote of the lost disk to the new one',
@@ -137,7 +137,7 @@ export const transferVote = (vote: VoteTransfer): Step =>
     effect: 'change',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(3) },
-    guards: [unmanagedNodeGuard(), otherVotersActiveGuard],
+    guards: [noToolManagesNodeGuard(), otherVotersActiveGuard],
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveVote(now, vote)),
     preview: ({ member, id, gone, fresh }, commands) => ({
       sentence: `remove the vote of the old disk of ${member} (${gone}), and add its new disk (${fresh})`,
@@ -187,7 +187,7 @@ export const transferVote = (vote: VoteTransfer): Step =>
   })
 
 /** This needs a quorum: without one no controller has a vote. */
-export const transferOrphanedVotes = (inputs: QuorumStepInputs): readonly RunbookPart[] => {
+export const replaceVotersOfLostDisks = (inputs: QuorumStepInputs): readonly RunbookPart[] => {
   const found = findOrphanedVotes(inputs)
   const each = forEach({
     id: 'moved-votes',
@@ -196,7 +196,7 @@ export const transferOrphanedVotes = (inputs: QuorumStepInputs): readonly Runboo
       (found.valueOrNull()?.votes ?? []).map((vote) => ({
         key: vote.member,
         title: vote.member,
-        parts: [transferVote(vote)],
+        parts: [replaceKraftVoter(vote)],
       })),
   })
   return [found.step, each]

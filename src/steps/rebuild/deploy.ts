@@ -1,6 +1,7 @@
 // Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record
 // through each.
 import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
@@ -10,7 +11,6 @@ import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { isBrokerUp } from '../nodes.ts'
 
 interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
   readonly changes: readonly string[]

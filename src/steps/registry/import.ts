@@ -3,7 +3,7 @@
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
-import { registryDependencyGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
+import { noUnexpectedSchemasGuard, registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import {
@@ -80,7 +80,7 @@ const enterImportMode = (incident: RegistryDecision): Step =>
       'The registry accepts versions with their old ids only in this mode, ' +
       'and enters the mode only while it is empty. kdr never forces it.',
     change: 'clients cannot register schemas until the import is finished',
-    guards: [registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
+    guards: [registryDependencyGuard(), noUnexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
       if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
       const now = await world.survey()
@@ -206,7 +206,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
     effect: 'change',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(30), deadline: minutes(15) },
-    guards: [registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
+    guards: [registryDependencyGuard(), noUnexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
       if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
       const url = findAnsweringUrl(await world.survey())

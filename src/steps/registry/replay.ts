@@ -2,11 +2,11 @@
 // `_schemas`. Subjects, versions, ids and deletions come back exactly as they were.
 import { inChunksBySize } from '../../collections.ts'
 import { act, type ForEachPart, forEach, type RunbookPart, type Step } from '../../engine/step.ts'
-import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
+  noUnexpectedSchemasGuard,
   registryDependencyGuard,
   registryStoppedGuard,
-  unexpectedSchemasGuard,
 } from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
 import { filterNodesByRole } from '../../model/node.ts'
@@ -45,7 +45,7 @@ const stopInstance = (name: string, incident: RegistryDecision): Step =>
     why: 'A registry that runs while kdr writes its topic would keep its old schemas in memory.',
     aspects: ['members'],
     budget: { expected: seconds(5), deadline: minutes(2) },
-    guards: [unmanagedNodeGuard(), registryDependencyGuard()],
+    guards: [noToolManagesNodeGuard(), registryDependencyGuard()],
     stop: { grace: REGISTRY_STOP_GRACE_MS },
     resolve: async (world) => {
       const now = await world.survey()
@@ -109,7 +109,7 @@ const replayRecords = (incident: RegistryDecision): Step =>
     effect: 'change',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(10), deadline: minutes(10) },
-    guards: [registryStoppedGuard(), registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
+    guards: [registryStoppedGuard(), registryDependencyGuard(), noUnexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
       if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
       const view = getRegistryView(await world.survey())
@@ -149,7 +149,7 @@ const startInstance = (name: string): Step =>
     title: `Start ${name}`,
     why: 'The registry reads its topic from the beginning and serves the schemas in it.',
     budget: { expected: seconds(15), deadline: minutes(4) },
-    guards: [unmanagedNodeGuard(), registryDependencyGuard()],
+    guards: [noToolManagesNodeGuard(), registryDependencyGuard()],
     resolve: async (world) => {
       const uid = findNodeByName(await world.survey(), name)?.uid
       if (uid?.known !== true) return { unknown: `${name} could not be read` }

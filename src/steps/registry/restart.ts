@@ -9,9 +9,9 @@ import {
   type StepProgress,
   type WriteStep,
 } from '../../engine/step.ts'
-import { disruptionBudgetGuard, unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
+import { disruptionBudgetGuard, noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
-  inMemorySchemasGuard,
+  noMemoryOnlySchemasGuard,
   registryDependencyGuard,
   registryReadsGuard,
   uniqueUrlsGuard,
@@ -232,12 +232,12 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
     why: 'kdr restarts only instances that do not work, one at a time. The others still serve reads.',
     budget: { expected: seconds(20), deadline: minutes(4) },
     guards: [
-      unmanagedNodeGuard(),
+      noToolManagesNodeGuard(),
       disruptionBudgetGuard(),
       registryDependencyGuard(),
       uniqueUrlsGuard(),
       registryReadsGuard(),
-      inMemorySchemasGuard(() => incident.value().safe),
+      noMemoryOnlySchemasGuard(() => incident.value().safe),
     ],
     resolve: async (world) => {
       const need = listNeededRestarts(await world.survey(), incident).find(({ member }) => member.name === name)

@@ -26,10 +26,10 @@ import {
   restoresData,
 } from './context.ts'
 
-type GroupOffsets = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
+type GroupOffsetsToRestore = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
 
 export interface GroupRestorePlan {
-  readonly groups: GroupOffsets
+  readonly groups: GroupOffsetsToRestore
   readonly notRestored: readonly NotRestoredItem[]
   /** Groups that kdr left unchanged and that are behind their offset in the backup. */
   readonly behind: readonly string[]
@@ -145,7 +145,7 @@ const resolveGroupPlan = async (
     })
   }
   const recreated = new Set(topics.filter(({ was }) => was !== 'there').map(({ target }) => target))
-  const restored: GroupOffsets[number][] = []
+  const restored: GroupOffsetsToRestore[number][] = []
   const notRestored: NotRestoredItem[] = lost.map((group) => ({
     what: `group ${group}`,
     why: 'the backup lists the group without an offset',
@@ -193,12 +193,12 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
 const listUncommittedGroups = (now: Survey, { groups }: GroupRestorePlan): readonly string[] | null => {
   const existing = getAccessPart(now, 'groups')
   if (!existing.known) return null
-  const lacks = ({ group, offsets }: GroupOffsets[number]) =>
+  const lacks = ({ group, offsets }: GroupOffsetsToRestore[number]) =>
     offsets.some((offset) => existing.value.get(group)?.offsets.get(offset)?.offset !== offset.offset)
   return groups.filter(lacks).map(({ group }) => group)
 }
 
-const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly string[]): GroupOffsets => {
+const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly string[]): GroupOffsetsToRestore => {
   const selected = new Set(names)
   return groups.filter(({ group }) => selected.has(group))
 }
@@ -259,7 +259,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
 // error. Kafka accepts new offsets only for a group without running consumers. A running group has already moved to the
 // offset where it reads.
 
-const findGroupsBeyondLogEnd = (now: Survey): GroupOffsets | null => {
+const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
   const groups = getAccessPart(now, 'groups')
   if (!groups.known || !now.contents.known) return null
   const contents = now.contents.value
@@ -275,7 +275,7 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsets | null => {
 }
 
 export const repairGroupOffsets = (): Step =>
-  act<{ readonly groups: GroupOffsets }>({
+  act<{ readonly groups: GroupOffsetsToRestore }>({
     id: 'repair-offsets',
     title: 'Reset consumer groups that are beyond the log end offset',
     why: 'They would skip every new record up to their old offset, without an error.',

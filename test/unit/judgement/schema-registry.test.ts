@@ -2,11 +2,11 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import {
-  inMemorySchemasGuard,
+  noMemoryOnlySchemasGuard,
+  noUnexpectedSchemasGuard,
   registryDependencyGuard,
   registryReadsGuard,
   registryStoppedGuard,
-  unexpectedSchemasGuard,
   uniqueUrlsGuard,
 } from '../../../src/judgement/guards/registry.ts'
 import {
@@ -199,19 +199,21 @@ describe('guards', () => {
 
   it('keep what only memory holds, unless a manifest has it', () => {
     const empty = makeRegistrySurvey({ stored: asKnown({ records: 0, keys: [], configs: {}, modes: {} }) })
-    expect(inMemorySchemasGuard(() => []).check(empty, target)).toMatchObject({
+    expect(noMemoryOnlySchemasGuard(() => []).check(empty, target)).toMatchObject({
       guard: 'MEMORY',
       force: null,
       protects: expect.arrayContaining(['orders-value 1 (id 7)']),
     })
-    expect(inMemorySchemasGuard(() => SCHEMA_KEYS).check(empty, target)).toBeNull()
-    expect(inMemorySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target)).toMatchObject({
+    expect(noMemoryOnlySchemasGuard(() => SCHEMA_KEYS).check(empty, target)).toBeNull()
+    expect(
+      noMemoryOnlySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target),
+    ).toMatchObject({
       lacksData: true,
     })
   })
 
   it('restore over nothing that the manifest does not have', () => {
-    const check = unexpectedSchemasGuard(() => SCHEMA_KEYS).check
+    const check = noUnexpectedSchemasGuard(() => SCHEMA_KEYS).check
     expect(check(makeRegistrySurvey(), {})).toBeNull()
     const foreign = makeRegistrySurvey({
       stored: asKnown({ records: 1, keys: [makeSchemaKey('other', 1, 7)], configs: {}, modes: {} }),
@@ -286,7 +288,7 @@ describe('properties', () => {
         })
         const names = (list: readonly SchemaKey[]) =>
           new Set(list.map(({ subject, version, id }) => `${subject} ${version} ${id}`))
-        const refused = unexpectedSchemasGuard(() => wanted).check(survey, {}) !== null
+        const refused = noUnexpectedSchemasGuard(() => wanted).check(survey, {}) !== null
         const alien = [...names(stored)].some((name) => !names(wanted).has(name))
         if (alien) expect(refused).toBe(true)
         if (subtractSchemas(stored, wanted).length === 0) expect(refused).toBe(false)

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
-import { DEFAULT_REGISTRY_SURVEY, readRegistryView } from '../../../src/survey/schema-registry.ts'
+import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from '../../../src/survey/schema-registry.ts'
 import { asKnown, makeHealthySurvey, makeNode } from '../../helpers/survey.ts'
 
 const clock = { deadline: (_: number, outer: AbortSignal) => outer } as never
@@ -37,7 +37,7 @@ const look = async (
   )
   const stage = { clock, surveySignal: new AbortController().signal, timeout: 1000, readsSchemas: false }
   const found = await readRegistryView(
-    { ...stage, ports, settings: { ...DEFAULT_REGISTRY_SURVEY, urls } },
+    { ...stage, ports, settings: { ...DEFAULT_REGISTRY_SURVEY_SETTINGS, urls } },
     asKnown(members),
   )
   if (!found.known || found.value === null) throw new Error('no registry was seen')

@@ -11,7 +11,7 @@ import { KIB, MIB, type Millis } from '../../../units.ts'
 import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
 
 /** How a connection ended. `clean`: the other side closed it after it had sent everything. */
-export interface ChannelsEnd {
+export interface ChannelCloseReason {
   readonly clean: boolean
   readonly why: string
 }
@@ -19,7 +19,7 @@ export interface ChannelsEnd {
 export interface ChannelListener {
   data(channel: number, chunk: Buffer): void
   /** Called once, as the last call. */
-  ended(ending: ChannelsEnd): void
+  ended(ending: ChannelCloseReason): void
 }
 
 export interface PodChannels {
@@ -182,7 +182,7 @@ export const openPodChannels = async (
 // of a tunnel, because kdr knows only after a lookup whether the cluster has such a name.
 
 /** A host outside the cluster. */
-export interface ExternalAddress {
+export interface OutOfClusterAddress {
   readonly host: string
   readonly port: number
 }
@@ -192,7 +192,7 @@ export interface ExternalAddress {
  * opening.
  */
 export const openDirectChannel = async (
-  { host, port }: ExternalAddress,
+  { host, port }: OutOfClusterAddress,
   channel: number,
   listener: ChannelListener,
   signal: AbortSignal,

@@ -87,7 +87,7 @@ const DEFAULT_CLUSTER_DOMAIN = '.cluster.local'
  * Where the cluster has another domain (kubelet, --cluster-domain), the pod's own resolv.conf completes the shorter
  * name.
  */
-export const withDomainFallback =
+export const withRetryWithoutClusterDomain =
   (resolve: LookupFunction): LookupFunction =>
   (host, options, done) =>
     resolve(host, options, (error, ...found) => {
@@ -96,7 +96,7 @@ export const withDomainFallback =
     })
 
 const dialInCluster = (host: string, port: number): Duplex => {
-  const socket = connect({ host, port, lookup: withDomainFallback(lookup as LookupFunction) })
+  const socket = connect({ host, port, lookup: withRetryWithoutClusterDomain(lookup as LookupFunction) })
   socket.setNoDelay(true)
   return socket
 }

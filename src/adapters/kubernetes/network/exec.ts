@@ -7,7 +7,7 @@ import type { ExecResult } from '../../../ports/platform.ts'
 import { KIB, MIB } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { kubeOutcomeUnknownError } from '../retry.ts'
-import { type ChannelListener, type ChannelsEnd, openPodChannels, type PodChannels } from './channels.ts'
+import { type ChannelCloseReason, type ChannelListener, openPodChannels, type PodChannels } from './channels.ts'
 
 const STDIN_CHANNEL = 0
 const STDOUT_CHANNEL = 1
@@ -74,7 +74,7 @@ const collectOutput = (pod: string) => {
   let length = 0
   const bytes = (channel: number) => Buffer.concat(parts[channel] ?? [])
   let listener!: ChannelListener
-  const end = new Promise<ChannelsEnd>((ended, fail) => {
+  const end = new Promise<ChannelCloseReason>((ended, fail) => {
     const data = (channel: number, chunk: Buffer): void => {
       parts[channel]?.push(chunk)
       length += chunk.length

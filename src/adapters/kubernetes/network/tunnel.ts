@@ -5,9 +5,9 @@ import { errorMessage } from '../../../errors.ts'
 import { KIB, type Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import {
+  type ChannelCloseReason,
   type ChannelListener,
-  type ChannelsEnd,
-  type ExternalAddress,
+  type OutOfClusterAddress,
   openDirectChannel,
   openPodChannels,
   type PodChannels,
@@ -90,7 +90,7 @@ export class PodTunnel extends Duplex {
   }
 
   /** Connects directly to a host outside the cluster; fails as net.Socket does. */
-  async connectDirect(target: ExternalAddress): Promise<void> {
+  async connectDirect(target: OutOfClusterAddress): Promise<void> {
     this.#skip = [0, 0]
     const listener = this.#createListener((text) =>
       tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'),
@@ -130,7 +130,7 @@ export class PodTunnel extends Duplex {
   }
 
   /** An orderly close is the pod's own end. Without one, the state of the other side is unknown. */
-  #ended({ clean, why }: ChannelsEnd, toError: (text: string) => Error): void {
+  #ended({ clean, why }: ChannelCloseReason, toError: (text: string) => Error): void {
     this.#closed = true
     if (this.destroyed) return
     if (this.#errorText !== '') this.destroy(toError(this.#errorText))

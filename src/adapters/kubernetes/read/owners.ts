@@ -7,7 +7,7 @@ import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
 import { toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
-import { getOrdinalRange, type RosterEntry } from './roster.ts'
+import { type ExpectedKubeNode, getOrdinalRange } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 /** Metadata of the pod, then of its controller, and so on. */
@@ -192,8 +192,8 @@ const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWor
   return { kind: 'ReplicaSet', name, version: '', replicas, ...UNORDERED_WORKLOAD }
 }
 
-export const getEntryWorkload = (
-  { pod, statefulSet, deployment }: RosterEntry,
+export const getKubeNodeWorkload = (
+  { pod, statefulSet, deployment }: ExpectedKubeNode,
   snapshot: KubeSnapshot,
 ): Known<NodeWorkload | null> => {
   const { pods, statefulSets, deployments } = snapshot
@@ -225,8 +225,8 @@ export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefine
 })
 
 /** null only if kdr could also read the pod's controller: Argo CD and Flux label the controller, not the pod. */
-export const findEntryManager = (
-  { name, pod, statefulSet, deployment }: RosterEntry,
+export const findKubeNodeManagingTool = (
+  { name, pod, statefulSet, deployment }: ExpectedKubeNode,
   snapshot: KubeSnapshot,
   namespace: string,
 ): Known<ManagingTool | null> => {
@@ -246,7 +246,7 @@ export const findEntryManager = (
 }
 
 /** The kubelet restarts a container in place; only a controller recreates a deleted pod. */
-export const getRevivalPolicy = ({ pod, absent }: RosterEntry): ClusterNode['revives'] => {
+export const getRevivalPolicy = ({ pod, absent }: ExpectedKubeNode): ClusterNode['revives'] => {
   if (absent !== null) return absent.reason === 'ScaledDown' ? 'never' : 'always'
   if (getControllerRef(pod?.metadata) !== undefined) return 'always'
   return pod?.spec?.restartPolicy === 'Never' ? 'never' : 'crashes'

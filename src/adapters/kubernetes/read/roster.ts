@@ -208,7 +208,7 @@ export const hasStatefulRole = (roles: readonly NodeRole[]): boolean =>
 // Lists all nodes that should exist: every pod with a role, and every ordinal of a StatefulSet without a
 // pod. Such a pod was not created yet, or the StatefulSet was scaled down and its volume claims remain.
 
-export interface RosterEntry {
+export interface ExpectedKubeNode {
   readonly name: string
   readonly roles: readonly NodeRole[]
   /** null: the pod does not exist, see `absent`. */
@@ -327,7 +327,7 @@ const toAbsentEntry = (
   roles: readonly NodeRole[],
   ordinal: number,
   absent: PodWaitReason,
-): RosterEntry => {
+): ExpectedKubeNode => {
   const name = `${statefulSet.metadata?.name}-${ordinal}`
   return { name, roles, pod: null, container: getTemplateContainer(statefulSet), statefulSet, deployment: null, absent }
 }
@@ -337,7 +337,7 @@ const listAbsentEntries = (
   { claims }: KubeSnapshot,
   pods: ReadonlyMap<string, V1Pod>,
   selectors: RoleSelectors,
-): RosterEntry[] => {
+): ExpectedKubeNode[] => {
   const roles = getTemplateRoles(statefulSet, selectors)
   if (roles.length === 0) return []
   const desired = listOrdinals(statefulSet)
@@ -362,9 +362,9 @@ const listAbsentEntries = (
  */
 const listScaledDownRegistry = (
   deployment: V1Deployment,
-  present: readonly RosterEntry[],
+  present: readonly ExpectedKubeNode[],
   selectors: RoleSelectors,
-): readonly RosterEntry[] => {
+): readonly ExpectedKubeNode[] => {
   const { metadata, spec } = deployment
   const roles = getTemplateRoles(deployment, selectors)
   const name = metadata?.name ?? ''
@@ -381,8 +381,11 @@ const listScaledDownRegistry = (
 }
 
 /** When no broker and no claim of one is left: the brokers that the StatefulSets were declared with. */
-const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: RoleSelectors): readonly RosterEntry[] =>
-  (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): RosterEntry[] => {
+const listLostBrokers = (
+  { statefulSets, claims }: KubeSnapshot,
+  selectors: RoleSelectors,
+): readonly ExpectedKubeNode[] =>
+  (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): ExpectedKubeNode[] => {
     const roles = getTemplateRoles(statefulSet, selectors)
     const declared = roles.includes('broker') ? listOrdinals(statefulSet, getDeclaredReplicas(statefulSet) ?? 0) : []
     return declared.map((ordinal) =>
@@ -391,9 +394,12 @@ const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: Role
   })
 
 /** Sorted by name. */
-export const buildRoster = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly RosterEntry[] => {
+export const listExpectedKubeNodes = (
+  snapshot: KubeSnapshot,
+  selectors: RoleSelectors,
+): readonly ExpectedKubeNode[] => {
   const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
-  const present = snapshot.pods.filter(isNodePod).flatMap((pod): RosterEntry[] => {
+  const present = snapshot.pods.filter(isNodePod).flatMap((pod): ExpectedKubeNode[] => {
     const roles = getRolesOfPod(pod, selectors)
     const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
     return roles.length === 0

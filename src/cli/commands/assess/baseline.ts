@@ -6,7 +6,7 @@ import { basename, join, resolve } from 'node:path'
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
 import { isLegacyArchive } from '../../../backup/legacy/read-legacy.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
-import { loadBackupManifests } from '../../../backup/read/read-archive.ts'
+import { loadManifestPair } from '../../../backup/read/read-archive.ts'
 import {
   canBelongToCluster,
   decodeSavedSurvey,
@@ -117,7 +117,7 @@ const readBackupBaseline = async (
       code: 'not-comparable',
       exit: 'unknown',
     })
-  const { manifest } = await loadBackupManifests(store, name, signal)
+  const { manifest } = await loadManifestPair(store, name, signal)
   return { kind: 'backup', name, survey: manifestToSavedSurvey(manifest, cluster) }
 }
 

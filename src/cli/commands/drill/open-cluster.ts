@@ -14,7 +14,7 @@ import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import { VERSION } from '../../../version.ts'
 import type { Invocation } from '../../invocation.ts'
-import { chooseBackupStore, chooseStoreAt, openBackupStore } from '../../wiring/backup-store.ts'
+import { chooseBackupStore, chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
 import { chooseNamedCluster, getLabsFolder } from '../../wiring/cluster-names.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
 import { describeProcessLabBlocker, getLabPaths, loadLabApi, openSimulatedWorld } from '../../wiring/labs.ts'
@@ -212,7 +212,7 @@ export const openDrillBackups = async (
 ): Promise<DrillBackups & { readonly source: ArchiveSource }> => {
   const folder = join(resolveStateDir(invocation.env), 'drills', cluster, 'backups')
   rmSync(folder, { recursive: true, force: true })
-  const own = await openBackupStore(chooseStoreAt(invocation, folder), { create: true })
+  const own = await openBackupStore(chooseStoreByLocation(invocation, folder), { create: true })
   const named = await openStoreFromFlag(invocation, cluster)
   const first = named ?? own
   const source: ArchiveSource = {

@@ -5,7 +5,7 @@ import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../../../backup/format/manifest.ts'
 import { findBrokenChainLink, scanBackupStore } from '../../../backup/read/catalog.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
-import { loadBackupManifests } from '../../../backup/read/read-archive.ts'
+import { loadManifestPair } from '../../../backup/read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
 import { KdrError, onCode, usageError } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
@@ -150,7 +150,7 @@ const readOwnManifest = (
   { name }: BackupCandidate,
   signal: AbortSignal,
 ): Promise<ArchiveManifest | undefined> =>
-  loadBackupManifests(store, name, signal).then(
+  loadManifestPair(store, name, signal).then(
     ({ manifest }) => manifest,
     onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)),
   )

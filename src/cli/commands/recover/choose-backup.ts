@@ -11,7 +11,7 @@ import { formatDuration, type Millis, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import {
   type ChosenStore,
-  chooseStoreAt,
+  chooseStoreByLocation,
   findBackupStore,
   loadDecryptionKeys,
   withStore,
@@ -309,7 +309,7 @@ export const withNextBestBackupHint = (
       return await source.open(name, progress, signal)
     } catch (error) {
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
-      const chosen = chooseStoreAt(invocation, backup.store)
+      const chosen = chooseStoreByLocation(invocation, backup.store)
       throw await withStore(chosen, async (store) => {
         const criteria = await buildBackupCriteria(invocation, world, chosen, {
           name,

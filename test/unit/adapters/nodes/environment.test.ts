@@ -85,6 +85,6 @@ describe('what the environment of a container says', () => {
     expect(
       listNodeDataPaths(env({ ZOO_DATA_DIR: '/data', ZOO_DATA_LOG_DIR: '/datalog' }), ['zookeeper']).configured,
     ).toEqual(['/data', '/datalog'])
-    expect(listNodeDataPaths(env({}), ['service'])).toEqual({ said: [], usual: [] })
+    expect(listNodeDataPaths(env({}), ['service'])).toEqual({ configured: [], defaults: [] })
   })
 })

@@ -1,7 +1,11 @@
 // Writes a lost manifest file again, byte by byte the same: for every kind of archive, but never for an incomplete one.
 import { describe, expect, it } from 'vitest'
 import { createArchiveEncrypter } from '../../../../src/backup/format/encryption.ts'
-import { readPartEnding, rebuildManifestFile, relistBackup } from '../../../../src/backup/read/unlisted-archives.ts'
+import {
+  readFinalManifestOfPart,
+  rebuildManifestFile,
+  relistBackup,
+} from '../../../../src/backup/read/unlisted-archives.ts'
 import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../helpers/sample-archive.ts'
@@ -86,7 +90,7 @@ it('an archive with a cut-off or damaged end is never treated as unfinished', as
   const whole = store.objects.get(name) ?? Buffer.alloc(0)
   const ending = (bytes: Buffer) => {
     store.objects.set(name, bytes)
-    return readPartEnding(store, { name, bytes: bytes.length, modified: 0 }, NO_ABORT)
+    return readFinalManifestOfPart(store, { name, bytes: bytes.length, modified: 0 }, NO_ABORT)
   }
   expect(await ending(whole)).toMatchObject({ manifest: { name: NAME } })
   for (let cut = 1; cut < 3000; cut += 7) expect(await ending(whole.subarray(0, -cut))).toBe('unclear')

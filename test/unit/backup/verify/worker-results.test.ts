@@ -2,7 +2,7 @@
 // result.
 import { beforeEach, describe, expect, it } from 'vitest'
 import { METADATA_ENTRY_PATHS } from '../../../../src/backup/format/layout.ts'
-import { loadBackupManifests } from '../../../../src/backup/read/read-archive.ts'
+import { loadManifestPair } from '../../../../src/backup/read/read-archive.ts'
 import {
   type BackupVerifyResult,
   mergeVerifyFindings,
@@ -92,7 +92,7 @@ describe('have the result of a single kdr', () => {
   })
 
   it('a list of groups that only some shares have read as a file', async () => {
-    const { index } = await loadBackupManifests(store, FULL, signal)
+    const { index } = await loadManifestPair(store, FULL, signal)
     flip(FULL, (index.find(METADATA_ENTRY_PATHS.groups)?.entry.offset ?? 0) + 30)
     const single = mergeVerifyFindings([await find('record', SINGLE_VERIFY_SHARD)], 'record')
     expect(single).toMatchObject({

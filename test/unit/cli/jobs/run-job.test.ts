@@ -15,9 +15,9 @@ import { KdrError } from '../../../../src/errors.ts'
 import type { JobRunner } from '../../../../src/ports/workers.ts'
 
 const never = new AbortController().signal
-const errand = { words: ['backup', 'create'], hear: () => null, note: () => {} } as unknown as JobTask<string>
+const task = { commandPath: ['backup', 'create'], onMessage: () => null, note: () => {} } as unknown as JobTask<string>
 const followed = (runner: JobRunner['follow']) =>
-  followJobToResult({ follow: runner }, 'job', errand, 'kdr … --follow job', never)
+  followJobToResult({ follow: runner }, 'job', task, 'kdr … --follow job', never)
 
 it('a kdr that may no longer look says nothing about the Job', async () => {
   const forbidden = new KdrError('cannot list pods: the API server does not accept the credentials', {
@@ -43,7 +43,7 @@ it('a Job that cannot begin has ended, and so has one whose worker gave up', asy
 
 it('follows no Job that does something else, because it removes a Job at its end', async () => {
   const invocation = { options: { follow: 'nightly-etl' }, interruption: { signal: never } } as unknown as Invocation
-  await expect(runInClusterJob(invocation, errand)).rejects.toMatchObject({
+  await expect(runInClusterJob(invocation, task)).rejects.toMatchObject({
     exit: 'usage',
     message: 'nightly-etl is no Job of kdr backup create',
   })
@@ -77,7 +77,7 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
   } as unknown as KdrPodSettings
   const notes: string[] = []
   const working: JobTask<string> = {
-    ...errand,
+    ...task,
     args: [],
     workers: 2,
     needsCluster: true,

@@ -1,16 +1,16 @@
 import { expect, it } from 'vitest'
-import { parseAcceptedLoss } from '../../../../src/cli/run/approval.ts'
+import { parseAcceptLossFlag } from '../../../../src/cli/run/approval.ts'
 import { findNearestWord } from '../../../../src/config/suggest.ts'
 
 it('names every partition of an accepted loss', () => {
-  expect(parseAcceptedLoss('orders:0-2,5')).toEqual(['orders-0', 'orders-1', 'orders-2', 'orders-5'])
-  expect(parseAcceptedLoss('a.b_c-d:7')).toEqual(['a.b_c-d-7'])
+  expect(parseAcceptLossFlag('orders:0-2,5')).toEqual(['orders-0', 'orders-1', 'orders-2', 'orders-5'])
+  expect(parseAcceptLossFlag('a.b_c-d:7')).toEqual(['a.b_c-d-7'])
 })
 
 it.each(['orders', ':1', 'orders:', 'orders:1-', 'orders:*', 'orders:2-1', 'or ders:1', 'orders:1,,2'])(
   'rejects %j as partitions',
   (text) => {
-    expect(() => parseAcceptedLoss(text)).toThrow('does not name partitions')
+    expect(() => parseAcceptLossFlag(text)).toThrow('does not name partitions')
   },
 )
 

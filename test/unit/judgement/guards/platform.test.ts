@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import {
   canRestartGuard,
   disruptionBudgetGuard,
-  unmanagedNodeGuard,
+  noToolManagesNodeGuard,
 } from '../../../../src/judgement/guards/platform.ts'
 import { brokerStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import type { ClusterNode, ManagingTool } from '../../../../src/model/node.ts'
@@ -33,7 +33,7 @@ const scaledDown = { reason: 'ScaledDown', message: 'the StatefulSet wants 2 rep
 const at = { broker: 2 }
 
 describe('OWNER', () => {
-  const check = (change: Partial<ClusterNode>) => unmanagedNodeGuard().check(with2(change), at)
+  const check = (change: Partial<ClusterNode>) => noToolManagesNodeGuard().check(with2(change), at)
 
   it('passes a node that no other tool manages', () => expect(check({})).toBeNull())
 

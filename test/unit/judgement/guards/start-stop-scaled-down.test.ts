@@ -1,7 +1,7 @@
 // Brokers whose StatefulSet was scaled to 0: what kdr can tell without their disks, and which nodes start together.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { claimRetentionGuard, unmanagedStatefulSetGuard } from '../../../../src/judgement/guards/platform.ts'
+import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../../../src/judgement/guards/platform.ts'
 import { outageStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { unknown } from '../../../../src/model/known.ts'
 import {
@@ -207,9 +207,13 @@ describe('a StatefulSet that kdr will recreate', () => {
 
   it('is not managed by another tool', () => {
     const argo = { name: 'Argo CD', minds: 'spec' as const, instead: 'argocd app sync kafka', pause: null }
-    expect(unmanagedStatefulSetGuard().check(survey({}), at)).toBeNull()
-    expect(unmanagedStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)).toMatchObject({ guard: 'OWNER' })
-    expect(unmanagedStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)).toMatchObject({ lacksData: true })
+    expect(noToolManagesStatefulSetGuard().check(survey({}), at)).toBeNull()
+    expect(noToolManagesStatefulSetGuard().check(survey({ owner: asKnown(argo) }), at)).toMatchObject({
+      guard: 'OWNER',
+    })
+    expect(noToolManagesStatefulSetGuard().check(survey({ owner: UNKNOWN_VALUE }), at)).toMatchObject({
+      lacksData: true,
+    })
   })
 
   it('keeps its claims', () => {

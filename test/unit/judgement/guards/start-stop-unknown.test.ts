@@ -5,11 +5,11 @@ import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
 import { claimRetentionGuard } from '../../../../src/judgement/guards/platform.ts'
 import {
-  inMemorySchemasGuard,
+  noMemoryOnlySchemasGuard,
+  noUnexpectedSchemasGuard,
   registryDependencyGuard,
   registryReadsGuard,
   registryStoppedGuard,
-  unexpectedSchemasGuard,
   uniqueUrlsGuard,
 } from '../../../../src/judgement/guards/registry.ts'
 import {
@@ -51,10 +51,10 @@ const [stopNode, startNode] = [by(quorumStopGuards(), ofQuorum), by(quorumStartG
 const ofSet = by([claimRetentionGuard()], { members: ['kafka2'] })
 const moves = by([noReassignmentGuard(() => ['orders-0'])], {})
 const restartRegistry = by(
-  [registryDependencyGuard(), uniqueUrlsGuard(), registryReadsGuard(), inMemorySchemasGuard(() => [])],
+  [registryDependencyGuard(), uniqueUrlsGuard(), registryReadsGuard(), noMemoryOnlySchemasGuard(() => [])],
   { member: 'sr1' },
 )
-const restoreSchemas = by([registryStoppedGuard(), unexpectedSchemasGuard(() => [])], {})
+const restoreSchemas = by([registryStoppedGuard(), noUnexpectedSchemasGuard(() => [])], {})
 const build = applyDeployment([], { gone: [], goneNodes: [] })
 const rebuild = by(isWriteStep(build) ? build.guards : [], { source: '', digest: '', changes: [] })
 const clearing = deleteBrokerLeftovers({ from: { taken: () => null } as never }).step

@@ -5,7 +5,7 @@ import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import type { Guard, GuardRefusal } from '../../../../src/engine/step.ts'
 import { isOutOfService } from '../../../../src/judgement/brokers/status.ts'
 import type { BrokerTarget } from '../../../../src/judgement/findings.ts'
-import { emptyDiskGuard, minIsrGuard } from '../../../../src/judgement/guards/partitions.ts'
+import { minIsrGuard, noEmptyDiskLeaderGuard } from '../../../../src/judgement/guards/partitions.ts'
 import {
   brokerStartGuards,
   brokerStopGuards,
@@ -37,7 +37,7 @@ import {
 } from '../../../helpers/survey.ts'
 
 const G1 = minIsrGuard()
-const G2 = emptyDiskGuard()
+const G2 = noEmptyDiskLeaderGuard()
 const G5 = voterMajorityGuard()
 const withRow = (survey: Survey, minIsr: number, one: ReturnType<typeof makeRow>): Survey => ({
   ...survey,

@@ -4,7 +4,7 @@ import { listScaledAwayVoters } from '../../../../src/judgement/quorum/identity.
 import { getQuorumStatus } from '../../../../src/judgement/quorum/status.ts'
 import { unknown } from '../../../../src/model/known.ts'
 import type { ClusterNode } from '../../../../src/model/node.ts'
-import { countConfiguredVotes } from '../../../../src/model/quorum.ts'
+import { countConfiguredVoters } from '../../../../src/model/quorum.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { QuorumState } from '../../../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
@@ -141,7 +141,7 @@ describe('a quorum that is lost, with claims of an old scale-down', () => {
 
 describe('the configuration of a ZooKeeper says how many have a vote', () => {
   const votes = (servers: string) =>
-    countConfiguredVotes(
+    countConfiguredVoters(
       asKnown([1, 2].map((id) => makeNode(`zk${id}`, ['zookeeper'], id, { configured: asKnown({ servers }) }))),
       'zookeeper',
     )

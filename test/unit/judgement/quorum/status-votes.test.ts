@@ -6,7 +6,7 @@ import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.t
 import type { QuorumVoter } from '../../../../src/model/quorum.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
-import { transferVote } from '../../../../src/steps/quorum/votes.ts'
+import { replaceKraftVoter } from '../../../../src/steps/quorum/votes.ts'
 import { asKnown, changeQuorum, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const voter = (id: number, lastFetchAgo: number | null, directoryId: string): QuorumVoter => ({
@@ -27,7 +27,7 @@ const renewed = (third: number | null = 10): Survey =>
   })
 
 const TARGET = { member: 'ctl2', id: 102, gone: 'old-102', fresh: 'new-102', listeners: [] }
-const step = transferVote(TARGET)
+const step = replaceKraftVoter(TARGET)
 const refusals = (now: Survey): readonly string[] =>
   isWriteStep(step)
     ? step.guards.flatMap((guard) =>

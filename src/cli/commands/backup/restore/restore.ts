@@ -36,7 +36,7 @@ import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport 
 import {
   type ChosenStore,
   chooseBackupStore,
-  chooseStoreAt,
+  chooseStoreByLocation,
   createArchiveSource,
   openBackupStore,
   resolveBackupName,
@@ -330,7 +330,7 @@ export const resumeRestore = async (
 ): Promise<ExitName> =>
   coordinateRestore(
     invocation,
-    { chosen: chooseStoreAt(invocation, options.store), options, dryRun: false },
+    { chosen: chooseStoreByLocation(invocation, options.store), options, dryRun: false },
     async ({ world, session, scenario }) => {
       if (past.started !== null) session.recall(past.started)
       const { resumeRun } = await import('../../../../engine/runner.ts')

@@ -4,7 +4,7 @@ import type { ArchiveKeyring } from '../../../../backup/format/encryption.ts'
 import { type ArchiveProblem, CorruptArchiveError } from '../../../../backup/format/errors.ts'
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
 import { openBackupChain } from '../../../../backup/read/chain.ts'
-import { type BackupArchive, loadBackupManifests, openArchive } from '../../../../backup/read/read-archive.ts'
+import { type BackupArchive, loadManifestPair, openArchive } from '../../../../backup/read/read-archive.ts'
 import { assignShardsBySize } from '../../../../backup/shards/balance.ts'
 import type {
   BackupVerifyResult,
@@ -33,7 +33,7 @@ const readChainLink = async (
   signal: AbortSignal,
 ): Promise<ChainLinkStatus> => {
   try {
-    return { name, backupManifest: (await loadBackupManifests(store, name, signal)).backupManifest, problem: null }
+    return { name, backupManifest: (await loadManifestPair(store, name, signal)).backupManifest, problem: null }
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     if (error.exit === 'corrupt')

@@ -1,7 +1,7 @@
 // Lookups of pod names inside a cluster with its own DNS domain.
 import type { LookupFunction } from 'node:net'
 import { expect, it } from 'vitest'
-import { withDomainFallback } from '../../../../../src/adapters/kubernetes/network/dial.ts'
+import { withRetryWithoutClusterDomain } from '../../../../../src/adapters/kubernetes/network/dial.ts'
 
 /** The DNS of a cluster with the domain `domain`. The search list of its pods ends in that domain. */
 const pod =
@@ -14,7 +14,9 @@ const pod =
 
 const found = (domain: string, host: string) =>
   new Promise((resolve) =>
-    withDomainFallback(pod(domain))(host, {}, (error, address) => resolve(error === null ? address : error.message)),
+    withRetryWithoutClusterDomain(pod(domain))(host, {}, (error, address) =>
+      resolve(error === null ? address : error.message),
+    ),
   )
 
 it('finds a pod in a cluster with another domain', async () => {

@@ -79,7 +79,7 @@ describe('the newest backup', () => {
   })
 
   it('does not exist in an empty store', async () => {
-    expect(await choose(createMemoryStore())).toEqual({ taken: null, all: [] })
+    expect(await choose(createMemoryStore())).toEqual({ selected: null, all: [] })
   })
 
   it.each([

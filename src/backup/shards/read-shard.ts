@@ -7,10 +7,12 @@ import { createShardPositionCounters } from '../create/consumer-groups.ts'
 import { createReadPlanRows } from '../create/end-offsets.ts'
 import type { BackupContext, BackupEventListener, CreateBackupOptions, CreateBackupPorts } from '../create/options.ts'
 import { readRecordsIntoArchive } from '../create/read-records.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
 import { badKeyError } from '../format/encryption.ts'
 import { toPartFileName } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
+import { hasObject } from '../small-objects.ts'
 import { readChecksummedLines, unreadableShardFileError, writeChecksummedLines } from '../write/marker-files.ts'
 import { withStoreLock } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
@@ -89,6 +91,9 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
   if (await hasShardFile(store, at.name, at.shard, 'done', signal))
     throw usageError(`shard ${at.shard} of ${at.name} is already stored`, `kdr backup seal ${at.name}`, 'shard-done')
   const { head, plans, committed } = await readShardPlan(ports, at, signal)
+  // A seal that was killed during its clean-up can leave the plan without the `done` file. The parts are the backup's.
+  if (await hasObject(store, toManifestFileName(at.name), signal))
+    throw usageError(`${at.name} is already sealed`, `kdr backup verify ${at.name}`, 'shard-done')
   const { provisional, parts } = head
   requireSameRecipients(options, provisional)
   // Removes what a killed worker left of this shard, also under Object Lock.

@@ -117,6 +117,17 @@ describe('until every shard is stored', () => {
     expect(await sealBackup(OPTIONS, ports, name, signal)).toMatchObject({ status: 'complete' })
   })
 
+  it('a shard of a sealed backup is not read again, though a killed seal has left its plan', async () => {
+    const name = await plan(2)
+    const planFiles = [...store.objects]
+    for (const shard of [1, 2]) await read(name, shard)
+    await sealBackup(OPTIONS, ports, name, signal)
+    for (const [file, content] of planFiles) store.objects.set(file, content)
+    const before = new Map(store.objects)
+    await expect(read(name, 2)).rejects.toMatchObject({ code: 'shard-done' })
+    expect(store.objects).toEqual(before)
+  })
+
   it('a part that is gone or cut is named', async () => {
     const name = await plan(2)
     for (const shard of [1, 2]) await read(name, shard)

@@ -64,6 +64,14 @@ const required = (file) => (_, module) =>
 
 /** esbuild sees only its own `require`. With that, a package is in the bundle and runs when it is first asked for. */
 const REQUIRE = /^const require = createRequire\(import\.meta\.url\)$/m
+
+/** Any other use would look for the package at run time: in a clone it is there, but npm installs only `dependencies`. */
+const bundleRequires = (source, file) => {
+  const rest = source.replace(REQUIRE, '')
+  for (const [, name] of rest.matchAll(/createRequire\(import\.meta\.url\)(?:\('([^']+)'\))?/g))
+    if (!(name in dependencies)) throw new Error(`${file}: write const require = createRequire(import.meta.url)`)
+  return rest
+}
 /**
  * Maps a whole file to its first line. Stack traces name lines of kdr, but only files of packages: their maps would be
  * larger than all code.
@@ -88,7 +96,7 @@ const files = {
     onLoad({ filter: /\.(ts|m?js)$/, namespace: 'file' }, ({ path: file }) => {
       const source = readFileSync(file, 'utf8').replace(BUILTIN, fromNode).replace(REQUIRED, required(file))
       return file.endsWith('.ts')
-        ? { contents: listed(source.replace(REQUIRE, '')), loader: 'ts' }
+        ? { contents: listed(bundleRequires(source, file)), loader: 'ts' }
         : { contents: source + FIRST_LINE, loader: 'js' }
     })
     onResolve({ filter: UNUSED }, ({ path: name }) => ({ path: name, namespace: 'unused' }))

@@ -11,9 +11,9 @@ import { formatDidYouMean } from './suggest.ts'
 // Turns one YAML document into plain values. Merge keys and `x-…` templates work as in compose files; empty values are
 // left out. Reports problems that the parser would silently ignore.
 
-const requireModule = createRequire(import.meta.url)
+const require = createRequire(import.meta.url)
 /** Loaded with the first file: it is large, and many commands have none. */
-const loadYaml = (): typeof import('yaml') => requireModule('yaml')
+const loadYaml = (): typeof import('yaml') => require('yaml')
 
 export interface ConfigProblem {
   readonly path: string

@@ -72,7 +72,7 @@ const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
 // Zstandard for Node before 22.15, which has none: fzstd decompresses in pieces, so that kdr can stop at a limit. fzstd
 // allocates any window size that a frame asks for and moves all of it with every block, so kdr checks the frame first.
 
-const requireModule = createRequire(import.meta.url)
+const require = createRequire(import.meta.url)
 
 const ZSTD_MAGIC = 0xfd2fb528
 /** The limit of zstd itself without other options (ZSTD_WINDOWLOG_LIMIT_DEFAULT). */
@@ -126,7 +126,7 @@ export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
   if (window > MAX_ZSTD_WINDOW_BYTES) throw zstdFrameError(`asks for a window of ${window} bytes`)
   if (findZstdFrameEnd(content, end, hasChecksum) !== content.length)
     throw zstdFrameError('does not end at the end of the data')
-  const { Decompress } = requireModule('fzstd') as typeof import('fzstd')
+  const { Decompress } = require('fzstd') as typeof import('fzstd')
   const parts: Uint8Array[] = []
   let length = 0
   const stream = new Decompress((part) => {
@@ -199,7 +199,10 @@ const wrapXerial = (data: Buffer, block: BufferTransform): Buffer => {
 }
 
 const loadSnappy = (): BatchCodec => {
-  const snappy = requireModule('snappy') as { uncompressSync: BufferTransform; compressSync: BufferTransform }
+  const snappy = createRequire(import.meta.url)('snappy') as {
+    uncompressSync: BufferTransform
+    compressSync: BufferTransform
+  }
   return {
     decompress: (data) => {
       const blocks = splitSnappyBlocks(data)
@@ -213,7 +216,10 @@ const loadSnappy = (): BatchCodec => {
 }
 
 const loadLz4 = (): BatchCodec => {
-  const lz4 = requireModule('lz4-napi') as { decompressFrameSync: BufferTransform; compressFrameSync: BufferTransform }
+  const lz4 = createRequire(import.meta.url)('lz4-napi') as {
+    decompressFrameSync: BufferTransform
+    compressFrameSync: BufferTransform
+  }
   const decompress = (data: Buffer): Buffer => {
     checkClaimedSize(computeLz4MaxSize(data))
     return lz4.decompressFrameSync(data)
@@ -225,7 +231,7 @@ const ZLIB_LIMITS = { maxOutputLength: MAX_UNCOMPRESSED_BYTES }
 
 const loadZstd = (): BatchCodec => {
   // Part of node:zlib since 22.15 and 23.8.
-  const zlib = requireModule('node:zlib') as {
+  const zlib = require('node:zlib') as {
     zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer
     zstdCompressSync?: BufferTransform
   }

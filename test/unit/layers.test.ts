@@ -50,8 +50,6 @@ const LOADS: readonly (readonly [RegExp, readonly string[]])[] = [
 interface Import {
   readonly file: string
   readonly what: string
-  /** Not loaded with the file itself, but when it is needed. */
-  readonly later: boolean
 }
 
 const files = readdirSync(SRC, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
@@ -59,12 +57,11 @@ const layerOf = (file: string): string =>
   file.startsWith('cli/wiring/') ? 'cli/wiring' : (file.split('/')[0] ?? '').replace('.ts', '')
 const imports: readonly Import[] = files.flatMap((file) => {
   const found = readFileSync(path.join(SRC, file), 'utf8').matchAll(
-    /(?:^(?:import|export) [^'\n]*?(?:\{[^}]*\} )?from |^import |\b(import\())'([^']+)'/gm,
+    /(?:^(?:import|export) [^'\n]*?(?:\{[^}]*\} )?from |^import |\bimport\()'([^']+)'/gm,
   )
-  return [...found].map(([, later, name = '']) => ({
+  return [...found].map(([, name = '']) => ({
     file,
     what: name.startsWith('.') ? path.join(path.dirname(file), name) : name,
-    later: later !== undefined,
   }))
 })
 const own = imports.filter(({ what }) => files.includes(what))
@@ -116,10 +113,9 @@ describe('the source', () => {
     )
   })
 
-  it('has no circles, types included', () => {
-    const at = own.filter(({ later }) => !later)
+  it('has no circles, types and import() included', () => {
     const of = new Map(
-      files.map((file) => [file, new Set(at.flatMap((each) => (each.file === file ? [each.what] : [])))]),
+      files.map((file) => [file, new Set(own.flatMap((each) => (each.file === file ? [each.what] : [])))]),
     )
     const circles: string[] = []
     const done = new Set<string>()

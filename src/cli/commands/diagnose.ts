@@ -11,7 +11,8 @@ import { defineCommand, type Invocation, type InvocationOf } from '../invocation
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../output/watch.ts'
 import { addClusterArgs, formatKdrCommand } from '../wiring/cluster-names.ts'
-import { type World, withWorld } from '../wiring/world.ts'
+import { withWorld } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
 
 export const spec = defineCommand({
   flags: {

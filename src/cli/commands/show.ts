@@ -32,7 +32,8 @@ import {
 import { formatKdrCommand } from '../wiring/cluster-names.ts'
 import { openSimulatedWorld } from '../wiring/labs.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
-import { openLocalState, surveyAllAspects, type World, withWorld } from '../wiring/world.ts'
+import { openLocalState, surveyAllAspects, withWorld } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
 
 export const spec = defineCommand({
   flags: {

@@ -7,7 +7,7 @@ import { isKnownFalse } from '../../model/known.ts'
 import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import { splitLines } from '../output/text.ts'
-import type { World } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
 
 /** `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
 const formatPermissions = (permissions: readonly PlatformPermission[]): string => {

@@ -2,7 +2,7 @@
 import { errorMessage, KdrError } from '../../errors.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../model/saved-survey.ts'
 import { minutes, seconds } from '../../units.ts'
-import type { World } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
 
 /** Enough for tens of thousands of partitions through a tunnel. */
 const SAVED_SURVEY_TIMEOUT_MS = minutes(1)

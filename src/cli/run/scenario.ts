@@ -16,7 +16,7 @@ import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
 import type { Invocation } from '../invocation.ts'
 import { createLazyArchiveSource } from '../wiring/backup-store.ts'
-import type { World } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
 
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
 export const resolveScenario = (id: string | undefined): Scenario => {

@@ -23,7 +23,8 @@ import { formatPlannedCalls, formatRunEnding, type RunEventOfType } from '../out
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
-import { inspectStateFolder, type LocalState, openLocalState, openRunNotifier, type World } from '../wiring/world.ts'
+import { inspectStateFolder, type LocalState, openLocalState, openRunNotifier } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
 import {
   type ApprovalInvocation,
   canAskOperator,

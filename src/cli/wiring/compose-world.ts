@@ -41,7 +41,7 @@ import {
   pickRestoreWriter,
 } from './port-halves.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
-import type { World } from './world.ts'
+import type { World } from './world-type.ts'
 
 /** The configured addresses, else those that the platform's nodes advertise. */
 const resolveClusterAddresses = async (

@@ -10,7 +10,7 @@ import type { Instant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildLabSettings, getLabsFolder } from './cluster-names.ts'
 import { getDefaultSurveyTimeout } from './timeouts.ts'
-import type { World } from './world.ts'
+import type { World } from './world-type.ts'
 
 /** The image of the pod's first container: the Kafka image that the existing cluster runs. */
 export const readPodImage = async (settings: KubernetesSettings, pod: string, signal: AbortSignal): Promise<string> => {

@@ -4,39 +4,22 @@
 import { existsSync } from 'node:fs'
 import { type ClusterSettings, loadConfig, type PlatformSettings, resolveStateDir } from '../../config/load.ts'
 import { type EscalationSettings, resolveEscalation } from '../../config/resolve-cluster.ts'
-import type { SurveyTaker } from '../../engine/interaction.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { RunLock, RunStore } from '../../ports/run-store.ts'
+import type { RunStore } from '../../ports/run-store.ts'
 import type { MetricsReader, Notifier } from '../../ports/services.ts'
 import type { JobRunner } from '../../ports/workers.ts'
-import type { ReadPorts, WritePorts } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
+import type { World } from './world-type.ts'
 
 /** The survey has its own timeout: a deadline around it would lose the whole survey on a busy machine. */
 export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> =>
   observe(STANDARD_ASPECTS, null, signal)
-
-export interface World extends ChosenCluster {
-  readonly ports: ReadPorts
-  readonly observe: SurveyTaker
-  /** null unless the world was opened with `write`. */
-  readonly write: WritePorts | null
-  /** `host:port` of brokers, as advertised inside the platform. */
-  readonly endpoints: readonly string[]
-  /** The timeout of one survey of a small cluster. */
-  readonly surveyTimeout: Millis
-  /** The value of --timeout, for a cluster of any size. */
-  readonly timeout?: Millis
-  /** Allows one run at a time on this target. */
-  readonly lock: RunLock
-  close(): Promise<void>
-}
 
 export interface LocalState {
   readonly store: RunStore

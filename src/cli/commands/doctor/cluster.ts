@@ -12,7 +12,7 @@ import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import type { Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import type { World } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
 

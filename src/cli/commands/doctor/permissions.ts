@@ -15,7 +15,8 @@ import type { Invocation } from '../../invocation.ts'
 import { BACKUP_SERVICE_ACCOUNT, KDR_POD_RESOURCES } from '../../jobs/job-spec.ts'
 import { canRunJobsWithout, filterNamespaced, formatMissingPermissions } from '../../run/permissions.ts'
 import { withCommandConfig } from '../../wiring/compose-world.ts'
-import { openClusterJobRunner, type World } from '../../wiring/world.ts'
+import { openClusterJobRunner } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 /**

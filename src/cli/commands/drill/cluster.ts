@@ -12,7 +12,7 @@ import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import type { Terminal } from '../../terminal.ts'
-import type { World } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 
 export interface DrillCluster {
   readonly world: World

@@ -33,7 +33,8 @@ import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } fr
 import { hasRunRecovered, readRunSummary } from '../../run/history.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { formatClusterCommand } from '../../wiring/cluster-names.ts'
-import { openLocalState, surveyAllAspects, type World, withWorld } from '../../wiring/world.ts'
+import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
 import { buildReadinessMetrics, formatPrometheusText, serveMetrics } from './metrics.ts'
 

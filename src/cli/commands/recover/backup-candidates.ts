@@ -13,7 +13,7 @@ import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { type Instant, type Millis, parseInstant, plural, seconds } from '../../../units.ts'
 import { classifyLooseArchives } from '../../wiring/legacy-archives.ts'
-import type { World } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 
 export interface BackupDefect {
   /** `findLeftOutTopics`: the backup has only some topics. */

@@ -17,7 +17,7 @@ import {
   withStore,
 } from '../../wiring/backup-store.ts'
 import { formatKdrCommand } from '../../wiring/cluster-names.ts'
-import type { World } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import {
   type BackupCandidate,
   type BackupCriteria,

@@ -12,6 +12,7 @@ import type { RebuildQuery } from '../../../model/rebuild.ts'
 import type { RebuildOptions } from '../../../scenarios/scenario.ts'
 import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
 import { formatDuration, formatInstant, type Instant, type Millis, seconds } from '../../../units.ts'
+import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable, wrapText } from '../../output/text.ts'
 import {
@@ -21,7 +22,7 @@ import {
   resolveBackupName,
   withStore,
 } from '../../wiring/backup-store.ts'
-import type { World } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import type { BackupCandidate, BackupCriteria, BackupDefect } from './backup-candidates.ts'
 import {
   buildBackupCriteria,
@@ -29,7 +30,15 @@ import {
   computeBackupLossWindow,
   UnusableBackupError,
 } from './choose-backup.ts'
-import type { RecoverInvocation } from './recover.ts'
+
+interface RebuildFlags extends CommonOptions {
+  readonly backup?: string
+  readonly toTime?: Instant
+  readonly deployment?: readonly string[]
+  readonly gone?: readonly (number | string)[]
+}
+
+type RebuildInvocation = Invocation<RebuildFlags>
 
 const MAX_CANDIDATE_ROWS = 8
 
@@ -101,7 +110,7 @@ type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf'>
 const NO_BACKUP: PinnedBackup = { backup: null }
 
 /** Throws the errors of `chooseRebuildBackup`. If everything is lost, prints the list of backups first. */
-const pinBackup = async (invocation: RecoverInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
+const pinBackup = async (invocation: RebuildInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
   const { backup: given, toTime = null } = invocation.options
   // Without a store there is no backup, which is an error only if the operator asked for one.
   const chosen = given === undefined ? findBackupStore(invocation) : chooseBackupStore(invocation, given)
@@ -126,7 +135,7 @@ const pinBackup = async (invocation: RecoverInvocation, world: World, lost: bool
 
 /** If data may still exist, a problem with backups does not stop the run: the run must say where the data is. */
 const pinBackupIfPossible = async (
-  invocation: RecoverInvocation,
+  invocation: RebuildInvocation,
   world: World,
   lost: boolean,
 ): Promise<PinnedBackup> => {
@@ -145,7 +154,7 @@ const pinBackupIfPossible = async (
  * `no-deployment`.
  */
 const resolveDeploymentPaths = (
-  { options: { deployment = [] } }: RecoverInvocation,
+  { options: { deployment = [] } }: RebuildInvocation,
   { settings }: World,
 ): readonly string[] => {
   const flags = deployment.map((path) => resolve(path))
@@ -185,7 +194,7 @@ const listImpliedGoneNames = (
  * is gone too.
  */
 export const expandGoneFlag = async (
-  { options, interruption }: RecoverInvocation,
+  { options, interruption }: RebuildInvocation,
   { ports }: Pick<World, 'ports'>,
 ): Promise<DeclaredLosses> => {
   const all = options.gone ?? []
@@ -222,7 +231,7 @@ export const isClusterDataLost = async (
   ).instead === null
 
 /** Checks the deployment first, so that a wrong path fails before the survey. */
-export const buildRebuildOptions = async (invocation: RecoverInvocation, world: World): Promise<RebuildOptions> => {
+export const buildRebuildOptions = async (invocation: RebuildInvocation, world: World): Promise<RebuildOptions> => {
   const deployment = resolveDeploymentPaths(invocation, world)
   const applications = world.settings.rebuild?.applications ?? []
   const given = await expandGoneFlag(invocation, world)

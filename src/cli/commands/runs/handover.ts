@@ -17,7 +17,8 @@ import {
   type RunSummary,
 } from '../../run/history.ts'
 import { formatKdrCommand, substituteClusterFlags, withClusterOfRun } from '../../wiring/cluster-names.ts'
-import { openLocalState, surveyAllAspects, type World, withWorld } from '../../wiring/world.ts'
+import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 
 export const spec = defineCommand({ examples: ['kdr runs handover', 'kdr runs handover d990a4'] })
 

@@ -39,7 +39,8 @@ import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { formatClusterCommand, loadCommandConfig } from '../../wiring/cluster-names.ts'
-import { type LocalState, openClusterMetrics, openLocalState, type World, withWorld } from '../../wiring/world.ts'
+import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import {
   computeVerificationKey,
   formatVerification,

@@ -4,7 +4,7 @@ import { printManualRecovery } from '../../../../src/cli/commands/show.ts'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
 import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
 import { openNoPlatform, withKafkaNodeList } from '../../../../src/cli/wiring/no-platform.ts'
-import type { World } from '../../../../src/cli/wiring/world.ts'
+import type { World } from '../../../../src/cli/wiring/world-type.ts'
 import { SCENARIOS } from '../../../../src/scenarios/index.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { checkPlatformPermissions } from '../../../../src/cli/commands/doctor/permissions.ts'
 import { requireJobPermissions } from '../../../../src/cli/run/permissions.ts'
-import type { World } from '../../../../src/cli/wiring/world.ts'
+import type { World } from '../../../../src/cli/wiring/world-type.ts'
 import { type Known, known, unknown } from '../../../../src/model/known.ts'
 
 const never = new AbortController().signal

@@ -1,6 +1,7 @@
 // On a busy machine, a survey may end late. kdr still uses it: only the missing parts are unknown.
 import { expect, it } from 'vitest'
-import { surveyAllAspects, type World } from '../../../../src/cli/wiring/world.ts'
+import { surveyAllAspects } from '../../../../src/cli/wiring/world.ts'
+import type { World } from '../../../../src/cli/wiring/world-type.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'
 

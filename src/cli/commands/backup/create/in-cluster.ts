@@ -18,8 +18,13 @@ import {
 import { loadTextStyle, printLines } from '../../../output/text.ts'
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../../../wiring/world.ts'
-import type { CreateInvocation } from './create.ts'
-import { computeBackupShare, createBackupEventPrinter, formatBackupResult, getBackupExit } from './setup.ts'
+import {
+  computeBackupShare,
+  createBackupEventPrinter,
+  formatBackupResult,
+  getBackupExit,
+  type ShardedCreateInvocation,
+} from './setup.ts'
 
 const sumIfAllKnown = (values: readonly (number | null)[]): number | null =>
   values.reduce((total, value) => (total === null || value === null ? null : total + value), 0)
@@ -86,7 +91,7 @@ export class BackupWorkersProgress {
 /** The document `kdr/backup/1`. */
 type BackupResultJson = Omit<CreateBackupResult, 'chain'> & { readonly seconds: number; readonly store: string }
 
-const buildWorkerArgs = ({ options }: CreateInvocation, workers: number): readonly string[] => {
+const buildWorkerArgs = ({ options }: ShardedCreateInvocation, workers: number): readonly string[] => {
   const { incremental, topic = [], compression, rate, rack, parallel, schemas } = options
   return compact([
     ...['backup', 'create', '--workers', String(workers)],
@@ -186,7 +191,7 @@ const discardUnfinishedBackup = async (
   }
 }
 
-export const createBackupInCluster = async (invocation: CreateInvocation): Promise<ExitName> => {
+export const createBackupInCluster = async (invocation: ShardedCreateInvocation): Promise<ExitName> => {
   const { terminal } = invocation
   if (invocation.options.shard !== undefined)
     throw usageError(

@@ -13,6 +13,7 @@ import { formatBytes, formatDuration, formatInstant, type Millis, plural } from 
 import { VERSION } from '../../../../version.ts'
 import type { CommonOptions } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
+import type { PodInvocation } from '../../../jobs/job-spec.ts'
 import { isJobWorker, openTransferLine, type TransferLine, throttleProgress } from '../../../output/progress.ts'
 import { formatLabelledValues, formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
 import {
@@ -21,7 +22,9 @@ import {
   loadEncryptionKeys,
   openBackupStore,
 } from '../../../wiring/backup-store.ts'
-import { formatStoreLockHolder, openLocalState, openWorld, type World } from '../../../wiring/world.ts'
+import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wiring/world.ts'
+import type { World } from '../../../wiring/world-type.ts'
+import type { ShardFlag } from '../flags.ts'
 import { formatBackupGap, formatBackupStatus, formatOpenTransactionNote } from '../output.ts'
 
 /** The options of kdr backup create that say what to read, and how. */
@@ -34,6 +37,11 @@ interface BackupSetupOptions extends CommonOptions {
   readonly parallel?: number
   readonly schemas?: boolean
 }
+
+/** For a backup that several processes make. */
+export type ShardedCreateInvocation = Invocation<
+  BackupSetupOptions & PodInvocation['options'] & { readonly shard?: ShardFlag; readonly of?: string }
+>
 
 const DEFAULT_PARALLEL_READS = 8
 

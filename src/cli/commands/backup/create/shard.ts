@@ -13,8 +13,14 @@ import type { TransferLine } from '../../../output/progress.ts'
 import { formatThousands, printLines, printWrapped } from '../../../output/text.ts'
 import type { Terminal } from '../../../terminal.ts'
 import type { ShardFlag } from '../flags.ts'
-import type { CreateInvocation } from './create.ts'
-import { formatBackupResult, getBackupExit, noteNewStore, toBackupResultJson, withBackupSetup } from './setup.ts'
+import {
+  formatBackupResult,
+  getBackupExit,
+  noteNewStore,
+  type ShardedCreateInvocation,
+  toBackupResultJson,
+  withBackupSetup,
+} from './setup.ts'
 
 /** How long the other shards wait for the first one. */
 const FIRST_SHARD_TIMEOUT_MS: Millis = minutes(10)
@@ -83,7 +89,7 @@ const parseShardRacks = (given: string | null, { shard, of }: ShardFlag): ShardR
   return Array.from({ length: of }, (_, at) => (at === shard - 1 ? given : null))
 }
 
-export const runCreateShard = async (invocation: CreateInvocation, flag: ShardFlag): Promise<ExitName> => {
+export const runCreateShard = async (invocation: ShardedCreateInvocation, flag: ShardFlag): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const { signal } = interruption
   const { shard, of } = flag
@@ -131,7 +137,7 @@ const printWorkerResult = (
   if (result !== null) terminal.json(toBackupResultJson(result, where, took))
 }
 
-export const runCreateWorker = async (invocation: CreateInvocation): Promise<ExitName> => {
+export const runCreateWorker = async (invocation: ShardedCreateInvocation): Promise<ExitName> => {
   const { terminal, interruption, env } = invocation
   const worker = readJobWorker(invocation, {
     machines: 'on machines of your own, start kdr backup create --shard 1/4 on one, 2/4 on the next, and so on',

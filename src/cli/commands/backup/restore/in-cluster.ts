@@ -24,7 +24,7 @@ import {
 import type { PodInvocation, WorkerCommand } from '../../../jobs/job-spec.ts'
 import { type JobSupervisor, openJobSupervisor } from '../../../jobs/supervisor.ts'
 import type { ChosenStore } from '../../../wiring/backup-store.ts'
-import type { World } from '../../../wiring/world.ts'
+import type { World } from '../../../wiring/world-type.ts'
 
 interface RestoreJobContext {
   readonly jobs: JobSupervisor

@@ -42,7 +42,8 @@ import {
   resolveBackupName,
   withStore,
 } from '../../../wiring/backup-store.ts'
-import { type LocalState, loadLocalProcesses, openWorld, type World } from '../../../wiring/world.ts'
+import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
+import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
 
@@ -108,7 +109,7 @@ export const spec = defineCommand({
   formats: STREAMING_FORMATS,
 })
 
-export type RestoreInvocation = InvocationOf<typeof spec>
+type RestoreInvocation = InvocationOf<typeof spec>
 
 /**
  * `resume`: the same restore. `takeOver`: a run that died before it wrote a journal, or after its end but before it

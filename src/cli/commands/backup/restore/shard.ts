@@ -14,14 +14,17 @@ import { readClusterId } from '../../../../steps/shards/coordinator.ts'
 import { hasLiveCoordinator } from '../../../../steps/shards/monitors.ts'
 import { type RestoreWorkerResult, runRestoreWorker } from '../../../../steps/shards/worker.ts'
 import { formatDuration, formatInstant, hours, type Millis, plural } from '../../../../units.ts'
+import type { CommonOptions } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
 import { isJobWorker, openStatusLine, throttleProgress } from '../../../output/progress.ts'
 import { formatThousands, loadTextStyle, printWrapped } from '../../../output/text.ts'
 import { type ChosenStore, createArchiveSource, openBackupStore } from '../../../wiring/backup-store.ts'
 import { preloadAllModules } from '../../../wiring/preload.ts'
-import { loadLocalProcesses, openWorld, type World } from '../../../wiring/world.ts'
+import { loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
+import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
-import type { RestoreInvocation } from './restore.ts'
+
+type RestoreShardInvocation = Invocation<CommonOptions & { readonly dryRun?: boolean; readonly shardTimeout?: Millis }>
 
 /** The coordinator first reads the whole backup. */
 const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
@@ -105,7 +108,7 @@ export const createLoadProgressReporter = (
 
 /** `run`: the only run to work for, in a pod that the coordinator has started; null: any run. */
 export const runRestoreShard = async (
-  invocation: RestoreInvocation,
+  invocation: RestoreShardInvocation,
   chosen: ChosenStore,
   requested: RestoreOptions,
   shard: ShardFlag,

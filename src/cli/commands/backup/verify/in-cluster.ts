@@ -1,12 +1,17 @@
 // kdr backup verify --in-cluster: pods read the backup beside its store; this machine only follows them.
 import { compact, sumBy } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
+import type { Invocation } from '../../../invocation.ts'
+import type { PodInvocation } from '../../../jobs/job-spec.ts'
 import { runInClusterJob } from '../../../jobs/run-job.ts'
 import { formatWorkerShares, openTransferLine, type TransferProgress } from '../../../output/progress.ts'
 import { loadTextStyle } from '../../../output/text.ts'
 import { chooseBackupStore, toBackupName } from '../../../wiring/backup-store.ts'
 import { type BackupVerificationJson, printBackupVerification } from './output.ts'
-import type { BackupVerifyInvocation } from './verify.ts'
+
+type VerifyJobInvocation = Invocation<
+  PodInvocation['options'] & { readonly relist?: boolean; readonly level: 'file' | 'record' }
+>
 
 /** All workers as one: their shares have the same size. */
 export class VerifyWorkersProgress {
@@ -28,7 +33,7 @@ export class VerifyWorkersProgress {
   }
 }
 
-export const verifyBackupInCluster = async (invocation: BackupVerifyInvocation): Promise<ExitName> => {
+export const verifyBackupInCluster = async (invocation: VerifyJobInvocation): Promise<ExitName> => {
   const { args, terminal } = invocation
   const [given = ''] = args
   const { workers = 1, relist, level } = invocation.options

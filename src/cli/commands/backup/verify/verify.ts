@@ -64,7 +64,7 @@ export const spec = defineCommand({
   formats: STREAMING_FORMATS,
 })
 
-export type BackupVerifyInvocation = InvocationOf<typeof spec>
+type BackupVerifyInvocation = InvocationOf<typeof spec>
 
 /**
  * The result for an archive of the old script. Opening it has read and checked all of it. Such an archive is always

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../../../../src/adapters/simulated/cluster.ts'
 import { checkRecoveryAcls } from '../../../../../src/cli/commands/doctor/permissions.ts'
-import type { World } from '../../../../../src/cli/wiring/world.ts'
+import type { World } from '../../../../../src/cli/wiring/world-type.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import { createSurveyTaker } from '../../../../../src/survey/observe.ts'
 import { createSimulation } from '../../../../simulated/simulation.ts'

@@ -1,0 +1,22 @@
+// What a command gets of a cluster. world.ts opens it, and loads compose-world.ts only then.
+import type { SurveyTaker } from '../../engine/interaction.ts'
+import type { RunLock } from '../../ports/run-store.ts'
+import type { ReadPorts, WritePorts } from '../../ports/world.ts'
+import type { Millis } from '../../units.ts'
+import type { ChosenCluster } from './cluster-names.ts'
+
+export interface World extends ChosenCluster {
+  readonly ports: ReadPorts
+  readonly observe: SurveyTaker
+  /** null unless the world was opened with `write`. */
+  readonly write: WritePorts | null
+  /** `host:port` of brokers, as advertised inside the platform. */
+  readonly endpoints: readonly string[]
+  /** The timeout of one survey of a small cluster. */
+  readonly surveyTimeout: Millis
+  /** The value of --timeout, for a cluster of any size. */
+  readonly timeout?: Millis
+  /** Allows one run at a time on this target. */
+  readonly lock: RunLock
+  close(): Promise<void>
+}

@@ -2,4 +2,5 @@
 import { describeDockerEmptiedReplica } from '../docker/emptied-replica.suite.ts'
 import { shareDockerLab } from '../docker/shared-lab.ts'
 
-describeDockerEmptiedReplica(shareDockerLab('3.5', [], 'emptied-docker'))
+// The registry's topics put more partitions on the disks that the suite lists.
+describeDockerEmptiedReplica(shareDockerLab('3.5', ['schema-registry'], 'emptied-docker'))

@@ -99,8 +99,8 @@ const parseDuEntries = (lines: readonly string[]): readonly DuEntry[] => {
     const [, kib, path = ''] = /^(\d+)\s+(\/.*)$/.exec(line) ?? []
     if (kib === undefined || logDirs.includes(path)) return []
     const [parent, name] = [path.slice(0, path.lastIndexOf('/')), path.slice(path.lastIndexOf('/') + 1)]
-    const within = logDirs.some((dir) => path.startsWith(`${dir}/`))
-    return within && !logDirs.includes(parent) ? [] : [{ path, name, bytes: Number(kib) * 1024, top: within }]
+    const isInLogDir = logDirs.some((dir) => path.startsWith(`${dir}/`))
+    return isInLogDir && !logDirs.includes(parent) ? [] : [{ path, name, bytes: Number(kib) * 1024, top: isInLogDir }]
   })
 }
 

@@ -11,11 +11,13 @@ import { formatDuration, type Instant, parseInstant } from '../../units.ts'
 import {
   type ArchiveManifest,
   type BackupChainLink,
+  createNextStartFinder,
   GAP_REASON_UNDECODABLE,
   type OffsetGap,
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
+import { maxOffset } from '../offsets.ts'
 import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
@@ -64,8 +66,11 @@ const findPartitionBreak = (
     return `${plan.topic} was deleted and recreated since then`
   if (end > 0n && (before.topicId === null || plan.topicId === null)) return describeMissingTopicId(plan)
   if (plan.problem !== null) return null
-  if (plan.end < end)
-    return `${label} was truncated since then: the last backup ends at offset ${end}, the log now ends at ${plan.end}`
+  if (plan.highWatermark < end)
+    return (
+      `${label} was truncated since then: ` +
+      `the last backup ends at offset ${end}, the log now ends at ${plan.highWatermark}`
+    )
   const gap = before.gaps.find((one) => isRecoverableGap(one, plan.logStart))
   if (gap !== undefined)
     return `the last backup lacks offsets ${gap.from} to ${gap.to} of ${label}, which the cluster still has`
@@ -139,16 +144,17 @@ export const planIncrementalReads = (
   plans: readonly PartitionReadPlan[],
 ): readonly PartitionReadPlan[] => {
   const findInParent = createPartitionFinder(parent.partitions)
+  const findNextStart = createNextStartFinder(parent)
   const since = parseInstant(parent.backup_date)
   const next = createReadPlanRows()
   for (const plan of plans) {
     const before = findInParent(plan)
     if (before === undefined) next.push(plan)
     else {
-      const start = BigInt(before.end)
+      const start = BigInt(findNextStart(before))
       next.push(
         plan.problem === null
-          ? { ...plan, start, since }
+          ? { ...plan, start, end: maxOffset(plan.end, start), since }
           : { ...plan, logStart: start, start, end: start, highWatermark: start },
       )
     }

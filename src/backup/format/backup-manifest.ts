@@ -6,7 +6,7 @@ import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
 import { MIB } from '../../units.ts'
 import { parseChecksummedJson, rfc3339TimeSchema } from './json.ts'
-import { ARCHIVE_FORMAT, type ArchiveManifest, type ArchivePartFile, type BackupManifest } from './manifest.ts'
+import { ARCHIVE_FORMATS, type ArchiveManifest, type ArchivePartFile, type BackupManifest } from './manifest.ts'
 
 const MANIFEST_SUFFIX = '.manifest.json'
 /** kdr does not read a larger file. */
@@ -35,7 +35,7 @@ const fileNameSchema = v.pipe(
 )
 
 const backupManifestSchema = v.object({
-  format: v.literal(ARCHIVE_FORMAT, `expected ${ARCHIVE_FORMAT}: a later kdr may have written it`),
+  format: v.picklist(ARCHIVE_FORMATS, `expected ${ARCHIVE_FORMATS.join(' or ')}: a later kdr may have written it`),
   name: fileNameSchema,
   type: v.picklist(['full', 'incremental'], 'expected full or incremental'),
   status: v.picklist(['complete', 'incomplete'], 'expected complete or incomplete'),

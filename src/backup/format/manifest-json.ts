@@ -7,7 +7,7 @@ import { MIB, parseInstant } from '../../units.ts'
 import { addDamageLocation, corruptArchiveError } from './errors.ts'
 import { parseStrictJson, StreamingJsonParser } from './json.ts'
 import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
-import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
+import { ARCHIVE_FORMATS, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
 import { createArchivedOffsetRows, createEntryRows, PartitionBackupRows, packOffsets } from './packed-rows.ts'
 
 const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0))
@@ -84,7 +84,7 @@ export const archiveManifestSchema = v.strictObject({
   consumer_groups_count: countSchema,
   consumer_groups: v.array(v.string()),
   backup_size_bytes: countSchema,
-  format: v.literal(ARCHIVE_FORMAT),
+  format: v.picklist(ARCHIVE_FORMATS),
   name: backupNameSchema,
   status: v.picklist(['in-progress', 'complete', 'incomplete']),
   incomplete: v.array(v.string()),
@@ -108,6 +108,10 @@ export const archiveManifestSchema = v.strictObject({
       hanging: v.boolean(),
     }),
   ),
+  overlaps: v.exactOptional(
+    v.array(v.strictObject({ topic: topicNameSchema, partition: countSchema, from: offsetSchema })),
+  ),
+  inconsistent: v.exactOptional(v.array(v.strictObject({ what: v.string(), why: v.string() }))),
   partitions: v.array(v.unknown()),
   entries: v.array(v.unknown()),
 })
@@ -177,10 +181,11 @@ const corruptManifestError = (where: string, what: string): KdrError => corruptA
 /** Throws for an unknown format. Another version is not damage, but kdr cannot read it. */
 const requireKnownFormat = (json: unknown, where: string): void => {
   const format = typeof json === 'object' && json !== null && 'format' in json ? json.format : undefined
-  if (format === ARCHIVE_FORMAT) return
+  if (ARCHIVE_FORMATS.some((one) => one === format)) return
+  const formats = ARCHIVE_FORMATS.join(' or ')
   if (typeof format !== 'string' || !/^kdr-archive\/\d+$/.test(format))
-    throw corruptManifestError(where, `its format is not ${ARCHIVE_FORMAT}`)
-  throw new KdrError(`${where}: its format is ${format}, but this kdr knows only ${ARCHIVE_FORMAT}`, {
+    throw corruptManifestError(where, `its format is not ${formats}`)
+  throw new KdrError(`${where}: its format is ${format}, but this kdr knows only ${formats}`, {
     code: 'format-unknown',
     hint: 'use the kdr version that wrote the backup, or a newer one',
   })

@@ -2,10 +2,13 @@
 // `jq -r .backup_date`); the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import { PartitionMap } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { DynamicBrokerSettings, GroupOffset, GroupOffsets, ScramUser } from '../../ports/kafka-backup.ts'
 
 export const ARCHIVE_FORMAT = 'kdr-archive/1'
+export const ARCHIVE_FORMATS = [ARCHIVE_FORMAT, 'kdr-archive/2'] as const
+type ArchiveFormat = (typeof ARCHIVE_FORMATS)[number]
 export const MANIFEST_ENTRY_PATH = 'backup-manifest.json'
 
 export type ArchiveCompression = 'none' | 'gzip' | 'zstd'
@@ -163,7 +166,40 @@ export interface ArchivePartFile {
   readonly bytes: number
 }
 
-export interface ArchiveManifest {
+/**
+ * From this offset to its end, the partition lacks transactions that committed after the backup's cut. The next backup
+ * starts here, and its records replace the segments from here on.
+ */
+export interface PartitionOverlap extends TopicPartition {
+  readonly from: string
+}
+
+/** An application that a restore may bring back in a state that it never had. */
+export interface InconsistentApplication {
+  /** `group billing`, `transactional id teller-1`, `topic orders` */
+  readonly what: string
+  readonly why: string
+}
+
+/** The fields that `kdr-archive/2` adds. Each one is missing where it would be empty. */
+interface Version2Fields {
+  readonly overlaps?: readonly PartitionOverlap[]
+  readonly inconsistent?: readonly InconsistentApplication[]
+}
+
+const VERSION_2_KEYS: readonly (keyof Version2Fields)[] = ['overlaps', 'inconsistent']
+
+/** The oldest format that has these fields: an older kdr reads all that it understands, and refuses the rest. */
+export const chooseArchiveFormat = (fields: Version2Fields): ArchiveFormat =>
+  VERSION_2_KEYS.some((key) => fields[key] !== undefined) ? 'kdr-archive/2' : ARCHIVE_FORMAT
+
+/** Finds the offset at which the backup after this one starts in a partition. */
+export const createNextStartFinder = ({ overlaps = [] }: ArchiveManifest): ((row: PartitionBackup) => string) => {
+  const starts = new PartitionMap(overlaps.map((overlap) => [overlap, overlap.from]))
+  return (row) => starts.get(row) ?? row.end
+}
+
+export interface ArchiveManifest extends Version2Fields {
   /** When the backup began (RFC 3339). It has every record that was committed before. */
   readonly backup_date: string
   readonly backup_type: 'full' | 'incremental'
@@ -176,7 +212,7 @@ export interface ArchiveManifest {
   readonly consumer_groups: readonly string[]
   /** The size of the record batches as the brokers store them. */
   readonly backup_size_bytes: number
-  readonly format: typeof ARCHIVE_FORMAT
+  readonly format: ArchiveFormat
   /** `full_backup_20261123_031500` */
   readonly name: string
   /**
@@ -223,7 +259,7 @@ export const getBackupStatus = ({ status, topics }: Pick<BackupManifest, 'status
  * backup.
  */
 export interface BackupManifest {
-  readonly format: typeof ARCHIVE_FORMAT
+  readonly format: ArchiveFormat
   readonly name: string
   readonly type: 'full' | 'incremental'
   readonly status: 'complete' | 'incomplete'

@@ -6,7 +6,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { corruptArchiveError } from '../format/errors.ts'
-import type { PartitionBackup } from '../format/manifest.ts'
+import { createNextStartFinder, type PartitionBackup } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
 import { type BackupArchive, openArchive } from './read-archive.ts'
@@ -20,15 +20,15 @@ const brokenChainError = (what: string, cause?: unknown): KdrError =>
   })
 
 /** Compares a partition with the one in the parent. A recreated topic has another id, and its offsets begin again. */
-const findPartitionMismatch = (child: PartitionBackup, parent: PartitionBackup): string | null => {
+const findPartitionMismatch = (child: PartitionBackup, parent: PartitionBackup, start: string): string | null => {
   const name = formatPartition(child)
   if (child.topicId !== parent.topicId) {
     const ids = `id ${child.topicId ?? 'none'} after ${parent.topicId ?? 'none'}`
     return `${name} belongs to another topic of the same name (${ids})`
   }
-  return child.start === parent.end
+  return child.start === start
     ? null
-    : `${name} begins at offset ${child.start}, but the backup before ends at ${parent.end}`
+    : `${name} begins at offset ${child.start}, but the backup before ends at ${start}`
 }
 
 /** Why `child` does not follow `parent`; null if it does. */
@@ -43,9 +43,10 @@ const findLinkProblem = (child: BackupArchive, parent: BackupArchive): string | 
   if (cluster !== parent.manifest.cluster_id)
     return `they come from different clusters, ${parent.manifest.cluster_id ?? 'unknown'} and ${cluster ?? 'unknown'}`
   const findInParent = createPartitionFinder(parent.manifest.partitions)
+  const findNextStart = createNextStartFinder(parent.manifest)
   for (const partition of child.manifest.partitions) {
     const earlier = findInParent(partition)
-    const problem = earlier === undefined ? null : findPartitionMismatch(partition, earlier)
+    const problem = earlier === undefined ? null : findPartitionMismatch(partition, earlier, findNextStart(earlier))
     if (problem !== null) return problem
   }
   return null

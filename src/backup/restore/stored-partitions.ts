@@ -90,11 +90,17 @@ interface ArchivePartitionRef {
   readonly at: number
 }
 
+/** Where two archives overlap, the later one has all records: see `PartitionOverlap`. */
 function* iterateSegments(parts: readonly ArchivePartitionRef[]): Generator<StoredSegment> {
-  for (const { archive, at } of parts) {
+  for (const [index, { archive, at }] of parts.entries()) {
     const partition = archive.manifest.partitions[at]
-    if (partition !== undefined)
-      for (const segment of partition.segments) if (segment.records > 0) yield { archive, partition, segment }
+    if (partition === undefined) continue
+    const next = archive.manifest.overlaps === undefined ? undefined : parts[index + 1]
+    const nextStart = next?.archive.manifest.partitions[next.at]?.start
+    for (const segment of partition.segments) {
+      const replaced = nextStart !== undefined && BigInt(segment.baseOffset) >= BigInt(nextStart)
+      if (segment.records > 0 && !replaced) yield { archive, partition, segment }
+    }
   }
 }
 
@@ -122,7 +128,6 @@ class ChainPartition implements StoredPartition {
     for (const { archive, at } of parts) {
       const row = archive.manifest.partitions[at]
       if (row === undefined) continue
-      this.bytes += row.bytes
       this.largestBatch = Math.max(this.largestBatch, row.largestBatch)
       this.topicId = row.topicId
       this.end = BigInt(row.end)
@@ -134,6 +139,7 @@ class ChainPartition implements StoredPartition {
       first ??= BigInt(segment.baseOffset)
       last = BigInt(segment.lastOffset)
       this.records += segment.records
+      this.bytes += segment.bytes
       this.largestSegment = Math.max(this.largestSegment, segment.bytes)
       this.maxTimestamp = Math.max(this.maxTimestamp, segment.maxTimestamp)
     }

@@ -134,3 +134,37 @@ export const computeCoordinatorPartition = (group: string, partitions: number): 
 
 /** Protocol type of share groups (KIP-932): they commit no offsets, and have their state in a separate topic. */
 export const SHARE_GROUP_PROTOCOL = 'share'
+
+/** Whether the group has members. The names of the other states differ between the kinds of groups. */
+export const isGroupRunning = ({ state }: { readonly state: string }): boolean => state !== 'Empty' && state !== 'Dead'
+
+/** A group of any kind that has members. */
+export interface RunningGroup {
+  readonly group: string
+  /** `billing-1 on 10.0.0.7` */
+  readonly clients: readonly string[]
+  /** Its subscriptions, also to missing topics; null: kdr may not describe the group, or the group is rebalancing. */
+  readonly topics: readonly string[] | null
+  /** Subscriptions by a regular expression that the broker resolves (KIP-848). */
+  readonly patterns: readonly string[]
+}
+
+export interface WrittenTopic {
+  readonly topic: string
+  /** `a producer`, `the open transaction of payments-1` */
+  readonly by: string
+}
+
+export interface RunningClients {
+  readonly groups: readonly RunningGroup[]
+  readonly written: readonly WrittenTopic[]
+}
+
+/** Whether a topic still has the settings of an interrupted restore. No other program sets all of these together. */
+export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>): boolean =>
+  overrides.get('retention.ms') === '-1' &&
+  overrides.get('retention.bytes') === '-1' &&
+  overrides.get('cleanup.policy') === 'delete' &&
+  overrides.get('compression.type') === 'producer' &&
+  overrides.get('message.timestamp.type') === 'CreateTime' &&
+  overrides.has('max.message.bytes')

@@ -51,6 +51,11 @@ export const GUARDS = {
   },
   EMPTY: { name: 'registry-empty', refuses: 'importing schemas into a registry that has others', force: null },
   STOPPED: { name: 'registry-stopped', refuses: 'restoring the schemas topic while a registry runs', force: null },
+  CLIENTS: {
+    name: 'running-clients',
+    refuses: 'deleting or loading a topic that a running consumer or producer uses',
+    force: 'yes',
+  },
   'only-ours': { name: 'only-ours', refuses: 'deleting records that kdr did not write itself', force: null },
 } as const satisfies Record<string, GuardDescription>
 

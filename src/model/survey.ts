@@ -1,7 +1,7 @@
 // A survey is one immutable snapshot of the whole system, taken through every adapter at once. Values that could not
 // be read are unknown, never assumed, and every value has its source.
 import type { Instant, Millis } from '../units.ts'
-import type { AccessAndGroups, ClusterContents, GroupProgress } from './contents.ts'
+import type { AccessAndGroups, ClusterContents, GroupProgress, RunningClients } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
 import { type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
@@ -153,6 +153,8 @@ export interface Survey {
   readonly schemas: Known<RegistryProbeResult>
   readonly contents: Known<ClusterContents>
   readonly rights: Known<AccessAndGroups>
+  /** Producers only of the topics in `contents`. */
+  readonly clients: Known<RunningClients>
   /** Programs that use Kafka. */
   readonly applications: Known<readonly KafkaApplication[]>
   /** Volumes that no node uses and that may have data of this cluster. */
@@ -189,6 +191,8 @@ export type SurveyAspect =
   | 'schemas'
   | 'contents'
   | 'rights'
+  /** Needs `contents` in the same survey. */
+  | 'clients'
   | 'applications'
   | 'volumes'
   | 'deployment'

@@ -1,6 +1,6 @@
 // What a backup reads from Kafka and what a restore writes: raw record batches, and everything about topics, groups and
 // permissions that belongs to them.
-import type { AclBinding, ClientQuota } from '../model/contents.ts'
+import type { AclBinding, ClientQuota, RunningGroup } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import { MIB, type Millis } from '../units.ts'
@@ -132,8 +132,10 @@ export interface NewTopic {
   readonly configs: Readonly<Record<string, string>>
 }
 
-/** What a restore reads in addition: whether it has the permissions. */
+/** What a restore reads in addition: who uses the cluster, and whether kdr has the permissions. */
 export interface KafkaRestoreReader extends KafkaBackupReader {
+  /** The groups with members that this principal may list. Throws `groups-incomplete` if a broker does not answer. */
+  runningGroups(signal: AbortSignal): Promise<readonly RunningGroup[]>
   /**
    * The operations that this principal may do (KIP-430). Creates no topic, not even `__consumer_offsets`: if that is
    * missing, the operations on groups are unknown.

@@ -4,7 +4,8 @@
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
-import { phase, type Runbook } from '../engine/step.ts'
+import { phase, type Runbook, type Step } from '../engine/step.ts'
+import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
@@ -33,7 +34,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     symptoms: ['Topics or records are lost, and there is a backup of them'],
     // The objectives of a complete cluster loss, because the restore is its longest part.
     objectives: { rto: hours(4), rpoRecords: 0 },
-    aspects: ['contents', 'rights'],
+    aspects: ['contents', 'rights', 'clients'],
     topics: () => topics(),
     steps: (options) => {
       const tracker = trackRestoreTopics(options, opening(options.name))
@@ -45,9 +46,12 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
         plan: checkRestoreTarget(options, open),
         ...omitUndefined({ sharing }),
       }
-      const exclusively = stopEarlierLoadsFirst(sharing)
+      const clients = findRunningClients(from)
+      const withoutClients = refuseRunningClients(from, clients)
+      const withoutOtherLoads = stopEarlierLoadsFirst(sharing)
+      const exclusively = (step: Step) => withoutClients(withoutOtherLoads(step))
       topics = () => tracker.topics(from.plan.valueOrNull())
-      const groups = translateGroupOffsets(from)
+      const groups = translateGroupOffsets(from, clients)
       return [
         phase(
           'look',
@@ -55,7 +59,8 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           from.chosen.step,
           from.plan.step,
           checkRestorePermissions(from),
-          ...(sharing?.loaders === undefined ? [] : [startLoaderPods(from, sharing.loaders)]),
+          clients.step,
+          ...(sharing?.loaders === undefined ? [] : [withoutClients(startLoaderPods(from, sharing.loaders))]),
         ),
         phase(
           'metadata',

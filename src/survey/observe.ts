@@ -2,6 +2,7 @@
 // unknown, with the reason. A hung broker, a partition without a leader or a dead server never delays or fails the
 // whole survey.
 import { pick } from '../collections.ts'
+import type { RunningClients } from '../model/contents.ts'
 import { type Known, unknown } from '../model/known.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
@@ -9,6 +10,7 @@ import { suppressUnhandledRejection } from '../ports/async.ts'
 import type { KafkaReader, MetadataView } from '../ports/kafka.ts'
 import type { RebuildReader } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
+import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
 import { readLogSignals } from './log-signals.ts'
@@ -106,14 +108,23 @@ const readReplicaDetails = async (
 /** Values that only a restore or a verification needs. */
 const readContentAspects = async (
   context: SurveyContext,
-): Promise<Pick<Survey, 'contents' | 'rights' | 'progress'>> => {
+): Promise<Pick<Survey, 'contents' | 'rights' | 'clients' | 'progress'>> => {
   const { ports, topics = null, setPartitionCount } = context
   const ask = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) =>
     readKnown(context, context.timeLeft('last'), by, read, context.extension('last'))
-  const [contents, rights, progress] = await Promise.all([
-    readAspect(context, 'contents', 'contents', () =>
-      ask('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, setPartitionCount)),
-    ),
+  const pendingContents = readAspect(context, 'contents', 'contents', () =>
+    ask('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, setPartitionCount)),
+  )
+  const [contents, clients, rights, progress] = await Promise.all([
+    pendingContents,
+    readAspect<RunningClients>(context, 'clients', 'ListGroups', async () => {
+      const read = await pendingContents
+      return read.known
+        ? ask('ListGroups, ListOffsets', (signal) =>
+            readRunningClients(ports, read.value, context.timeLeft('last'), signal),
+          )
+        : read
+    }),
     readAspect(context, 'rights', 'rights', () =>
       ask('ACLs, quotas, groups', (signal) => readAccessAndGroups(ports, signal)),
     ),
@@ -121,7 +132,7 @@ const readContentAspects = async (
       ask('OffsetFetch, ListOffsets', (signal) => readGroupProgress(ports, signal)),
     ),
   ])
-  return { contents, rights, progress }
+  return { contents, clients, rights, progress }
 }
 
 /**

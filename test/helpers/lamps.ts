@@ -198,6 +198,7 @@ const surveyRoom = (room: LampRoom, simulation: Simulation): Survey => {
     transactions: none,
     contents: none,
     rights: none,
+    clients: none,
     applications: none,
     volumes: none,
     deployment: none,

@@ -195,6 +195,7 @@ export const makeHealthySurvey = (kind: ClusterKind = 'zookeeper', brokers = 3):
   transactions: unknown('not asked', TEST_SOURCE),
   contents: UNKNOWN_VALUE,
   rights: UNKNOWN_VALUE,
+  clients: UNKNOWN_VALUE,
   applications: unknown('not asked', TEST_SOURCE),
   volumes: unknown('not asked', TEST_SOURCE),
   deployment: unknown('not asked', TEST_SOURCE),

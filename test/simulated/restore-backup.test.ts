@@ -127,7 +127,7 @@ describe('restore of a backup', () => {
       topics: [],
       groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }],
     })
-    const { deps, events } = composeRestore(second, store, { name })
+    const { deps, events } = composeRestore(second, store, { name, topicPrefix: 'dr-' })
     expect((await startRun(deps)).why).toBe('recovered and verified')
     expect(findRestoreReport(events)).toMatchObject({
       status: 'incomplete',

@@ -28,6 +28,7 @@ import {
 import { readBackupTopics, readMetadataView, readPartialMetadata } from './admin/metadata.ts'
 import { MetadataLogReader } from './admin/metadata-log.ts'
 import { listPartitionOffsets, readEpochEndOffsets } from './admin/offsets.ts'
+import { listRunningGroups } from './admin/running-groups.ts'
 import {
   alterClientQuotas,
   createAclBindings,
@@ -116,6 +117,7 @@ export const openKafka = (
     brokerSettings: (signal) => readDynamicBrokerConfigs(cluster, signal),
     sizes: (signal) => readPartitionSizes(cluster, signal),
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
+    runningGroups: (signal) => listRunningGroups(cluster, signal),
     groupNames: (signal) => listGroupIds(cluster, signal),
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
     validateTopics: (topics, signal) => validateNewTopics(cluster, topics, signal),

@@ -1,7 +1,7 @@
 // The reads of a backup and the writes of a restore, on the simulated cluster.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents.ts'
+import { computeCoordinatorPartition, isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -327,6 +327,12 @@ export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortCont
     callBroker('backup.brokerSettings', signal, () => known(listBrokerSettings(cluster), 'DescribeConfigs')),
   groupOffsets: (groups, signal) =>
     callBroker('backup.groupOffsets', signal, () => readGroupOffsets(cluster, groups, signal)),
+  runningGroups: (signal) =>
+    callBroker('backup.runningGroups', signal, () =>
+      [...cluster.groups]
+        .filter(([, found]) => isGroupRunning(found))
+        .map(([group, { topics = [] }]) => ({ group, clients: [], topics, patterns: [] })),
+    ),
   groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
   authorizedOperations: (names, groups, signal) =>
     callBroker('backup.permits', signal, ({ address }) =>

@@ -44,6 +44,8 @@ interface SimGroup {
   /** Stable while the group has members. */
   state: string
   protocolType: string
+  /** What its members subscribe to. */
+  topics?: readonly string[]
   readonly offsets: Map<string, GroupOffset>
 }
 

@@ -2,7 +2,7 @@
 // to continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire
 // right afterwards. Pure.
 import { compact, sumBy } from '../../collections.ts'
-import type { ClusterContents, TopicContents } from '../../model/contents.ts'
+import { type ClusterContents, hasLoadModeConfigs, type TopicContents } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { formatBytes, formatDuration, type Instant, plural } from '../../units.ts'
@@ -19,7 +19,6 @@ import {
   findExpiringRecords,
   getRetentionBytes,
   getRetentionMs,
-  hasLoadModeConfigs,
 } from './topic-configs.ts'
 
 export interface TopicRestorePlan {

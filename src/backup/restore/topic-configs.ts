@@ -149,15 +149,6 @@ export const buildLoadModeConfigs = (
   }
 }
 
-/** Whether a topic still has the settings of an interrupted restore. No other program sets all of these together. */
-export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>): boolean =>
-  overrides.get('retention.ms') === '-1' &&
-  overrides.get('retention.bytes') === '-1' &&
-  overrides.get('cleanup.policy') === 'delete' &&
-  overrides.get('compression.type') === 'producer' &&
-  overrides.get('message.timestamp.type') === 'CreateTime' &&
-  overrides.has('max.message.bytes')
-
 /** The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable`. */
 export const diffTopicConfigs = (
   have: ReadonlyMap<string, string | null>,

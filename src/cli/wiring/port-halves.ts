@@ -60,7 +60,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'scramUsers',
     'authorizedOperations',
   ]),
-  ...pick(kafka, ['groupNames', 'groupOffsets', 'fetchRaw', 'sizes']),
+  ...pick(kafka, ['groupNames', 'runningGroups', 'groupOffsets', 'fetchRaw', 'sizes']),
 })
 
 export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>

@@ -1,7 +1,7 @@
 // Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a
 // released volume or a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not
 // have it.
-import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'

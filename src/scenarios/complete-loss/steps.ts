@@ -37,6 +37,7 @@ import {
   restoreScramUsers,
 } from '../../steps/rebuild/users-and-configs.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
+import { findRunningClients } from '../../steps/restore/clients.ts'
 import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
@@ -76,7 +77,9 @@ export const buildCompleteLossSteps = ({
     const applications = discoverApplications(order.map(({ name }) => name))
     const built = recordNewBrokers()
     const from = { options, open, chosen, plan: checkRestoreTarget(options, open, (now) => now.contents) }
-    const groups = translateGroupOffsets(from)
+    // Applications that kdr cannot stop reconnect by themselves. They are named, and do not hold up the recovery.
+    const clients = findRunningClients(from)
+    const groups = translateGroupOffsets(from, clients)
     const problems: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
     const proof = {
@@ -114,6 +117,7 @@ export const buildCompleteLossSteps = ({
       phase(
         'data',
         'Restore the data from the backup',
+        clients.step,
         deleteReplacedTopics(from),
         createRestoredTopics(from),
         enterLoadMode(from),

@@ -4,11 +4,11 @@ import type { GroupBackup } from '../../backup/format/manifest.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { type GroupContents, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
-import { known } from '../../model/known.ts'
+import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { known, valueOr } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -17,6 +17,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { type ClientBaseline, findEarlyReaders } from './clients.ts'
 import {
   getAccessPart,
   getStoredPartition,
@@ -31,8 +32,10 @@ type GroupOffsetsToRestore = readonly { readonly group: string; readonly offsets
 export interface GroupRestorePlan {
   readonly groups: GroupOffsetsToRestore
   readonly notRestored: readonly NotRestoredItem[]
-  /** Groups that kdr left unchanged and that are behind their offset in the backup. */
+  /** Groups that do not continue where the backup has them: they are behind it, or have read during the load. */
   readonly behind: readonly string[]
+  /** Those of `groups` that do not have their offsets yet. */
+  readonly unset: readonly string[]
 }
 
 /** Offsets whose next records have expired, with the offset before those records. */
@@ -41,7 +44,6 @@ type ExpiredGroupOffsets = ReadonlyMap<GroupOffset, bigint>
 const PARALLEL_TRANSLATIONS = 4
 /** Each commit waits until the followers have it. */
 const PARALLEL_COMMITS = 16
-const INACTIVE_GROUP_STATES: ReadonlySet<string> = new Set(['Empty', 'Dead'])
 
 interface GroupConflict {
   readonly why: string
@@ -69,11 +71,11 @@ const findGroupConflict = (
   const misplaced = planned.filter((offset) => committedOffset(offset) !== offset.offset)
   const [first] = misplaced
   if (first === undefined) return null
-  // Offsets for a topic that this run recreated belong to the old topic.
+  // Offsets for a topic that this run has recreated, or found empty, belong to the old topic.
   const further = (offset: GroupOffset) =>
     !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
   const behind = misplaced.some((offset) => !further(offset))
-  if (!INACTIVE_GROUP_STATES.has(existing.state)) {
+  if (isGroupRunning(existing)) {
     const why = describeActiveGroup(existing.state, first, committedOffset(first))
     return { why: behind ? `${why}: stop its consumers and run the same restore again` : why, behind }
   }
@@ -104,13 +106,21 @@ const describeExpiredRange = (
   return [{ what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`, why }]
 }
 
+const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [] }
+
 const resolveGroupPlan = async (
   restore: RestoreContext,
+  clients: ClientBaseline,
   world: ReadWorld,
   signal: AbortSignal,
 ): Promise<StepResolution<GroupRestorePlan>> => {
-  if (!restoresData(restore) || !restore.options.groups) return { target: { groups: [], notRestored: [], behind: [] } }
-  const existing = getAccessPart(await world.survey(['rights']), 'groups')
+  if (!restoresData(restore)) return { target: NO_GROUPS }
+  const now = await world.survey(clients.loaded.length > 0 ? ['contents', 'rights', 'clients'] : ['rights'])
+  const early = findEarlyReaders(restore, clients, now)
+  const notRestored: NotRestoredItem[] = early.map(({ what, why }) => ({ what, why }))
+  const behind = early.map(({ group }) => group)
+  if (!restore.options.groups) return { target: { ...NO_GROUPS, notRestored, behind } }
+  const existing = getAccessPart(now, 'groups')
   if (!existing.known) return { unknown: `consumer groups could not be read: ${existing.why}` }
   const { archives } = await openChosenChain(restore, world, signal)
   const newest = archives.at(-1)
@@ -144,13 +154,15 @@ const resolveGroupPlan = async (
       return committed
     })
   }
-  const recreated = new Set(topics.filter(({ was }) => was !== 'there').map(({ target }) => target))
+  const recreated = new Set([
+    ...topics.filter(({ was }) => was !== 'there').map(({ target }) => target),
+    ...clients.empty,
+  ])
   const restored: GroupOffsetsToRestore[number][] = []
-  const notRestored: NotRestoredItem[] = lost.map((group) => ({
-    what: `group ${group}`,
-    why: 'the backup lists the group without an offset',
-  }))
-  const behind: string[] = [...lost]
+  for (const group of lost) {
+    notRestored.push({ what: `group ${group}`, why: 'the backup lists the group without an offset' })
+    behind.push(group)
+  }
   for (const group of metadata.groups) {
     const what = `group ${group.group}`
     if (group.protocolType === SHARE_GROUP_PROTOCOL)
@@ -169,16 +181,21 @@ const resolveGroupPlan = async (
     restored.push({ group: group.group, offsets })
     notRestored.push(...offsets.flatMap((offset) => describeExpiredRange(group.group, offset, expired)))
   }
-  return { target: { groups: restored, notRestored, behind } }
+  const unset = listUncommittedGroups(now, { groups: restored }) ?? []
+  return { target: { groups: restored, notRestored, behind: unique(behind), unset } }
 }
 
-export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRestorePlan> =>
+export const translateGroupOffsets = (
+  restore: RestoreContext,
+  clients: Decision<ClientBaseline>,
+): Decision<GroupRestorePlan> =>
   decide<GroupRestorePlan>({
     id: 'map-groups',
     title: 'Find the offset where each consumer group continues',
     why: 'Each group continues at its next unread record, even if that record has a new offset.',
     budget: { expected: seconds(10), deadline: hours(12) },
-    resolve: async (world) => resolveGroupPlan(restore, world, world.clock.deadline(hours(12))),
+    resolve: async (world) => resolveGroupPlan(restore, clients.value(), world, world.clock.deadline(hours(12))),
+    migrate: (journalled) => ({ ...NO_GROUPS, ...journalled }),
     preview: ({ groups }, commands) => ({
       sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
       commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
@@ -190,7 +207,7 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
     },
   })
 
-const listUncommittedGroups = (now: Survey, { groups }: GroupRestorePlan): readonly string[] | null => {
+const listUncommittedGroups = (now: Survey, { groups }: Pick<GroupRestorePlan, 'groups'>): readonly string[] | null => {
   const existing = getAccessPart(now, 'groups')
   if (!existing.known) return null
   const lacks = ({ group, offsets }: GroupOffsetsToRestore[number]) =>
@@ -205,6 +222,17 @@ const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly strin
 
 const GROUPS_UNREADABLE = 'consumer groups could not be read'
 
+/** Groups that started after kdr had planned their offsets, and have reached them by reading the records again. */
+const listOvertakingGroups = (
+  now: Survey,
+  { unset }: GroupRestorePlan,
+  missing: readonly string[],
+): readonly string[] => {
+  const existing = valueOr(getAccessPart(now, 'groups'), null)
+  const left = new Set(missing)
+  return unset.filter((group) => !left.has(group) && isGroupRunning(existing?.get(group) ?? { state: 'Dead' }))
+}
+
 export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step =>
   act<{ readonly groups: readonly string[] }>({
     id: 'commit-groups',
@@ -218,8 +246,15 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       if (groupPlan.value().groups.length === 0) return { nothing: 'no groups to restore' }
-      const missing = listUncommittedGroups(await world.survey(['rights']), groupPlan.value())
+      const now = await world.survey(['rights'])
+      const missing = listUncommittedGroups(now, groupPlan.value())
       if (missing === null) return { unknown: GROUPS_UNREADABLE }
+      const overtaking = listOvertakingGroups(now, groupPlan.value(), missing)
+      if (overtaking.length > 0)
+        return {
+          blocked: `${joinTruncated(overtaking)} started before kdr had set its offsets, and may have processed records twice`,
+          hint: 'check its application, stop its consumers, then run the same command again',
+        }
       return missing.length === 0 ? { nothing: 'every group already has its offsets' } : { target: { groups: missing } }
     },
     preview: ({ groups }, commands) => ({
@@ -270,7 +305,7 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
         ? []
         : [{ ...at, offset: extent.value.end, leaderEpoch: -1, metadata }]
     })
-    return wrong.length === 0 || !INACTIVE_GROUP_STATES.has(state) ? [] : [{ group, offsets: wrong }]
+    return wrong.length === 0 || isGroupRunning({ state }) ? [] : [{ group, offsets: wrong }]
   })
 }
 

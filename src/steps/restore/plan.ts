@@ -18,7 +18,6 @@ import {
   findRecreatedInChain,
   type StoredPartition,
 } from '../../backup/restore/stored-partitions.ts'
-import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
 import { compact } from '../../collections.ts'
@@ -28,7 +27,7 @@ import { listTopicOperatorWarnings } from '../../judgement/kubernetes.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
-import type { ClusterContents, OffsetExtent } from '../../model/contents.ts'
+import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'

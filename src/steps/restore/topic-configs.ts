@@ -2,11 +2,12 @@
 // Restored records may be beyond their topic's retention, by age or by size. kdr then holds the retention settings back
 // until an operator accepts the loss.
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
-import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
+import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, pick, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

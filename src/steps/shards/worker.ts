@@ -15,9 +15,9 @@ import {
   type ShardedLoad,
   type ShardedLoadPlan,
 } from '../../backup/restore/shard-markers.ts'
-import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { unique } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
+import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'

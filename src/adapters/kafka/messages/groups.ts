@@ -1,4 +1,4 @@
-// Messages about consumer groups: ListGroups v4 and DescribeGroups v5 for the groups of one coordinator,
+// Messages about groups: ListGroups v4 and the descriptions of each kind of group for one coordinator,
 // FindCoordinator v4, OffsetFetch v8 (several groups at once) and OffsetCommit v8.
 import { pick } from '../../../collections.ts'
 import type { GroupOffset } from '../../../ports/kafka-backup.ts'
@@ -11,8 +11,10 @@ import {
   i8,
   i16,
   i32,
+  i32s,
   i64,
   listRequest,
+  optionalStruct,
   partitionRows,
   skipped,
   str,
@@ -21,8 +23,11 @@ import {
   structs,
   throttled,
   untagged,
+  uuid,
+  type WireLayout,
 } from '../protocol/layout.ts'
 import { defineMessage, STATUS_FIELDS } from '../protocol/message.ts'
+import { WireReader } from '../protocol/wire.ts'
 
 /**
  * `protocolType`: `consumer` for members with a consumer, empty for groups that only commit offsets, `share` (KIP-932),
@@ -49,8 +54,8 @@ const DESCRIBED_GROUPS = throttled(
     members: structs({
       id: str,
       instanceId: skipped(str),
-      clientId: skipped(str),
-      host: skipped(str),
+      clientId: str,
+      host: str,
       metadata: blob,
       assignment: blob,
     }),
@@ -68,7 +73,12 @@ export const DescribeGroups = defineMessage({
   ...DESCRIBE_GROUPS_API,
   request: listRequest(arrayOf(str), { withPermissions: fixed(bool, false) }).from((group: string) => [group]),
   response: DESCRIBED_GROUPS.map(([first]) =>
-    first === undefined ? MISSING_GROUP : pick(first, ['error', 'state', 'protocolType', 'members']),
+    first === undefined
+      ? MISSING_GROUP
+      : {
+          ...pick(first, ['error', 'state', 'protocolType']),
+          members: first.members.map((member) => pick(member, ['id', 'metadata', 'assignment'])),
+        },
   ),
 })
 
@@ -82,6 +92,153 @@ export const DescribeGroupsWithPermissions = defineMessage({
     groups.map(({ name, error, operations }) => ({ name, error, operations })),
   ),
 })
+
+/** A group of any kind, as far as it shows who reads which topics. */
+export interface GroupMembers {
+  readonly group: string
+  readonly error: number
+  readonly state: string
+  readonly members: readonly {
+    readonly clientId: string
+    readonly host: string
+    /** null: not known. */
+    readonly topics: readonly string[] | null
+    readonly pattern?: string
+  }[]
+}
+
+/** ConsumerProtocolSubscription begins with its version and the topics. It is empty while the group rebalances. */
+const parseSubscribedTopics = (metadata: Buffer): readonly string[] | null => {
+  try {
+    const reader = new WireReader(metadata)
+    reader.i16()
+    const topics: string[] = []
+    for (let left = reader.i32(); left > 0; left -= 1) topics.push(reader.oldString())
+    return topics
+  } catch {
+    return null
+  }
+}
+
+const GROUP_IDS_REQUEST = listRequest(arrayOf(str), { withPermissions: fixed(bool, false) })
+
+const defineMembersMessage = (
+  api: { readonly name: string; readonly key: number; readonly version: number },
+  response: WireLayout<never, readonly GroupMembers[]>,
+) => defineMessage({ ...api, request: GROUP_IDS_REQUEST, response })
+
+export const DescribeClassicGroups = defineMembersMessage(
+  DESCRIBE_GROUPS_API,
+  DESCRIBED_GROUPS.map((groups) =>
+    groups.map(({ name, error, state, members }) => ({
+      group: name,
+      error,
+      state,
+      members: members.map(({ clientId, host, metadata }) => ({
+        clientId,
+        host,
+        topics: parseSubscribedTopics(metadata),
+      })),
+    })),
+  ),
+)
+
+const GROUP_HEAD_FIELDS = {
+  ...STATUS_FIELDS,
+  group: str,
+  state: str,
+  epoch: skipped(i32),
+  assignmentEpoch: skipped(i32),
+}
+const ASSIGNMENT = skipped(struct({ topics: structs({ id: uuid, name: str, partitions: i32s }) }))
+const MEMBER_FIELDS = { rack: skipped(str), epoch: skipped(i32), clientId: str, host: str, topics: arrayOf(str) }
+
+/** Groups of the new consumer protocol (KIP-848). */
+export const ConsumerGroupDescribe = defineMembersMessage(
+  { name: 'ConsumerGroupDescribe', key: 69, version: 0 },
+  throttled(
+    structs({
+      ...GROUP_HEAD_FIELDS,
+      assignor: skipped(str),
+      members: structs({
+        id: skipped(str),
+        instanceId: skipped(str),
+        ...MEMBER_FIELDS,
+        pattern: str,
+        assignment: ASSIGNMENT,
+        targetAssignment: ASSIGNMENT,
+      }),
+      operations: skipped(i32),
+    }),
+  ),
+)
+
+/** Share groups (KIP-932), from Kafka 4.1 on. */
+export const ShareGroupDescribe = defineMembersMessage(
+  { name: 'ShareGroupDescribe', key: 77, version: 1 },
+  throttled(
+    structs({
+      ...GROUP_HEAD_FIELDS,
+      assignor: skipped(str),
+      members: structs({ id: skipped(str), ...MEMBER_FIELDS, assignment: ASSIGNMENT }),
+      operations: skipped(i32),
+    }),
+  ),
+)
+
+const KEY_VALUES = skipped(structs({ key: str, value: str }))
+const INTERNAL_TOPICS = arrayOf(
+  struct({ name: str, partitions: i32, replicationFactor: i16, configs: KEY_VALUES }).map(({ name }) => name),
+)
+const TOPOLOGY_TOPICS = struct({
+  epoch: skipped(i32),
+  parts: structs({
+    id: str,
+    sources: arrayOf(str),
+    sinks: arrayOf(str),
+    changelogs: INTERNAL_TOPICS,
+    repartitions: INTERNAL_TOPICS,
+  }),
+}).map(({ parts }) =>
+  parts.flatMap(({ sources, changelogs, repartitions }) => [...sources, ...changelogs, ...repartitions]),
+)
+const TASK_OFFSETS = skipped(structs({ subtopology: str, partition: i32, offset: i64 }))
+const TASK_IDS = structs({ subtopology: str, partitions: i32s })
+const TASKS = skipped(struct({ active: TASK_IDS, standby: TASK_IDS, warmup: TASK_IDS }))
+
+/** Streams groups (KIP-1071). Every member reads the topics of the topology. */
+export const StreamsGroupDescribe = defineMembersMessage(
+  { name: 'StreamsGroupDescribe', key: 89, version: 0 },
+  throttled(
+    arrayOf(
+      struct({
+        ...GROUP_HEAD_FIELDS,
+        topics: optionalStruct(TOPOLOGY_TOPICS),
+        members: structs({
+          id: skipped(str),
+          epoch: skipped(i32),
+          instanceId: skipped(str),
+          rack: skipped(str),
+          clientId: str,
+          host: str,
+          topologyEpoch: skipped(i32),
+          processId: skipped(str),
+          endpoint: skipped(optionalStruct(struct({ host: str, port: i16 }))),
+          tags: KEY_VALUES,
+          taskOffsets: TASK_OFFSETS,
+          taskEndOffsets: TASK_OFFSETS,
+          assignment: TASKS,
+          targetAssignment: TASKS,
+          isClassic: skipped(bool),
+        }),
+        operations: skipped(i32),
+      }).map(({ topics, members, ...group }) => ({
+        ...group,
+        members: members.map((member) => ({ ...member, topics })),
+      })),
+    ),
+  ),
+)
 
 const KEY_TYPE_GROUP = fixed(i8, 0)
 const COORDINATOR_FIELDS = { brokerId: skipped(i32), host: str, port: i32 }

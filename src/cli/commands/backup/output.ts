@@ -141,7 +141,7 @@ export const formatOpenTransactionNote = ({
 }
 
 const OFFSET_MODE_TEXTS = {
-  preserved: 'preserved in every partition: consumers continue where they were',
+  preserved: 'preserved in every partition',
   mapped: 'translated: the records have new offsets, and kdr has translated the committed offsets of the groups',
 } as const
 
@@ -166,7 +166,10 @@ export const formatRestoreReport = (
         'holds',
         `${plural(topics, 'topic')}, ${formatThousands(records)} records, offsets of ${plural(groups, 'group')}`,
       ],
-      ['offsets', OFFSET_MODE_TEXTS[offsets]],
+      [
+        'offsets',
+        `${OFFSET_MODE_TEXTS[offsets]}${offsets === 'preserved' && status !== 'incomplete' ? ': consumers continue where they were' : ''}`,
+      ],
       ['not restored', formatNotRestoredCount({ status, notRestored })],
     ],
     columns,

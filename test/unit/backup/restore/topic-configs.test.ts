@@ -5,8 +5,8 @@ import {
   buildFinalTopicConfigs,
   buildLoadModeConfigs,
   diffTopicConfigs,
-  hasLoadModeConfigs,
 } from '../../../../src/backup/restore/topic-configs.ts'
+import { hasLoadModeConfigs } from '../../../../src/model/contents.ts'
 
 const KAFKA_4 = new Map<string, string | null>([
   ['log.message.timestamp.difference.max.ms', null],

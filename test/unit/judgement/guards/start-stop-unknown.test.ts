@@ -1,8 +1,10 @@
 // Where a fact is unknown instead of bad, every guard refuses and every row of the diagnosis says so, each with what
 // makes it known.
 import { describe, expect, it } from 'vitest'
+import { compact } from '../../../../src/collections.ts'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
+import { runningClientsGuard } from '../../../../src/judgement/guards/clients.ts'
 import { claimRetentionGuard } from '../../../../src/judgement/guards/platform.ts'
 import {
   noMemoryOnlySchemasGuard,
@@ -106,6 +108,12 @@ const CASES: readonly (readonly [
   ['MEMORY', 'the registry', restartRegistry, { ...makeRegistrySurvey(), registry: UNKNOWN_VALUE }],
   ['MEMORY', 'what the topic has', restartRegistry, makeRegistrySurvey({ stored: UNKNOWN_VALUE })],
   ['EMPTY', 'what the topic has', restoreSchemas, makeRegistrySurvey({ stored: UNKNOWN_VALUE })],
+  [
+    'CLIENTS',
+    'which clients run',
+    (_, now) => compact([runningClientsGuard(() => ({ topics: ['orders'], groups: [] })).check(now, null)]),
+    makeHealthySurvey(),
+  ],
   ['RUNNING', 'whether the broker runs', clear, with2({ state: UNKNOWN_VALUE })],
   [
     'STOPPED',

@@ -7,7 +7,12 @@ import { createSimulation } from '../../../simulated/simulation.ts'
 it('the preview reads each missing group only a few times', () => {
   const names = Array.from({ length: 500 }, (_, at) => `group-${at}`)
   const offsets = [{ topic: 'orders', partition: 0, offset: 1n, leaderEpoch: -1, metadata: null }]
-  const plan: GroupRestorePlan = { groups: names.map((group) => ({ group, offsets })), notRestored: [], behind: [] }
+  const plan: GroupRestorePlan = {
+    groups: names.map((group) => ({ group, offsets })),
+    notRestored: [],
+    behind: [],
+    unset: [],
+  }
   let reads = 0
   const groups = new Proxy(names.slice(100), {
     get: (target, key) => {

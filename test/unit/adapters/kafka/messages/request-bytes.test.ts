@@ -28,10 +28,12 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   AlterUserScramCredentials: [
     { user: 'u', mechanism: 'SCRAM-SHA-512', iterations: 4096, salt: Buffer.from('s'), salted: Buffer.from('pw') },
   ],
+  ConsumerGroupDescribe: ['g'],
   CreateAcls: [{ resourceType: 'GROUP', resourceName: 'g', patternType: 'PREFIXED', ...entry }],
   CreateTopics: { topics: newTopics, timeout: 9, validateOnly: true },
   DeleteRecords: { rows: withFields({ before: 5n }), timeout: 9 },
   DeleteTopics: { names: ['a', 'b'], timeout: 9 },
+  DescribeClassicGroups: ['g', 'h'],
   DescribeConfigOverrides: { type: 'broker', names: [''], keys: null },
   DescribeConfigs: { type: 'topic', names: ['a', 'b'], keys: ['k'] },
   DescribeGroups: 'g',
@@ -60,6 +62,8 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   OffsetForLeaderEpoch: withFields({ epoch: 4 }),
   Produce: { rows: withFields({ batch: Buffer.from('r') }), timeout: 9 },
   RemoveRaftVoter: { id: 7, directoryId: DISK },
+  ShareGroupDescribe: ['g'],
+  StreamsGroupDescribe: ['g'],
 }
 
 it('every request keeps its bytes', () => {

@@ -1,0 +1,98 @@
+// The guard against running clients. A consumer reads a topic along while kdr loads it, and processes old records a
+// second time. A producer's records are deleted with the topic, or get between those of the backup.
+import { unique } from '../../collections.ts'
+import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import type { RunningGroup } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import { buildRefusal, joinTruncated, joinTruncatedBy } from '../findings.ts'
+
+/** What must not be in use. */
+export interface ClientScope {
+  readonly topics: readonly string[]
+  /**
+   * Groups that must not run, whatever they subscribe to. A consumer with a pattern shows no subscription to a topic
+   * that does not exist.
+   */
+  readonly groups: readonly string[]
+}
+
+interface RunningClient {
+  /** null: a producer. */
+  readonly group: string | null
+  /** Those of the scope that it is seen to use. */
+  readonly topics: readonly string[]
+  /** `group billing (app-1 on 10.0.0.7) reads orders` */
+  readonly description: string
+}
+
+/** The broker matches the whole name, with RE2. A pattern that only RE2 understands matches nothing here. */
+const listMatches = (pattern: string, topics: readonly string[]): readonly string[] => {
+  try {
+    const whole = new RegExp(`^(?:${pattern})$`)
+    return topics.filter((topic) => whole.test(topic))
+  } catch {
+    return []
+  }
+}
+
+const describeGroup = ({ group, clients }: RunningGroup, topics: readonly string[]): string => {
+  const members = clients.length === 0 ? '' : ` (${joinTruncated(clients, 2)})`
+  return `group ${group}${members} ${topics.length === 0 ? 'is running' : `reads ${joinTruncated(topics, 3)}`}`
+}
+
+/** Empty also if the clients could not be read. Needs the aspects `clients` and `rights`. */
+export const listRunningClients = ({ clients, rights }: Survey, scope: ClientScope): readonly RunningClient[] => {
+  if (!clients.known) return []
+  const [topics, named] = [new Set(scope.topics), new Set(scope.groups)]
+  const committed = rights.known ? valueOr(rights.value.groups, null) : null
+  const readers = clients.value.groups.flatMap((running): RunningClient[] => {
+    const used = unique([
+      ...(running.topics ?? []),
+      ...running.patterns.flatMap((pattern) => listMatches(pattern, scope.topics)),
+      ...Array.from(committed?.get(running.group)?.offsets ?? [], ([{ topic }]) => topic),
+    ]).filter((topic) => topics.has(topic))
+    if (used.length === 0 && !named.has(running.group)) return []
+    return [{ group: running.group, topics: used, description: describeGroup(running, used) }]
+  })
+  const writers = clients.value.written
+    .filter(({ topic }) => topics.has(topic))
+    .map(({ topic, by }) => ({ group: null, topics: [topic], description: `${by} writes to ${topic}` }))
+  return [...readers, ...writers]
+}
+
+export const describeRunningClients = (running: readonly RunningClient[]): string =>
+  joinTruncatedBy(running, ({ description }) => description, 10)
+
+const FORCE_AS_CHANGE: GuardRefusal['force'] = { as: 'change', partitions: [] }
+
+const adviseStop = (running: readonly RunningClient[]): string => {
+  const groups = running.flatMap(({ group }) => group ?? [])
+  const written = running.flatMap(({ group, topics }) => (group === null ? topics : []))
+  const clients = [
+    ...(groups.length > 0 ? [`the consumers of ${joinTruncated(groups, 10)}`] : []),
+    ...(written.length > 0 ? [`the producers of ${joinTruncated(written, 10)}`] : []),
+  ]
+  const lingers = groups.length > 0 ? ' (a killed consumer stays in its group for its session timeout, 45 s)' : ''
+  return `stop ${clients.join(' and ')}, then run the same command again${lingers}`
+}
+
+/** CLIENTS. The runbook must have the aspects `clients`, `contents` and `rights`. */
+export const runningClientsGuard = <T>(getScope: (now: Survey, target: T) => ClientScope): Guard<T> => ({
+  name: 'CLIENTS',
+  check: (now, target) => {
+    const scope = getScope(now, target)
+    if (scope.topics.length === 0 && scope.groups.length === 0) return null
+    if (!now.clients.known)
+      return buildRefusal('CLIENTS', `kdr cannot see which clients run: ${now.clients.why}`, [], undefined, {
+        force: FORCE_AS_CHANGE,
+        lacksData: true,
+      })
+    const running = listRunningClients(now, scope)
+    if (running.length === 0) return null
+    const protects = unique(running.flatMap(({ topics }) => topics))
+    return buildRefusal('CLIENTS', describeRunningClients(running), protects, adviseStop(running), {
+      force: FORCE_AS_CHANGE,
+    })
+  },
+})

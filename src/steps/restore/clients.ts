@@ -1,0 +1,164 @@
+// Running clients during a restore. Before the first change, kdr notes which topics it will load and where their groups
+// stand. A guard keeps each change away from clients of these topics. After the load, kdr names the groups that have
+// read along all the same.
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
+import { type Decision, decide, isWriteStep, type Step } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import {
+  type ClientScope,
+  describeRunningClients,
+  listRunningClients,
+  runningClientsGuard,
+} from '../../judgement/guards/clients.ts'
+import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import {
+  findTargetExtent,
+  findTopicOverrides,
+  getAccessPart,
+  getPlannedEndOffset,
+  indexTopicPlans,
+  isFullyLoaded,
+  needsReplacement,
+  type RestoreContext,
+  readChosenMetadata,
+  toTargetPartition,
+} from './context.ts'
+
+export interface ClientBaseline {
+  /** Topics that get records from this restore, or got them from one that did not finish. */
+  readonly loaded: readonly string[]
+  /** Those of them that have no record before the load: an offset that a group has there means nothing. */
+  readonly empty: readonly string[]
+  /** The groups that the backup has for these topics. None where the topics get other names. */
+  readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
+  /** One key for each offset that a group had in these topics before the load. */
+  readonly offsets: readonly string[]
+  /** For the operator. */
+  readonly summary: string
+}
+
+const getsRecords = (plan: PartitionRestorePlan): boolean => getPlannedEndOffset(plan) > 0n
+
+/** The topics that the restore has still to delete or to write to. Clients may use all others. */
+const listUnfinishedTopics = ({ plan }: RestoreContext, now: Survey): readonly string[] =>
+  unique(
+    [
+      ...plan.value().topics.filter((topic) => needsReplacement(now, topic)),
+      ...plan.value().partitions.filter((partition) => getsRecords(partition) && !isFullyLoaded(now, partition)),
+    ].map(({ target }) => target),
+  )
+
+const buildScope = (topics: readonly string[], readers: ClientBaseline['readers']): ClientScope => {
+  const names = new Set(topics)
+  const groups = readers.filter((reader) => reader.topics.some((topic) => names.has(topic)))
+  return { topics, groups: groups.map(({ group }) => group) }
+}
+
+const listCommittedOffsets = (now: Survey, topics: ReadonlySet<string>) =>
+  [...valueOr(getAccessPart(now, 'groups'), [])].flatMap(([group, { offsets }]) =>
+    [...offsets]
+      .filter(([{ topic }]) => topics.has(topic))
+      .map(([at, { offset }]) => ({ ...at, group, offset, key: `${at.topic} ${at.partition} ${offset} ${group}` })),
+  )
+
+const describeClients = (now: Survey, scope: ClientScope): string => {
+  if (scope.topics.length === 0) return 'no topic is deleted or loaded: clients may run'
+  if (!now.clients.known) return `kdr cannot see which clients run: ${now.clients.why}`
+  const running = listRunningClients(now, scope)
+  if (running.length > 0) return `stop these clients: ${describeRunningClients(running)}`
+  const hidden = now.clients.value.groups.filter(({ topics }) => topics === null).map(({ group }) => group)
+  return compact([
+    `kdr sees no client of ${plural(scope.topics.length, 'topic')}`,
+    hidden.length > 0 && `it cannot see what these groups subscribe to: ${joinTruncated(hidden)}`,
+    !getAccessPart(now, 'groups').known && 'some groups may be hidden from it',
+  ]).join('; ')
+}
+
+export const findRunningClients = (restore: RestoreContext): Decision<ClientBaseline> =>
+  decide<ClientBaseline>({
+    id: 'find-clients',
+    title: 'Look for running clients of the topics',
+    why:
+      'A running consumer would process the restored records a second time. ' +
+      'The records of a running producer would be deleted, or get between those of the backup.',
+    budget: { expected: seconds(5), deadline: minutes(10) },
+    resolve: async (world) => {
+      const { groups } = await readChosenMetadata(restore, world)
+      const now = await world.survey(['partitions', 'contents', 'rights', 'clients'])
+      const plans = indexTopicPlans(restore.plan.value())
+      const unfinished = new Set(listUnfinishedTopics(restore, now))
+      const isLoading = (topic: string) => hasLoadModeConfigs(findTopicOverrides(now, topic) ?? new Map())
+      const isReplaced = (topic: string) => plans.get(topic)?.was === 'replace'
+      const partitions = groupBy(restore.plan.value().partitions, ({ target }) => target)
+      const own = (topic: string) => partitions.get(topic) ?? []
+      const loaded = [...partitions.keys()].filter(
+        (topic) => own(topic).some(getsRecords) && (unfinished.has(topic) || isLoading(topic)),
+      )
+      const isEmpty = (plan: PartitionRestorePlan) => findTargetExtent(now, plan)?.end === 0n
+      const readers = (restore.options.topicPrefix === null ? groups : [])
+        .map(({ group, offsets }) => ({
+          group,
+          topics: unique(offsets.map(({ topic }) => topic)).filter((topic) => unfinished.has(topic)),
+        }))
+        .filter(({ topics }) => topics.length > 0)
+      // Kafka deletes offsets with their topic, and kdr sets none while a topic has the settings of a load.
+      const kept = new Set(loaded.filter((topic) => !isReplaced(topic) && !isLoading(topic)))
+      return {
+        target: {
+          loaded,
+          empty: loaded.filter((topic) => own(topic).every(isEmpty)),
+          readers,
+          offsets: listCommittedOffsets(now, kept).map(({ key }) => key),
+          summary: describeClients(now, buildScope([...unfinished], readers)),
+        },
+      }
+    },
+    preview: (_, commands) => ({
+      sentence: 'list the running groups, and watch the topics for new records',
+      commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups', '--members'])],
+    }),
+    summary: ({ summary }) => summary,
+  })
+
+/**
+ * Gives a step the guard against running clients. Every step up to the load needs it: any of them may be the first
+ * change.
+ */
+export const refuseRunningClients = (restore: RestoreContext, baseline: Decision<ClientBaseline>) => {
+  const guard = runningClientsGuard<unknown>((now) =>
+    buildScope(listUnfinishedTopics(restore, now), baseline.value().readers),
+  )
+  return (step: Step): Step => (isWriteStep(step) ? { ...step, guards: [guard, ...step.guards] } : step)
+}
+
+/** Groups that have read the loaded topics before kdr could set their offsets. `now` is a survey after the load. */
+export const findEarlyReaders = (
+  { plan }: RestoreContext,
+  { loaded, offsets }: ClientBaseline,
+  now: Survey,
+): readonly (NotRestoredItem & { readonly group: string })[] => {
+  const before = new Set(offsets)
+  const bases = new PartitionMap(plan.value().partitions.map((each) => [toTargetPartition(each), each.base]))
+  const committed = listCommittedOffsets(now, new Set(loaded)).filter(
+    (row) => !before.has(row.key) && row.offset > (bases.get(row) ?? 0n),
+  )
+  const running = listRunningClients(now, { topics: loaded, groups: [] }).flatMap(({ group, topics }) =>
+    group === null ? [] : topics.map((topic) => ({ group, topic })),
+  )
+  return Array.from(
+    groupBy([...committed, ...running], ({ group }) => group),
+    ([group, rows]) => ({
+      group,
+      what: `group ${group}`,
+      why:
+        `it read ${joinTruncated(unique(rows.map(({ topic }) => topic)), 3)} during the restore: ` +
+        'its application may have processed records twice, or skipped some',
+    }),
+  )
+}

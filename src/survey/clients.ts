@@ -1,0 +1,84 @@
+// The clients that use a cluster right now: groups with members, and producers. Kafka lists no producers, so kdr
+// watches whether the log end offsets move, and looks for open transactions.
+import { inChunks } from '../collections.ts'
+import { unlessAborted } from '../errors.ts'
+import { type ClusterContents, hasLoadModeConfigs, type RunningClients, type WrittenTopic } from '../model/contents.ts'
+import { formatPartition } from '../model/partitions.ts'
+import type { TopicPartition } from '../ports/kafka.ts'
+import type { ReadPorts } from '../ports/world.ts'
+import type { Millis } from '../units.ts'
+import { LIST_OFFSETS_CHUNK_SIZE } from './replica-details.ts'
+
+/** Long enough for a producer that writes once a second. */
+const WATCH_PRODUCERS_MS: Millis = 1500
+
+type ClientPorts = Pick<ReadPorts, 'kafka' | 'backup' | 'clock'>
+type WatchedPartition = TopicPartition & { readonly end: bigint }
+
+/** A topic that never had a record has no producer. One with the settings of a load has kdr as its producer. */
+const listWatchedPartitions = ({ topics }: ClusterContents): readonly WatchedPartition[] =>
+  [...topics].flatMap(([topic, { partitions, overrides }]) => {
+    if (overrides.known && hasLoadModeConfigs(overrides.value)) return []
+    const rows = partitions.flatMap((extent, partition) =>
+      extent.known ? [{ topic, partition, end: extent.value.end }] : [],
+    )
+    return rows.some(({ end }) => end > 0n) ? rows : []
+  })
+
+/** A transaction that no coordinator knows hangs: its producer is gone, and deleting the topic is a cure. */
+const findOpenTransactions = async (
+  { kafka }: ClientPorts,
+  unstable: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<readonly WrittenTopic[]> => {
+  if (unstable.length === 0) return []
+  const listed = await kafka.transactions(signal).catch(unlessAborted(signal, () => null))
+  if (listed === null) return unstable.map(({ topic }) => ({ topic, by: 'an open transaction' }))
+  const owners = new Map(
+    listed.flatMap(({ transactionalId, partitions = [] }) => partitions.map((name) => [name, transactionalId])),
+  )
+  return unstable.flatMap((at) => {
+    const owner = owners.get(formatPartition(at))
+    return owner === undefined ? [] : [{ topic: at.topic, by: `the open transaction of ${owner}` }]
+  })
+}
+
+const findWrittenTopics = async (
+  ports: ClientPorts,
+  contents: ClusterContents,
+  timeLeft: Millis,
+  signal: AbortSignal,
+): Promise<readonly WrittenTopic[]> => {
+  const watched = listWatchedPartitions(contents)
+  if (watched.length === 0) return []
+  await ports.clock.sleep(Math.min(WATCH_PRODUCERS_MS, Math.max(0, timeLeft / 2)), signal)
+  const moved: WrittenTopic[] = []
+  const unstable: TopicPartition[] = []
+  for (const some of inChunks(watched, LIST_OFFSETS_CHUNK_SIZE)) {
+    const [ends, stableEnds] = await Promise.all([
+      ports.kafka.offsets({ kind: 'high-watermark' }, some, signal),
+      ports.kafka.offsets({ kind: 'last-stable' }, some, signal),
+    ])
+    for (const [at, row] of some.entries()) {
+      const [end, stable] = [ends[at]?.offset, stableEnds[at]?.offset]
+      if (end?.known === true && end.value > row.end) moved.push({ topic: row.topic, by: 'a producer' })
+      if (stable?.known === true && stable.value < row.end) unstable.push(row)
+    }
+  }
+  const all = [...moved, ...(await findOpenTransactions(ports, unstable, signal))]
+  return [...new Map(all.map((each) => [each.topic, each])).values()]
+}
+
+/** `contents` were read just now. Only their topics are watched for producers. */
+export const readRunningClients = async (
+  ports: ClientPorts,
+  contents: ClusterContents,
+  timeLeft: Millis,
+  signal: AbortSignal,
+): Promise<RunningClients> => {
+  const [groups, written] = await Promise.all([
+    ports.backup.runningGroups(signal),
+    findWrittenTopics(ports, contents, timeLeft, signal),
+  ])
+  return { groups, written }
+}

@@ -1,0 +1,142 @@
+// A restore beside running clients: it refuses where they would be harmed, passes where not, and names early readers.
+import { describe, expect, it } from 'vitest'
+import type { RestoreOptions } from '../../src/backup/restore/options.ts'
+import { startRun } from '../../src/engine/runner.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  findRestoreReport,
+  openSourceCluster,
+  produceSampleRecords,
+  SOURCE_TOPICS,
+  signal,
+} from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
+
+const prepare = async (target: Simulation = openSimulation({ topics: [] })) => {
+  const store = createMemoryStore()
+  const name = await backUpSimulation(await openSourceCluster(), store)
+  /** `onStep` is called when a step begins. */
+  const restore = async (
+    options: Partial<RestoreOptions> = {},
+    { force = [] as string[], onStep = (_: string) => {}, on = target } = {},
+  ) => {
+    const { deps, events } = composeRestore(on, store, { name, ...options })
+    const sink: typeof deps.events = (event) => {
+      if (event.type === 'step.started') onStep(event.step)
+      deps.events(event)
+    }
+    return { ...(await startRun({ ...deps, force, events: sink })), report: findRestoreReport(events) }
+  }
+  return { target, restore }
+}
+
+const setGroup = ({ state }: Simulation, group: string, topics: string[] | null, offsets: bigint[] = []) =>
+  state.groups.set(group, {
+    state: topics === null ? 'Empty' : 'Stable',
+    protocolType: 'consumer',
+    topics: topics ?? [],
+    offsets: new Map(
+      offsets.map((offset, partition) => [
+        `orders-${partition}`,
+        { topic: 'orders', partition, offset, leaderEpoch: 0, metadata: '' },
+      ]),
+    ),
+  })
+
+const readOffsets = async ({ ports }: Simulation) =>
+  (await ports.backup.groupOffsets(['billing'], signal))[0]?.offsets.map(({ offset }) => offset)
+
+describe('a restore is refused before its first change', () => {
+  it.each([
+    { group: 'audit', topics: ['orders'], offsets: [], said: 'group audit reads orders' },
+    { group: 'audit', topics: [], offsets: [7n], said: 'group audit reads orders' },
+    { group: 'billing', topics: [], offsets: [], said: 'group billing is running' },
+  ])('while $said, subscribed to $topics', async ({ group, topics, offsets, said }) => {
+    const { target, restore } = await prepare()
+    setGroup(target, group, topics, offsets)
+    const { exit, why, hint } = await restore()
+    expect(exit).toBe('refused')
+    expect(why).toContain(`running-clients refuses: ${said}`)
+    expect(hint).toContain(`stop the consumers of ${group}`)
+    expect(target.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
+  })
+
+  it('while a producer writes to a topic that it would delete', async () => {
+    const { target, restore } = await prepare(openSimulation({ topics: SOURCE_TOPICS }))
+    const write = () => produceSampleRecords(target, 'orders', 0, 1000, 5, 5)
+    await write()
+    const { clock } = target.ports
+    const sleep: typeof clock.sleep = (...given) => write().then(() => clock.sleep(...given))
+    const busy = { ...target, ports: { ...target.ports, clock: { ...clock, sleep } } }
+    const { exit, why } = await restore({ existing: 'recreate' }, { on: busy })
+    expect([exit, why]).toEqual(['refused', expect.stringContaining('a producer writes to orders')])
+    expect(target.world.effects.map(({ what }) => what)).not.toContain('delete-topic')
+    expect((await restore({ existing: 'recreate' })).exit).toBe('ok')
+  })
+})
+
+it('loads nothing if a consumer has started since the topics were created', async () => {
+  const { target, restore } = await prepare()
+  const onStep = (step: string) => step === 'load-data' && setGroup(target, 'audit', ['people'])
+  expect((await restore({}, { onStep })).why).toContain('group audit reads people')
+  expect(target.state.topics.has('people')).toBe(true)
+  expect(target.world.effects.filter(({ target }) => target === 'people-0')).toEqual([])
+})
+
+describe('a restore passes beside a running consumer', () => {
+  it.each<Partial<RestoreOptions>>([{ topicPrefix: 'dr-' }, { what: 'metadata' }, { topics: ['people'] }])(
+    'with %o',
+    async (options) => {
+      const { target, restore } = await prepare()
+      setGroup(target, 'audit', ['orders'])
+      expect(await restore(options)).toMatchObject({ exit: 'ok', report: { status: 'complete' } })
+    },
+  )
+
+  it('that started after an earlier restore of the same backup', async () => {
+    const { target, restore } = await prepare()
+    await restore()
+    setGroup(target, 'billing', ['orders'], [55n, 56n, 57n])
+    expect(await restore()).toMatchObject({ exit: 'ok', report: { status: 'complete', notRestored: [] } })
+  })
+})
+
+describe('a group that has read during the load makes the restore incomplete', () => {
+  const INCOMPLETE = {
+    status: 'incomplete',
+    notRestored: expect.arrayContaining([{ what: 'group billing', why: expect.stringContaining('it read orders') }]),
+  }
+
+  it.each([
+    { is: 'running at the offsets of the backup', topics: ['orders'], offsets: [55n, 56n, 57n] },
+    { is: 'stopped at the offsets of the backup', topics: null, offsets: [55n, 56n, 57n] },
+    { is: 'stopped further on', topics: null, offsets: [100n, 120n, 140n] },
+  ])('and is $is', async ({ topics, offsets }) => {
+    const { target, restore } = await prepare()
+    const onStep = (step: string) => step === 'compare-records' && setGroup(target, 'billing', topics, offsets)
+    expect((await restore({}, { onStep })).report).toMatchObject(INCOMPLETE)
+    expect(await readOffsets(target)).toEqual([55n, 56n, 57n])
+  })
+
+  it('also after --force, and without groups', async () => {
+    const { target, restore } = await prepare()
+    setGroup(target, 'billing', ['orders'])
+    expect((await restore({ groups: false }, { force: ['CLIENTS'] })).report).toMatchObject(INCOMPLETE)
+  })
+})
+
+it('does not take offsets for its own that a group has reached by reading', async () => {
+  const { target, restore } = await prepare()
+  const onStep = (step: string) => step === 'commit-groups' && setGroup(target, 'billing', ['orders'], [55n, 56n, 57n])
+  expect((await restore({}, { onStep })).why).toContain('billing started before kdr had set its offsets')
+})
+
+it('replaces what a stopped group has committed in the empty topic', async () => {
+  const { target, restore } = await prepare(openSimulation({ topics: SOURCE_TOPICS }))
+  setGroup(target, 'billing', null, [0n, 0n, 0n])
+  expect((await restore()).report).toMatchObject({ status: 'complete', notRestored: [] })
+  expect(await readOffsets(target)).toEqual([55n, 56n, 57n])
+})

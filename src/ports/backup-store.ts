@@ -1,6 +1,6 @@
 // A store for backups: a folder, or an S3 bucket with a prefix. Every object is written once and completely: it is not
 // visible before `put` has resolved, and it is never overwritten.
-import type { Instant } from '../units.ts'
+import type { Instant, Millis } from '../units.ts'
 
 export interface StoredObject {
   /** Relative to the store, with `/` if it is in a folder. */
@@ -48,6 +48,12 @@ export interface ChunkSource extends AsyncIterable<Uint8Array> {
   readonly lasting?: number
 }
 
+export interface StoreLease {
+  /** Throws `store-locked` if the lock is lost, and the store's errors if kdr cannot tell. */
+  check(): Promise<void>
+  release(): Promise<void>
+}
+
 /**
  * Errors in addition to those of the reader: `object-exists`, `store-full`, `store-locked` (exit `locked`),
  * `object-locked` (Object Lock, immutable).
@@ -77,9 +83,14 @@ export interface BackupStoreWriter {
   ): Promise<number>
   /**
    * One holder at a time for each `key` (create and prune of a chain). Throws `store-locked` (exit 8) with the holder.
-   * Renewed until released.
+   * Renewed until released. If the holder has a lease, this waits for it: kdr protect holds such a lock only briefly.
    */
-  lock(key: string, holder: string, signal: AbortSignal): Promise<{ release(): Promise<void> }>
+  lock(key: string, holder: string, signal: AbortSignal): Promise<Pick<StoreLease, 'release'>>
+  /**
+   * The same lock for a process that is restarted after a kill, perhaps on another machine. It is free once it has not
+   * been renewed for `length`. Never waits. While a lease is lost, `put` and `remove` throw `store-locked`.
+   */
+  lease(key: string, holder: string, length: Millis, signal: AbortSignal): Promise<StoreLease>
 }
 
 export type BackupStore = BackupStoreReader & BackupStoreWriter

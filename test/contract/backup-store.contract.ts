@@ -1,6 +1,7 @@
 // The contract of every backup store: writes are atomic, no object is overwritten, reads return what was written,
 // and a lock has one holder at a time.
 import { createHash } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { allocatePageAligned } from '../../src/model/memory.ts'
 import {
@@ -279,6 +280,22 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect(await captureErrorCode(store.lock('chain', 'ann', signal))).toBe('store-locked')
       await Promise.all([next.release(), other.release()])
       await (await store.lock('chain', 'ann', signal)).release()
+    })
+
+    it('keeps a lease while it is renewed, and lets a lock wait for it', async () => {
+      const lease = await store.lease('chain', 'kdr protect', 3000, signal)
+      const other = subject.reopen()
+      let taken = false
+      const waiting = other.lock('chain', 'ann', signal).then((lock) => {
+        taken = true
+        return lock
+      })
+      await sleep(4500)
+      expect(await captureErrorCode(other.lease('chain', 'bob', 3000, signal))).toBe('store-locked')
+      await lease.check()
+      expect(taken).toBe(false)
+      await lease.release()
+      await (await waiting).release()
     })
 
     it('gives a lock to one of many concurrent callers', async () => {

@@ -63,6 +63,7 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
       for (const name of names) objects.delete(name)
     },
     removeUnfinished: async () => 0,
+    lease: async () => ({ check: async () => {}, release: async () => {} }),
     lock: async () => ({ release: async () => {} }),
     close: async () => {},
   }

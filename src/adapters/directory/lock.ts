@@ -1,9 +1,14 @@
 // Allows one holder at a time for changes to a folder. Many machines may share the folder, so the lock is free only if
-// its process ran on this machine and is gone.
+// its process ran on this machine and is gone. A lease is also free once its file has not been touched for its length.
+// The waiting kdr measures that time itself, so the clocks of the machines need not agree.
 import { randomBytes } from 'node:crypto'
+import { stat, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as v from 'valibot'
-import { storeLockedError, toLockObjectName } from '../stores/objects.ts'
+import { onCode } from '../../errors.ts'
+import type { StoreLease } from '../../ports/backup-store.ts'
+import type { Millis } from '../../units.ts'
+import { lockLostError, RENEWALS_PER_LEASE, storeLockedError, toLockObjectName } from '../stores/objects.ts'
 import { openLockFile } from '../system/lock-file.ts'
 import { openSystemProcesses } from '../system/process-mark.ts'
 import { onFileError } from './file-io.ts'
@@ -19,19 +24,12 @@ const ownerSchema = v.object({
   pid: v.number(),
   processStart: v.string(),
   since: v.number(),
+  lease: v.optional(v.number()),
 })
+type DirectoryLockOwner = v.InferOutput<typeof ownerSchema>
 
-/**
- * Throws `store-locked` (exit 8) with the holder's name, `store-denied`, `store-full`. Needs no renewal:
- * the process itself proves that the lock is held.
- */
-export const lockDirectoryStore = async (
-  folder: string,
-  key: string,
-  holder: string,
-): Promise<{ release(): Promise<void> }> => {
-  const path = join(folder, toLockObjectName(key))
-  const file = openLockFile(path, {
+const openStoreLockFile = (path: string) =>
+  openLockFile(path, {
     schema: ownerSchema,
     identity: 'id',
     worksWithoutLinks: true,
@@ -39,8 +37,65 @@ export const lockDirectoryStore = async (
     lockedError: (owner) =>
       storeLockedError('the store', owner, `wait for it; once you are sure that it no longer runs, remove ${path}`),
   })
-  const processes = openSystemProcesses()
-  const createOwner = () => ({ id: randomBytes(6).toString('hex'), holder, ...processes.own, since: Date.now() })
-  const owner = await file.acquire((before) => processes.isGone(before), createOwner).catch(onFileError(folder, 'lock'))
-  return { release: () => file.release(owner).catch(onFileError(folder, 'unlock')) }
+
+/** The locks of one store. `requireFolder` throws if the folder is gone. */
+export const createDirectoryLocks = (folder: string, requireFolder: () => Promise<unknown>) => {
+  const leases = new Set<StoreLease>()
+  /** For each lock file, its last renewal and when this kdr first saw that. */
+  const watched = new Map<string, { readonly renewal: string; readonly since: Millis }>()
+
+  /** The id of the lock's owner if its lease has run out, else null. */
+  const findExpiredOwner = async (path: string): Promise<string | null> => {
+    const owner = await openStoreLockFile(path).read()
+    if (owner?.lease === undefined) return null
+    const renewal = `${owner.id} ${(await stat(path).catch(onCode(null, 'ENOENT')))?.mtimeMs}`
+    const before = watched.get(path)
+    if (before?.renewal === renewal) return performance.now() - before.since > owner.lease ? owner.id : null
+    watched.set(path, { renewal, since: performance.now() })
+    return null
+  }
+
+  const renew = async (path: string, { id }: DirectoryLockOwner): Promise<void> => {
+    const owner = await openStoreLockFile(path).read().catch(onFileError(folder, 'lock'))
+    if (owner?.id === id) return utimes(path, new Date(), new Date()).catch(onFileError(folder, 'lock'))
+    await requireFolder()
+    throw lockLostError(owner === null ? `${path} is gone` : storeLockedError('the store', owner, '').message)
+  }
+
+  return {
+    /** Throws `store-locked` if a lease is lost. */
+    check: async (): Promise<void> => {
+      for (const lease of leases) await lease.check()
+    },
+    /**
+     * Throws `store-locked` (exit 8) with the holder's name, `store-denied`, `store-full`. Only a lease is renewed:
+     * otherwise the process itself proves that the lock is held.
+     */
+    take: async (key: string, holder: string, lease?: Millis): Promise<StoreLease> => {
+      const path = join(folder, toLockObjectName(key))
+      const file = openStoreLockFile(path)
+      const processes = openSystemProcesses()
+      const id = randomBytes(6).toString('hex')
+      const expired = await findExpiredOwner(path).catch(onFileError(folder, 'lock'))
+      const owner = await file
+        .acquire(
+          (before) => before.id === expired || processes.isGone(before),
+          () => ({ id, holder, ...processes.own, since: Date.now(), lease }),
+        )
+        .catch(onFileError(folder, 'lock'))
+      const check = () => renew(path, owner)
+      const timer =
+        lease === undefined ? undefined : setInterval(() => check().catch(() => {}), lease / RENEWALS_PER_LEASE).unref()
+      const lock: StoreLease = {
+        check,
+        release: () => {
+          clearInterval(timer)
+          leases.delete(lock)
+          return file.release(owner).catch(onFileError(folder, 'unlock'))
+        },
+      }
+      if (lease !== undefined) leases.add(lock)
+      return lock
+    },
+  }
 }

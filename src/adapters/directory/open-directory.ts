@@ -6,10 +6,11 @@ import { dirname, join, resolve } from 'node:path'
 import { compact, inChunks } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
-import { GIB, MIB } from '../../units.ts'
+import { GIB, MIB, type Millis } from '../../units.ts'
 import {
   allocateRangeBuffer,
   isValidObjectName,
+  lockAfterLeases,
   noSuchObjectError,
   requireObjectName,
   requirePrefixFolder,
@@ -26,7 +27,7 @@ import {
   streamFileRange,
   writeObjectAtomically,
 } from './file-io.ts'
-import { lockDirectoryStore } from './lock.ts'
+import { createDirectoryLocks } from './lock.ts'
 
 interface DirectoryStoreOptions {
   /** The path as the user typed it. */
@@ -155,6 +156,12 @@ const removeTemporaryFiles = async (
 /** Touches no file until a method is called. */
 export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptions): BackupStore => {
   const folder = new StoreDirectory(path, create)
+  const locks = createDirectoryLocks(folder.path, () => folder.exists())
+  const takeLock = async (key: string, holder: string, signal: AbortSignal, lease?: Millis) => {
+    signal.throwIfAborted()
+    await folder.make('lock')
+    return locks.take(key, holder, lease)
+  }
   return {
     location: path,
     partLimit: MAX_PART_BYTES,
@@ -187,20 +194,19 @@ export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptio
     close: async () => {},
     put: async (name, source, signal) => {
       signal.throwIfAborted()
+      await locks.check()
       await folder.make(name)
       return writeObjectAtomically(folder.at(name), source, signal)
     },
     remove: async (names, signal) => {
       for (const name of names) {
         signal.throwIfAborted()
+        await locks.check()
         await removeObject(folder, name)
       }
     },
     removeUnfinished: (what, signal) => removeTemporaryFiles(folder, what, signal),
-    lock: async (key, holder, signal) => {
-      signal.throwIfAborted()
-      await folder.make('lock')
-      return lockDirectoryStore(folder.path, key, holder)
-    },
+    lock: (key, holder, signal) => lockAfterLeases(() => takeLock(key, holder, signal), signal),
+    lease: (key, holder, length, signal) => takeLock(key, holder, signal, length),
   }
 }

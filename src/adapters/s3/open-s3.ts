@@ -6,7 +6,7 @@ import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant } from '../../units.ts'
-import { requirePrefixFolder, type UnfinishedWrites } from '../stores/objects.ts'
+import { lockAfterLeases, requirePrefixFolder, type UnfinishedWrites } from '../stores/objects.ts'
 import { getS3Status, S3Bucket, type S3ObjectAddress, type S3StoreOptions } from './bucket.ts'
 import { readS3Range, streamS3Range } from './download.ts'
 import { createS3Locks } from './lock.ts'
@@ -187,11 +187,12 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
     put: (name, source, signal) => uploadS3Object(bucket, name, source, locks.check, signal),
     remove: async (names, signal, { hide } = { hide: false }) => {
       for (const name of names) {
-        locks.check()
+        await locks.check()
         await removeObject(bucket, name, hide, signal)
       }
     },
     removeUnfinished: (what, signal) => abortStaleUploads(bucket, what, signal),
-    lock: locks.take,
+    lock: (key, holder, signal) => lockAfterLeases(() => locks.take(key, holder, signal), signal),
+    lease: (key, holder, length, signal) => locks.take(key, holder, signal, length),
   }
 }

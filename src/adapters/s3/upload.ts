@@ -59,7 +59,7 @@ interface UploadTarget {
   readonly mark: string
   readonly signal: AbortSignal
   /** Throws when the lock was lost meanwhile. */
-  readonly check: () => void
+  readonly check: () => Promise<void>
 }
 
 const UPLOAD_MARK_KEY = 'kdr-put'
@@ -101,7 +101,7 @@ const requireStored = async (target: UploadTarget, bytes: number, error: unknown
 }
 
 const putObject = async (target: UploadTarget, Body: Buffer): Promise<void> => {
-  target.check()
+  await target.check()
   const command = new sdk.PutObjectCommand({ ...target.object, Body, IfNoneMatch: '*', ...buildObjectParams(target) })
   await target.bucket.send(command, target.signal).catch((error: unknown) => requireStored(target, Body.length, error))
 }
@@ -130,7 +130,7 @@ const beginMultipartUpload = async (target: UploadTarget, signal: AbortSignal) =
       Parts[PartNumber - 1] = { PartNumber, ETag, ChecksumCRC32 }
     },
     complete: async (bytes: number): Promise<void> => {
-      target.check()
+      await target.check()
       const command = new sdk.CompleteMultipartUploadCommand({
         ...upload,
         IfNoneMatch: '*',
@@ -201,7 +201,7 @@ export const uploadS3Object = async (
   bucket: S3Bucket,
   name: string,
   source: ChunkSource,
-  check: () => void,
+  check: () => Promise<void>,
   signal: AbortSignal,
 ) => {
   signal.throwIfAborted()

@@ -2,11 +2,13 @@
 // A name that cannot lead out of a folder is also safe in a bucket. Names with a leading dot belong to the store
 // itself: locks and incomplete files.
 import { createHash } from 'node:crypto'
-import { KdrError } from '../../errors.ts'
+import { KdrError, TransientError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStoreWriter, ByteRange } from '../../ports/backup-store.ts'
-import { formatInstant, type Instant } from '../../units.ts'
+import { retry } from '../../ports/retry.ts'
+import { formatInstant, type Instant, type Millis, minutes, seconds } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 
 /** Leaves room in the longest file name for the endings of temporary files. */
 const MAX_NAME_LENGTH = 220
@@ -54,15 +56,45 @@ export const objectExistsError = (what: string): KdrError =>
     hint: 'choose another name',
   })
 
-type StoreLockOwner = Readonly<{ holder: string; user: string; host: string; pid: number; since: Instant }>
+type StoreLockOwner = Readonly<{
+  holder: string
+  user: string
+  host: string
+  pid: number
+  since: Instant
+  lease?: Millis | undefined
+}>
 
 export const storeLockedError = (where: string, owner: StoreLockOwner | null, hint: string): KdrError => {
   const holder =
     owner === null
       ? 'another kdr'
       : `${owner.holder} (${owner.user}@${owner.host}, pid ${owner.pid}, since ${formatInstant(owner.since)})`
-  return new KdrError(`${where} is locked by ${holder}`, { code: 'store-locked', exit: 'locked', hint })
+  const LockedError = owner?.lease === undefined ? KdrError : TransientError
+  return new LockedError(`${where} is locked by ${holder}`, { code: 'store-locked', exit: 'locked', hint })
 }
+
+export const lockLostError = (why: string): KdrError =>
+  new KdrError(`lost the lock: ${why}`, {
+    code: 'store-locked',
+    exit: 'locked',
+    hint: 'kdr has stopped writing to this store: run the same command again',
+  })
+
+/** So a lock outlasts two renewals that fail. */
+export const RENEWALS_PER_LEASE = 4
+
+/** Long enough for kdr protect to delete a chain of thousands of objects. */
+const LEASE_HOLDER_TIMEOUT_MS = minutes(15)
+
+/** Takes a lock, and waits while its holder has a lease. */
+export const lockAfterLeases = <T>(take: () => Promise<T>, signal: AbortSignal): Promise<T> =>
+  retry(systemClock, take, {
+    when: (error) => error instanceof TransientError && error.code === 'store-locked',
+    every: seconds(0.5),
+    timeout: LEASE_HOLDER_TIMEOUT_MS,
+    signal,
+  })
 
 /** Memory for the bytes of a range: `into` if that is long enough. */
 export const allocateRangeBuffer = ({ start, end }: ByteRange, into: Buffer | undefined): Buffer => {

@@ -49,10 +49,8 @@ const BACKUP_FILE_PATTERN =
   /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
 
 /** The same names without those of sharded backups that are in progress. */
-const buildCleanupPattern = (open: readonly string[]): RegExp =>
-  open.length === 0
-    ? BACKUP_FILE_PATTERN
-    : new RegExp(`^(?!(?:${open.join('|')})\\.)${BACKUP_FILE_PATTERN.source.slice(1)}`)
+const buildCleanupPattern = (files: RegExp, open: readonly string[]): RegExp =>
+  open.length === 0 ? files : new RegExp(`^(?!(?:${open.join('|')})\\.)${files.source.slice(1)}`)
 
 /** Writes missing manifest files. Returns what it found of unfinished backups. */
 const relistCompleteArchives = async (
@@ -81,8 +79,11 @@ const relistCompleteArchives = async (
 /** Reports the text that `work` returns, or its error: a failed cleanup does not harm the new backup. */
 type CleanupRunner = (work: () => Promise<string | null>) => Promise<void>
 
-/** Throws the errors of a store that cannot be used. */
-const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }: BackupContext): Promise<void> => {
+/** `files`: the names that no other process may be writing. Throws the errors of a store that cannot be used. */
+export const cleanUpKilledBackups = async (
+  { ports: { store, clock }, report, signal }: BackupContext,
+  files = BACKUP_FILE_PATTERN,
+): Promise<void> => {
   const tryCleanup: CleanupRunner = async (work) => {
     const text = await work().catch(
       onKdrError(signal, (error) => `kdr could not tidy up after an earlier backup: ${errorMessage(error)}`),
@@ -91,12 +92,15 @@ const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }:
   }
   const plans = await listPendingShardedBackups(store, signal)
   const isOld = (plan: PendingShardedBackup): boolean => isShardedBackupAbandoned(plan, clock.now())
-  const ours = buildCleanupPattern(plans.filter((plan) => !isOld(plan)).map(({ name }) => name))
+  const ours = buildCleanupPattern(
+    files,
+    plans.filter((plan) => !isOld(plan)).map(({ name }) => name),
+  )
   // Deletes the plans of sharded backups whose records `kdr backup prune` has deleted.
   await tryCleanup(async () => {
     for (const { name } of plans.filter(isOld)) {
-      const files = await listStoredNames(store, `${name}.`, signal)
-      if (files.every((file) => isShardFile(file, name))) await store.remove(files, signal)
+      const left = await listStoredNames(store, `${name}.`, signal)
+      if (left.every((file) => isShardFile(file, name))) await store.remove(left, signal)
     }
     return null
   })
@@ -179,20 +183,31 @@ export interface PreparedBackup {
   readonly provisional: ArchiveManifest
 }
 
-/** Plans the backup and chooses its name. The caller holds the lock of the store. */
-export const prepareBackup = async (context: BackupContext): Promise<PreparedBackup> => {
+/**
+ * kdr protect writes without the lock of the store, under names of its own (store-lock.ts). An error of either check
+ * ends the backup.
+ */
+export interface BackupSupervisor {
+  /** Checks the plan before anything is written, and returns the name of the backup. */
+  approvePlan(plan: BackupPlan): Promise<string>
+  /** Checks the manifest before the archive becomes a backup. */
+  approveManifest(manifest: ArchiveManifest): void
+}
+
+/** Plans the backup and chooses its name. Without a supervisor, the caller holds the lock of the store. */
+export const prepareBackup = async (context: BackupContext, supervisor?: BackupSupervisor): Promise<PreparedBackup> => {
   const { options, ports, report, signal } = context
   requireCompressionSupport(options.compression)
   if (options.parallel < 1)
     throw new KdrError('kdr must read at least one partition at a time', { code: 'bad-parallel', exit: 'usage' })
-  await cleanUpKilledBackups(context)
+  if (supervisor === undefined) await cleanUpKilledBackups(context)
   const startedAt = formatInstant(ports.clock.now())
   const plan = await planBackup(options, ports, signal)
   const { type, forcedFull, passedOver, chain } = plan.chosen
+  const name = await (supervisor?.approvePlan(plan) ?? chooseBackupName(type, ports, signal))
   if (forcedFull !== null) report({ type: 'note', text: `kdr makes a full backup: ${forcedFull}` })
   if (passedOver !== null)
     report({ type: 'note', text: `this backup continues ${chain.parent?.name}, not a newer backup: ${passedOver}` })
-  const name = await chooseBackupName(type, ports, signal)
   return { name, plan, provisional: buildProvisionalManifest(name, options, startedAt, plan) }
 }
 
@@ -200,6 +215,7 @@ const writeBackup = async (
   context: BackupContext,
   { name, plan, provisional }: PreparedBackup,
   writer: ArchiveWriter,
+  supervisor: BackupSupervisor | undefined,
 ): Promise<CreateBackupResult> => {
   const { topics, groups, metadata, incomplete, chosen } = plan
   const counters = createPositionCounters(groups, chosen.plans)
@@ -212,6 +228,7 @@ const writeBackup = async (
   )
   await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
   const manifest = buildFinalManifest(provisional, incomplete, partitions, context.ports.clock.now())
+  supervisor?.approveManifest(manifest)
   return buildBackupResult(manifest, await writer.finish(manifest), chosen.forcedFull)
 }
 
@@ -225,15 +242,16 @@ export const createBackup = (
   ports: CreateBackupPorts,
   report: BackupEventListener,
   signal: AbortSignal,
+  supervisor?: BackupSupervisor,
 ) => {
   const { store } = ports
   const context = { options, ports, report, signal: createSharedSignal(signal) }
-  return withStoreLock(store, { holder: options.holder }, context.signal, async () => {
-    const prepared = await prepareBackup(context)
+  const create = async () => {
+    const prepared = await prepareBackup(context, supervisor)
     const { name, provisional } = prepared
     const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption }, context.signal)
     try {
-      return await writeBackup(context, prepared, writer)
+      return await writeBackup(context, prepared, writer, supervisor)
     } catch (error) {
       const outcome = await writer.abandon(error).then(
         () => `and deleted its files from ${store.location}`,
@@ -243,5 +261,6 @@ export const createBackup = (
       report({ type: 'note', text: `kdr stopped ${name} ${outcome}` })
       throw error
     }
-  })
+  }
+  return supervisor === undefined ? withStoreLock(store, { holder: options.holder }, context.signal, create) : create()
 }

@@ -135,7 +135,7 @@ export interface UnlistedArchive {
 }
 
 /** The names of kdr's archives (`chooseBackupName`). Archives of the old script have no part and no number. */
-const ARCHIVE_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?\.tar\.gz$/
+const ARCHIVE_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:\d{3})?(?:_\d+)?(?:\.part-\d+)?\.tar\.gz$/
 /** The first bytes to read: enough for a deflated tar header. */
 const HEAD_READ_BYTES = 4096
 /** Reading the end of an archive may need tens of megabytes, so only a few run in parallel. */

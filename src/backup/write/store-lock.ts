@@ -1,13 +1,30 @@
-// The lock of a backup store, and waiting for a lock: that of a killed kdr outlives it by minutes.
+// The locks of a backup store, and waiting for a lock: that of a killed kdr outlives it by minutes.
+//
+// - `backups` is the only lock that an older kdr knows. Its holder creates a backup, or deletes some. It also clears
+//   away unfinished files, but only those with the seconds as the end of their time: `full_backup_20261123_031500`.
+// - `protect` is the lease of kdr protect. Its archives have milliseconds in their names, so no holder of `backups`
+//   takes such a name or clears such a file away. Therefore it writes while a full backup or a prune runs.
+// - kdr protect deletes only under `backups`, as a lease. It never waits for that lock, but other commands wait for it.
 import { errorMessage, hasCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { firstTimeOnly, retry } from '../../ports/retry.ts'
-import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { formatDuration, formatInstant, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import type { BackupEventListener } from '../create/options.ts'
 
 /** The lock of a store, for creating and deleting backups. */
 export const BACKUP_STORE_LOCK_KEY = 'backups'
+
+export const PROTECT_LEASE_KEY = 'protect'
+
+/** The names of the backups that kdr protect writes, and of their files. */
+export const PROTECT_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{9}(?:$|[._])/
+
+/** `incremental_backup_20261123_031500123` */
+export const buildProtectBackupName = (type: 'full' | 'incremental', at: Instant): string =>
+  `${type}_backup_${formatInstant(at)
+    .replaceAll(/[-:.Z]/g, '')
+    .replace('T', '_')}`
 
 export const STALE_LOCK_TIMEOUT_MS: Millis = minutes(3)
 const RETRY_DELAY_MS: Millis = seconds(5)

@@ -97,6 +97,22 @@ describe('its lock', () => {
     expect(await attempt()).toBe('store-locked')
   })
 
+  it('is taken over from another host if it is a lease that is no longer renewed', async () => {
+    await rewritten({ host: 'elsewhere', lease: 300 })
+    await expect(store.lease('chain', 'bob', 300, signal)).rejects.toMatchObject({ code: 'store-locked' })
+    expect(await attempt()).toBe('taken')
+  })
+
+  it('stops the writes and deletions of a process that has lost its lease', async () => {
+    await store.put('a', toSource('x'), signal)
+    const lease = await store.lease('chain', 'ann', 60_000, signal)
+    writeFileSync(file(), JSON.stringify({ ...JSON.parse(readFileSync(file(), 'utf8')), id: 'another' }))
+    await expect(store.put('b', toSource('x'), signal)).rejects.toMatchObject({ code: 'store-locked' })
+    await expect(store.remove(['a'], signal)).rejects.toMatchObject({ code: 'store-locked' })
+    await lease.release()
+    expect(readdirSync(folder)).toEqual(['.kdr-chain.lock', 'a'])
+  })
+
   it('stays locked if its file cannot be read', async () => {
     writeFileSync(file(), '{')
     await expect(store.lock('chain', 'bob', signal)).rejects.toMatchObject({

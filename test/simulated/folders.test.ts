@@ -237,3 +237,78 @@ it.each([1, 2, 3])(
     expect(copies(simulation)).toEqual([10, 10, 10])
   },
 )
+
+describe('the only replica of a partition, whose broker has started once and died before an election', () => {
+  const recoverAfterFailedStart = async (damaged: boolean) => {
+    const simulation = await withRecords({ mode: 'kraft' }, 1, [1])
+    await kill(simulation, 1)
+    if (damaged) getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
+    simulation.state.loadLogs(1)
+    return (await run(simulation, { scenario: singleBrokerRunbook })).result
+  }
+
+  it('has an unknown loss if that start created its folder again', async () => {
+    expect(await recoverAfterFailedStart(true)).toMatchObject({
+      outcome: 'unverified',
+      rpoRecords: null,
+      why: expect.stringContaining('orders-0 may have been only on a replica that lost them'),
+    })
+  })
+
+  it('has lost nothing if its folder was there', async () => {
+    expect(await recoverAfterFailedStart(false)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  })
+})
+
+describe('combined nodes without a quorum, where the folders of a partition have two topic ids', () => {
+  const withForeignFolder = async (assignments: number[][], options: Partial<SimulationOptions> = {}) => {
+    const topics = [
+      { name: 'orders', partitions: assignments.length, assignments, configs: { 'min.insync.replicas': '2' } },
+    ]
+    const simulation = openSimulation({ mode: 'kraft', combined: 3, topics, ...options })
+    await write(simulation, 10)
+    getDisasters(simulation).cutPower()
+    getDisasters(simulation).damageFolder('kafka1', AT, 'foreign')
+    return simulation
+  }
+
+  it('take the id from the other partitions of the topic', async () => {
+    const simulation = await withForeignFolder([
+      [1, 2],
+      [2, 3],
+    ])
+    const { result } = await run(simulation, { scenario: quorumRunbook })
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(copies(simulation)).toEqual([10, 10, 0])
+  })
+
+  it('keep the records although the disk that would break the tie does not answer at first', async () => {
+    const simulation = await withForeignFolder(
+      [
+        [1, 3, 4],
+        [1, 2, 4],
+      ],
+      { brokers: 4 },
+    )
+    const { platform } = simulation.ports
+    const slow = new Set(['kafka3'])
+    const replicas: typeof platform.replicas = (member, signal) =>
+      slow.delete(member) ? Promise.reject(new Error('no answer')) : platform.replicas(member, signal)
+    const ports = { ...simulation.ports, platform: { ...platform, replicas } }
+    const { result } = await run(simulation, { scenario: quorumRunbook, ports })
+    expect(simulation.world.lost()).toEqual([])
+    expect(result.rpoRecords ?? 0, result.why).toBe(0)
+    expect(copies(simulation)).toEqual([10, 0, 10])
+  })
+
+  it('start neither replica if nothing breaks the tie, and go on once the wrong folder is moved away', async () => {
+    const simulation = await withForeignFolder([[1, 2]])
+    const { result } = await run(simulation, { scenario: quorumRunbook })
+    expect(result.why).toContain('kdr cannot tell which is right')
+    expect(simulation.world.lost()).toEqual([])
+    getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
+    const next = await run(simulation, { scenario: quorumRunbook })
+    expect(next.result, next.result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(copies(simulation)).toEqual([10, 10, 0])
+  })
+})

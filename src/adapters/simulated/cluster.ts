@@ -279,9 +279,12 @@ export class SimCluster {
    * ZooKeeper it leaves them and never serves them.
    */
   loadLogs(broker: number): void {
-    for (const [partition, log] of this.disks.get(broker) ?? []) {
-      if (log.damage?.kind !== 'foreign') log.damage = null
-      else if (this.mode === 'kraft') this.drop(broker, partition)
+    for (const [partition, log] of [...(this.disks.get(broker) ?? [])]) {
+      const kind = log.damage?.kind
+      if (kind === 'foreign' && this.mode !== 'kraft') continue
+      if (kind === 'foreign') this.drop(broker, partition)
+      if (kind === 'foreign' || kind === 'missing') this.getLog(broker, partition).recreatedAt = this.now
+      log.damage = null
     }
   }
 

@@ -39,7 +39,10 @@ const applyLeaderChange = (cluster: SimCluster, partition: SimPartition, change:
   partition.leader = change.leader
   partition.isr = change.isr
   partition.version += 1
-  if (elected && change.leader >= 0) cluster.hooks.onElection(partition, change.unclean === true)
+  if (elected && change.leader >= 0) {
+    cluster.getLog(change.leader, partition).recreatedAt = null
+    cluster.hooks.onElection(partition, change.unclean === true)
+  }
   replicateToIsr(cluster, partition)
 }
 

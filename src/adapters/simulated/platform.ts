@@ -145,7 +145,7 @@ async function* streamDiskContents(cluster: SimCluster, { name, role, disk }: Si
 const OTHER_TOPIC_ID = 'b3RoZXItdG9waWMtaWQtMQ'
 
 const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPartition): ReplicaOnDisk => {
-  const { records, end, damage } = cluster.getLog(broker, partition)
+  const { records, end, damage, recreatedAt } = cluster.getLog(broker, partition)
   const highWatermark = cluster.getCheckpoint(broker, partition)
   if (damage?.kind === 'missing') return buildMissingReplica(partition.topic.name, partition.index, highWatermark)
   const last = records.at(-1)
@@ -161,6 +161,7 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
     writtenAt: last?.timestamp ?? null,
     machineSince: cluster.poweredSince,
     producerId: null,
+    ...(end === 0 && recreatedAt !== null ? { modifiedAt: recreatedAt } : {}),
   }
 }
 

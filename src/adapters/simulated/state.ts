@@ -238,6 +238,8 @@ export class ReplicaLog {
    * folder.
    */
   damage: { readonly kind: FolderDamage; readonly highWatermark: number } | null = null
+  /** When its broker created the folder again: the time of the empty segment. null: it did not, or has led since. */
+  recreatedAt: Instant | null = null
 
   get start(): number {
     return this.#start

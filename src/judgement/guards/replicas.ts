@@ -19,6 +19,7 @@ import {
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../loss/compare-replicas.ts'
+import { listContestedCopies } from '../loss/folder-identity.ts'
 import { listBrokersOnNodes } from '../survey-views.ts'
 import { getDiskFitness } from './partitions.ts'
 
@@ -69,6 +70,19 @@ const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number)
   const instead =
     `make the disk of broker ${others} readable for kdr, then run this again; ` +
     'if it is lost for good, name the broker with --gone'
+  return refuseAsDataLoss(because, listNames(found), instead)
+}
+
+/** Without a quorum: Kafka may find that this folder is the one of another topic, and lead with an empty log. */
+const checkContestedCopy = (mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
+  const found = mayLead.filter((each) => listContestedCopies(each).some((copy) => copy.broker === broker))
+  if (found.length === 0) return null
+  const because =
+    `the folder ${joinTruncated(listNames(found))} has another topic id on broker ${broker} than on another broker, ` +
+    `and kdr cannot tell which is right. If broker ${broker} has the wrong one, the other replicas delete their records`
+  const instead =
+    'find the id of the topic with kafka-dump-log --cluster-metadata-decoder. ' +
+    'Move each folder with another id in its partition.metadata out of the log directory, then run this again'
   return refuseAsDataLoss(because, listNames(found), instead)
 }
 
@@ -216,6 +230,7 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
   return [
     checkUnreadDisk(facts, mayLead, broker),
     checkDamagedCopy(mayLead, broker),
+    checkContestedCopy(mayLead, broker),
     checkLaggingCopy(now, mayLead, broker),
     checkMissingFolder(mayLead, broker),
     checkLeaderEnds(now, facts, broker),

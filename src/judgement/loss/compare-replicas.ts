@@ -9,6 +9,7 @@ import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
 import { usesKraft } from '../quorum/identity.ts'
+import { buildTopicIdInference } from './folder-identity.ts'
 
 /** One listing of the disks of a broker. */
 export interface DiskListing {
@@ -347,24 +348,20 @@ export const compareReplicas = (now: Survey, facts: ReplicaFacts, row: Partition
   })
 }
 
-/** The id that more than half of the folders with an id have. */
-const findMajorityId = (ids: readonly string[]): string | null =>
-  ids.find((id) => ids.filter((each) => each === id).length * 2 > ids.length) ?? null
-
 /** Without a quorum there is no partition table: the disks alone say which partitions exist, and where. */
 const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly ReplicaComparison[] => {
-  const found = new Map<string, { topic: string; partition: number; replicas: number[]; ids: string[] }>()
+  const found = new Map<string, { topic: string; partition: number; replicas: number[] }>()
   for (const [broker, listing] of facts.disks)
-    for (const [name, { topic, partition, topicId }] of listing.known ? listing.value.replicas : []) {
-      const entry = found.get(name) ?? { topic, partition, replicas: [], ids: [] }
+    for (const [name, { topic, partition }] of listing.known ? listing.value.replicas : []) {
+      const entry = found.get(name) ?? { topic, partition, replicas: [] }
       entry.replicas.push(broker)
-      if (topicId !== null) entry.ids.push(topicId)
       found.set(name, entry)
     }
   const unread = [...facts.disks].flatMap(([broker, listing]) => (listing.known ? [] : [broker]))
   const unknowns = { leaderEpoch: null, eligible: null, lastLeader: null, clean: false }
-  return [...found.values()].map(({ ids, replicas, ...at }) =>
-    compareCopies(now, facts, { ...at, ...unknowns, topicId: findMajorityId(ids), replicas: [...replicas, ...unread] }),
+  const inferTopicId = buildTopicIdInference(facts.disks)
+  return [...found.values()].map(({ replicas, ...at }) =>
+    compareCopies(now, facts, { ...at, ...unknowns, topicId: inferTopicId(at), replicas: [...replicas, ...unread] }),
   )
 }
 

@@ -16,6 +16,7 @@ import {
   type ReplicaComparison,
   type ReplicaCopy,
 } from './compare-replicas.ts'
+import { listRecreatedCopies } from './folder-identity.ts'
 
 /** How far one log reached. */
 interface BaselineLogMark {
@@ -96,8 +97,11 @@ export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBa
     shortest === undefined
       ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
       : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEnd(shortest, copy))))
+  const recreated = listRecreatedCopies(compared)
   const isSound = (copy: ReplicaCopy): boolean =>
-    copy.damage === null && (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
+    copy.damage === null &&
+    !recreated.includes(copy) &&
+    (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
   const sound = copies.filter(isSound)
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)

@@ -19,6 +19,7 @@ import {
   type ReplicaComparison,
   type ReplicaFacts,
 } from '../../judgement/loss/compare-replicas.ts'
+import { listContestedCopies } from '../../judgement/loss/folder-identity.ts'
 import {
   buildCommittedBaseline,
   buildIsrBaseline,
@@ -210,7 +211,10 @@ const summarizeComparison = (
 
 /** A damaged copy weighs more than any number of stale ones. */
 const orderLateNodes = (now: Survey, compared: readonly ReplicaComparison[]): readonly string[] => {
-  const lacking = compared.flatMap(({ behind }) => behind.filter(({ lost, harmful }) => lost || harmful))
+  const lacking = compared.flatMap((each) => [
+    ...each.behind.filter(({ lost, harmful }) => lost || harmful),
+    ...listContestedCopies(each).map((copy) => ({ copy, harmful: true })),
+  ])
   const count = (broker: number, harmful: boolean): number =>
     lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length
   return unique(lacking.map(({ copy }) => copy.broker))

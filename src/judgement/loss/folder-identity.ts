@@ -1,0 +1,79 @@
+// Whether a folder is the one that its partition had: which topic id is the right one while no quorum can say it, and
+// whether a broker has created the folder again.
+import { compact, unique } from '../../collections.ts'
+import type { ReplicaOnDisk } from '../../model/disks.ts'
+import type { Known } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { type Instant, seconds } from '../../units.ts'
+
+type ListingsByBroker = ReadonlyMap<number, Known<{ readonly replicas: ReadonlyMap<string, ReplicaOnDisk> }>>
+
+/** The ids with the highest count. */
+const listMostFrequent = (ids: readonly string[], count: (id: string) => number): readonly string[] => {
+  const most = Math.max(...ids.map(count))
+  return ids.filter((id) => count(id) === most)
+}
+
+/**
+ * Returns the topic id of a partition by the disks alone; null: they have none, or no id prevails. If its folders
+ * disagree, or one may be on a disk that was not read, the other partitions decide: a topic has one id for all of them.
+ * A broker counts once, because one that missed the deletion of a topic still has all its old folders.
+ */
+export const buildTopicIdInference = (
+  disks: ListingsByBroker,
+): ((of: Pick<ReplicaOnDisk, 'topic' | 'partition'>) => string | null) => {
+  const listings = [...disks].flatMap(([broker, listing]) => (listing.known ? [{ broker, ...listing.value }] : []))
+  const brokersByTopicId = new Map<string, Map<string, Set<number>>>()
+  for (const { broker, replicas } of listings)
+    for (const { topic, topicId } of replicas.values()) {
+      if (topicId === null) continue
+      const byId = brokersByTopicId.get(topic) ?? new Map<string, Set<number>>()
+      brokersByTopicId.set(topic, byId.set(topicId, (byId.get(topicId) ?? new Set<number>()).add(broker)))
+    }
+  return (of) => {
+    const name = formatPartition(of)
+    const own = compact(listings.map(({ replicas }) => replicas.get(name)?.topicId))
+    if (own.length === 0 || (unique(own).length === 1 && listings.length === disks.size)) return own[0] ?? null
+    const byId = brokersByTopicId.get(of.topic)
+    const widest = listMostFrequent([...(byId?.keys() ?? [])], (id) => byId?.get(id)?.size ?? 0)
+    const [id = null, ...tied] = listMostFrequent(widest, (each) => own.filter((other) => other === each).length)
+    return tied.length === 0 ? id : null
+  }
+}
+
+interface ComparedFolders<Copy> {
+  readonly topicId: string | null
+  readonly copies: readonly Copy[]
+}
+
+/** Copies that may belong to another topic than a copy with records, where kdr cannot tell which id is the right one. */
+export const listContestedCopies = <Copy extends ReplicaOnDisk>({
+  topicId,
+  copies,
+}: ComparedFolders<Copy>): readonly Copy[] => {
+  const identified = topicId === null ? copies.filter((copy) => copy.topicId !== null) : []
+  return identified.filter((copy) => identified.some((other) => other.end > 0 && other.topicId !== copy.topicId))
+}
+
+/** A broker that starts creates its missing folders, and may copy records of other partitions before it is elected. */
+const SAME_START_MS = seconds(30)
+
+/**
+ * Empty copies whose folder a broker may have created again, at a start that ended before an election. That start also
+ * resets the high watermark checkpoint, so only the age of the folder is left: it is newer than the last record on its
+ * disk. A leader notes its epoch even in an empty log (Partition.makeLeader), and replicas that were created together
+ * are as old as their partition.
+ */
+export const listRecreatedCopies = <Copy extends ReplicaOnDisk & { readonly lastWriteAt: Instant | null }>({
+  copies,
+}: ComparedFolders<Copy>): readonly Copy[] => {
+  if (copies.some(({ end, epoch }) => end > 0 || epoch !== null)) return []
+  return copies.filter((copy) => {
+    const { modifiedAt: createdAt, lastWriteAt } = copy
+    if (createdAt === undefined || createdAt + SAME_START_MS < (lastWriteAt ?? 0)) return false
+    return copies.every(
+      (other) =>
+        other === copy || other.modifiedAt === undefined || Math.abs(other.modifiedAt - createdAt) > SAME_START_MS,
+    )
+  })
+}

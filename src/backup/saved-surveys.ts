@@ -121,7 +121,7 @@ const SURVEY_FILE_SUFFIX = '.json.gz'
 const toSurveyObjectName = (name: string): string => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`
 
 /** kdr keeps every survey this long, so that the last one before a failure still exists when the operator needs it. */
-const KEEP_ALL_MS = hours(48)
+export const KEEP_ALL_SURVEYS_MS = hours(48)
 /** Until this age, kdr keeps the last survey of each day. */
 const KEEP_DAILY_MS = days(30)
 
@@ -226,7 +226,7 @@ export const findExpiredSurveys = (surveys: readonly SavedSurveyFile[], now: Ins
   const daily = new Set(lastOfDay.values())
   return surveys.filter((survey) => {
     const age = now - survey.takenAt
-    return age > KEEP_DAILY_MS || (age > KEEP_ALL_MS && !daily.has(survey))
+    return age > KEEP_DAILY_MS || (age > KEEP_ALL_SURVEYS_MS && !daily.has(survey))
   })
 }
 

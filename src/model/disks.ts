@@ -1,5 +1,4 @@
 // What the disks of a node hold: whether they have data, whether they are full, and which replicas are on them.
-import { omitUndefined } from '../collections.ts'
 import { GIB, type Instant } from '../units.ts'
 import { type Known, known, unknown, valueOr } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
@@ -94,8 +93,8 @@ export interface DataDirStatus {
   readonly state: DataDirState
   /** Set for the directory of the controller's log: whether the log is there. Omitted if the log belongs elsewhere. */
   readonly metadata?: boolean
-  /** The name of any one partition's folder in it. */
-  readonly partitionFolder?: string
+  /** See `NodeVolume`. */
+  readonly partitionFolders?: readonly string[]
 }
 
 /** mkfs creates this folder only in the root of a file system. */
@@ -135,13 +134,29 @@ const classifyBrokerDir = (dir: DataDirListing, by: string): DataDirState => {
  * `orders-3`, or `orders-3.0f5c…-stray` once a broker has found no such partition in the metadata
  * (LocalLog.StrayDirPattern).
  */
-const PARTITION_DIR_PATTERN = /^\S+-\d+(?:\.\w+-stray)?$/
+const PARTITION_DIR_PATTERN = /^(\S+)-\d+(?:\.\w+-stray)?$/
+/** Every survey has these names for every disk. */
+const MAX_SAMPLED_FOLDERS = 200
+
+export const isStrayFolder = (name: string): boolean => name.endsWith('-stray')
+
+/** null: it is not the folder of a partition. */
+export const parseFolderTopic = (name: string): string | null =>
+  name === METADATA_LOG_DIR ? null : (PARTITION_DIR_PATTERN.exec(name)?.[1] ?? null)
+
+/** For each topic one folder that is set aside, and one that is not. */
+const samplePartitionFolders = (names: readonly string[]): readonly string[] => {
+  const [stray, live] = [new Map<string, string>(), new Map<string, string>()]
+  for (const name of names) {
+    const [topic, byTopic] = [parseFolderTopic(name), isStrayFolder(name) ? stray : live]
+    if (topic !== null && !isProbeTopic(topic) && !byTopic.has(topic)) byTopic.set(topic, name)
+  }
+  return [...stray.values(), ...live.values()].slice(0, MAX_SAMPLED_FOLDERS)
+}
 
 const computeBrokerDirStatus = (dir: DataDirListing, by: string): DataDirStatus => {
-  const partitionFolder = dir.names?.find(
-    (name) => PARTITION_DIR_PATTERN.test(name) && name !== METADATA_LOG_DIR && !isProbeTopic(name),
-  )
-  return { state: classifyBrokerDir(dir, by), ...omitUndefined({ partitionFolder }) }
+  const partitionFolders = samplePartitionFolders(dir.names ?? [])
+  return { state: classifyBrokerDir(dir, by), ...(partitionFolders.length > 0 ? { partitionFolders } : {}) }
 }
 
 /** The state of the directory for the controller's log. */

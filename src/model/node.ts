@@ -50,8 +50,8 @@ export interface NodeVolume {
    * platform does not say.
    */
   readonly metadata?: boolean
-  /** The name of any one partition's folder on it; omitted if kdr saw none. */
-  readonly partitionFolder?: string
+  /** A sample of the partition folders on it, by topic, those that are set aside first. Omitted if kdr saw none. */
+  readonly partitionFolders?: readonly string[]
 }
 
 /** Kubernetes: volume claim, volume and reclaim policy. Docker: the named volume. */

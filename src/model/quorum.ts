@@ -109,6 +109,8 @@ export interface ZooKeeperView {
   readonly clusterId: Known<string | null>
   /** What proves that the tree has the id of this cluster, but not the topics that its brokers serve. */
   readonly forgot?: string
+  /** Topics of its tree that Metadata does not show, for example to this login; omitted if kdr did not read both. */
+  readonly unservedTopics?: readonly string[]
   readonly brokerIds: Known<readonly number[]>
   readonly controller: Known<number | null>
   /** The migration znode shows a running ZooKeeper-to-KRaft migration: kdr does not change such clusters. */

@@ -147,7 +147,9 @@ export const checkZooKeeperConsistency = async (
 ): Promise<ZooKeeperView> => {
   const served = listServedTopics(metadata)
   const isOwn = isKnownTrue(view.quorum) && isKnownAs(view.clusterId, metadata.clusterId)
-  if (!isOwn || !topics.known || !isMostlyMissing(subtractNames(served, topics.value), served)) return view
+  if (!isOwn || !topics.known) return view
+  if (!isMostlyMissing(subtractNames(served, topics.value), served))
+    return { ...view, unservedTopics: subtractNames(topics.value, served) }
   const confirmed = await readInWave(context, 'second', '/brokers/topics, Metadata', async (signal) => {
     const missing = subtractNames(served, (await zk.children('/brokers/topics', signal)) ?? [])
     const { rows } = await context.ports.kafka.partialMetadata(missing, signal)

@@ -1,5 +1,6 @@
 // The modules that kdr loads on demand only after a broker has answered, each used once through bin/kdr.js. test/bundle
 // has all others.
+import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
 import { createModuleTracer, MODULES_NEEDING_BROKERS } from '../bundle/on-demand.ts'
@@ -24,6 +25,10 @@ export const testLazyModules = (lab: () => ProcessLab): void =>
     await expectSuccess('backup create --workers 1', 'by-worker', { KDR_JOB: 'job', JOB_COMPLETION_INDEX: '0' })
     await inShards('backup create --topic shop.*', 'shards')
     await expectSuccess('assess --save', 'whole')
+    const config = path.join(sandbox.home, 'with-store.yaml')
+    writeFileSync(config, `backup: { store: ${path.join(sandbox.home, 'whole')} }\n`)
+    const diagnosis = await sandbox.kdr(['diagnose', '--cluster', name, '--config', config], { env: tracer.env })
+    expect(flattenOutput(diagnosis)).toContain('Verdict: healthy')
     await expectSuccess(`assess --against ${new Date().toISOString()}`, 'whole')
     await expectSuccess(`assess --against ${backup}`, 'whole')
     expect(flattenOutput(await kdr('readiness', 'whole'))).toContain('no backup of this cluster was ever verified')

@@ -191,10 +191,13 @@ const toBacking = ({ name, claimed }: SimNode): VolumeBacking =>
     ? { claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Retain', node: null }
     : { claim: `data-${name}`, phase: 'Missing', volume: null, reclaim: null, node: null }
 
-const findPartitionFolder = (cluster: SimCluster, { role, disk, id }: SimNode): Pick<NodeVolume, 'partitionFolder'> => {
+const findPartitionFolder = (
+  cluster: SimCluster,
+  { role, disk, id }: SimNode,
+): Pick<NodeVolume, 'partitionFolders'> => {
   if (role !== 'broker' || disk !== 'intact') return {}
   for (const { topic, index, replicas } of cluster.partitions())
-    if (replicas.includes(id) && !isProbeTopic(topic.name)) return { partitionFolder: `${topic.name}-${index}` }
+    if (replicas.includes(id) && !isProbeTopic(topic.name)) return { partitionFolders: [`${topic.name}-${index}`] }
   return {}
 }
 

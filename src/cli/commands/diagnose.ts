@@ -1,15 +1,17 @@
 // kdr diagnose: surveys the cluster, and says what is broken, which command repairs it and what not to do, as text or
 // as JSON (docs/json.md). Repeats with --watch.
-import type { ExitName } from '../../errors.ts'
+import { type ExitName, errorMessage } from '../../errors.ts'
 import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/diagnose.ts'
 import { valueOr } from '../../model/known.ts'
 import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../units.ts'
 import { CLUSTER_FLAGS, parseIntervalFlag, STREAMING_FORMATS } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../output/watch.ts'
+import { findBackupStore, withStore } from '../wiring/backup-store.ts'
 import { addClusterArgs, formatKdrCommand } from '../wiring/cluster-names.ts'
 import { withWorld } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
@@ -178,16 +180,44 @@ const computeSurveyTimeout = (): Millis =>
   Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
 const WATCH_INTERVAL_MS: Millis = seconds(5)
 
-const diagnoseOnce = async (world: World, { globals }: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
+const STORE_TIMEOUT_MS: Millis = seconds(3)
+
+/**
+ * A cluster that forgot everything looks like a new one, so `healthy` is compared with the configured store. A store
+ * that cannot be read says nothing about the cluster.
+ */
+const diagnoseWithStore = async (
+  world: World,
+  invocation: Invocation,
+  survey: Survey,
+  signal: AbortSignal,
+): Promise<Diagnosis> => {
+  const diagnosis = diagnoseCluster(survey)
+  if (diagnosis.verdict !== 'healthy') return diagnosis
+  try {
+    const chosen = findBackupStore(invocation)
+    if (chosen === null) return diagnosis
+    const { readEarlierTopics } = await import('../../backup/earlier-topics.ts')
+    const timeout = world.ports.clock.deadline(STORE_TIMEOUT_MS, signal)
+    const reading = withStore(chosen, (store) => readEarlierTopics(store, world.name, survey, timeout))
+    return diagnoseCluster(survey, { earlier: await raceAbort(reading, timeout) })
+  } catch (error) {
+    signal.throwIfAborted()
+    const open = `whether saved surveys know topics that the cluster lacks: ${errorMessage(error)}`
+    return { ...diagnosis, notSeen: [...diagnosis.notSeen, open] }
+  }
+}
+
+const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
   const survey = await world.observe([...STANDARD_ASPECTS, 'transactions'], null, signal)
-  const general = diagnoseCluster(survey)
+  const general = await diagnoseWithStore(world, invocation, survey, signal)
   const diagnosis =
     world.settings.platform.kind === 'none'
       ? (await import('../wiring/no-platform.ts')).withManualRecovery(general, world.flags)
       : general
   return {
     cluster: world.name,
-    config: globals.config,
+    config: invocation.globals.config,
     flags: world.flags,
     survey,
     diagnosis,

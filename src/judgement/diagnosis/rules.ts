@@ -25,6 +25,7 @@ import {
   passCheck,
   skipCheck,
 } from '../findings.ts'
+import type { EarlierTopics } from '../quorum/forgotten-topics.ts'
 
 // Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not
 // known.
@@ -97,6 +98,8 @@ export interface DiagnosisTableRule extends DiagnosisRule {
 export interface DiagnosisContext {
   /** cluster.id of the last snapshot or of the configuration; null or omitted: none. */
   readonly expectedClusterId?: string | null
+  /** What saved surveys and backups know of the cluster. */
+  readonly earlier?: readonly EarlierTopics[]
 }
 
 /** Facts that several rules need, computed once. */

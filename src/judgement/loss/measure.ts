@@ -3,8 +3,10 @@
 // served throughout needs no numbers.
 import { unique } from '../../collections.ts'
 import { formatPartitionRanges, parsePartitionRanges } from '../../engine/accepted-loss.ts'
+import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
@@ -265,6 +267,22 @@ const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionL
   doubt: a.doubt ?? b.doubt,
 })
 
+/** Without a partition to examine, only a cluster that had none has lost nothing. Topics may be hidden: disks must agree. */
+const judgeUnexaminedLoss = (now: Survey, before: IsrBaseline, isOwnTopic: LossFacts['isOwnTopic']): Known<number> => {
+  const doubt = (why: string) => unknown<number>(`kdr could examine no partition: ${why}`, 'survey')
+  if (before.topics.some(({ name }) => !isOwnTopic(name))) return doubt('none has had a leader since before the run')
+  const volumes = filterNodesByRole(now.members, 'broker').flatMap((node) => node.volumes)
+  const evidence = toEvidence(volumes.length, 'disk')
+  if (evidence === null || volumes.some(({ state }) => !state.known))
+    return doubt('it saw no topic before the run, and could not read every disk')
+  const isShown = (folder: string): boolean =>
+    !isStrayFolder(folder) && valueOr(now.partitions, null)?.topic(parseFolderTopic(folder) ?? '') !== undefined
+  const other = volumes.flatMap(({ partitionFolders = [] }) => partitionFolders).find((folder) => !isShown(folder))
+  return other === undefined
+    ? known(0, `the cluster had no topic, and kdr saw no other on ${describeEvidence(evidence)}`)
+    : doubt(`it saw no topic before the run, but a disk has ${other}`)
+}
+
 /** The number of acknowledged records that were lost since the baselines. Its source says what it rests on. */
 export const measureRecordLoss = (
   now: Survey,
@@ -311,8 +329,9 @@ export const measureRecordLoss = (
   }
   const evidence = toEvidence(counts.served + counts.compared, 'partition')
   const detail = `${counts.served} served throughout, ${counts.compared} compared with the disks`
-  const by = evidence === null ? 'no partition had a leader' : `${describeEvidence(evidence)}: ${detail}`
-  if (doubts.length === 0) return known(counts.lost, by)
+  const by = evidence === null ? 'no partition was examined' : `${describeEvidence(evidence)}: ${detail}`
+  if (doubts.length === 0)
+    return evidence === null ? judgeUnexaminedLoss(now, before, isOwnTopic) : known(counts.lost, by)
   const lowerBound = counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''
   return unknown(`${lowerBound}${joinTruncated(unique(doubts), 3)}`, by)
 }

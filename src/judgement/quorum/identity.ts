@@ -1,6 +1,6 @@
 // Whether the quorum is still the one of this cluster: it has its metadata and its cluster id, and which nodes belong
 // to it.
-import { METADATA_LOG_DIR } from '../../model/disks.ts'
+import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
@@ -8,6 +8,7 @@ import { countConfiguredVoters, isFollowingLeader, type KraftView, type ZooKeepe
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
+import { findOrphanedFolders } from './forgotten-topics.ts'
 
 // Whether the quorum still knows its cluster. Controllers on new disks are formatted with the old cluster id and elect
 // a leader, so neither the id nor a majority proves it. The brokers then have the last copies of the metadata, and a
@@ -35,7 +36,7 @@ const listDetachedBrokers = (now: Survey): readonly number[] => {
 const TRUNCATION_PATTERN = /requested truncation to offset \d+, which is below the current high watermark/
 
 const findTopicTrace = ({ name, volumes, signals }: ClusterNode): string | null => {
-  const folder = volumes.find(({ partitionFolder }) => partitionFolder !== undefined)?.partitionFolder
+  const folder = volumes.flatMap(({ partitionFolders = [] }) => partitionFolders)[0]
   if (folder !== undefined) return `the disk of ${name} has ${folder}`
   return signals.known && signals.value.some(({ line }) => TRUNCATION_PATTERN.test(line))
     ? `${name} exited because its metadata log is longer`
@@ -63,7 +64,7 @@ const findLostTopicsSign = (now: Survey): string | null => {
  */
 const findLostTopicsProof = (now: Survey): string | null => {
   const trace = findLostTopicsSign(now)
-  return listServingBrokers(now).length === 0 || trace?.endsWith('-stray') === true ? trace : null
+  return listServingBrokers(now).length === 0 || isStrayFolder(trace ?? '') ? trace : null
 }
 
 /** Why the cluster is not known to be healthy, although its quorum has a leader; null: nothing speaks against it. */
@@ -74,7 +75,7 @@ export const findMetadataDoubt = (now: Survey): string | null => {
       `whether the controllers know broker ${joinTruncated(detached)}: ` +
       'it serves, but does not fetch from their leader'
     )
-  const trace = findLostTopicsSign(now)
+  const trace = findLostTopicsSign(now) ?? findOrphanedFolders(now)
   return trace === null ? null : `whether the quorum has lost the metadata of this cluster: ${trace}`
 }
 

@@ -12,6 +12,7 @@ import {
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
 import { joinIds, joinNames, joinTruncated } from '../../judgement/findings.ts'
+import { findVanishedTopics } from '../../judgement/quorum/forgotten-topics.ts'
 import {
   findMetadataDoubt,
   findMetadataLossProof,
@@ -120,9 +121,11 @@ const brokerDetachedRule: DiagnosisRule = {
   verdict: 'at-risk',
   serves: true,
   doNot: [NO_REDUNDANCY_WARNING],
-  evaluate: ({ survey }) => {
+  evaluate: ({ survey, context }) => {
     const doubt = findMetadataDoubt(survey)
     if (doubt !== null) return ruleUnknown(doubt)
+    const vanished = findVanishedTopics(survey, context.earlier ?? [])
+    if (vanished !== null) return ruleUnknown(`whether the quorum has lost the metadata of this cluster: ${vanished}`)
     const { length } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
     const open = isEmpty

@@ -19,6 +19,7 @@ import { listDataMounts, type PodDisk } from './volumes.ts'
  * For a plain POSIX shell with df and ls, which every image has. Lines: @path, !unreadable, #df,
  * +property, v and v<file of version-2>, c, m<myid>, -entry. Where a log directory's meta.properties is
  * in the mount itself, a few entries are enough: beside its checkpoint files, they name a partition.
+ * Folders that a broker has set aside are listed too, about one for each topic.
  */
 const DISK_SCRIPT = `
 identity() {
@@ -29,6 +30,7 @@ identity() {
 }
 record() {
   ls -A "$1" | grep -vE '^(meta[.]properties.*|bootstrap[.]checkpoint|lost[+]found|${METADATA_LOG_DIR})$' | head -n 12 | while read -r f; do echo "-$f"; done
+  { ls "$1" | grep -E '[-]stray$' | head -n 3; ls "$1" | grep -E '[-]0[.].*-stray$' | head -n 50; } | while read -r f; do echo "-$f"; done
 }
 for d in "$@"; do
   echo "@$d"

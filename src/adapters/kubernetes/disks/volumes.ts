@@ -290,7 +290,7 @@ const buildVolume = (
       ? known(null, 'a ZooKeeper disk has no cluster id')
       : getKafkaClusterId(disk, state, why, by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
-    ...omitUndefined({ metadata: kafkaState?.metadata, partitionFolder: kafkaState?.partitionFolder }),
+    ...omitUndefined({ metadata: kafkaState?.metadata, partitionFolders: kafkaState?.partitionFolders }),
     backing,
   }
 }

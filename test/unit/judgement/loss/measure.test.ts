@@ -18,6 +18,7 @@ import { makeRemovedReplica, makeReplicaFacts, makeReplicaLog } from '../../../h
 import {
   asKnown,
   changeNode,
+  changeVolume,
   listUnknownVariants,
   makeHealthySurvey,
   makeRow,
@@ -190,7 +191,31 @@ describe('a partition without a running replica in sync', () => {
     ).toMatchObject(unknownFor('only on a replica that lost them'))
   })
 
-  it('has lost nothing while it still has no leader', () => {
-    expect(lossOf(baselineOf(down([1])), down([1]))).toMatchObject({ known: true, value: 0 })
+  it('adds no loss to that of the others while it still has no leader', () => {
+    const rows = [makeRow('orders', 0, [1, 2, 3], { leader: -1 }), makeRow('orders', 1, [1, 2, 3])]
+    const now = { ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders')], rows) }
+    expect(lossOf(baselineOf(now), now)).toMatchObject({ value: 0, by: expect.stringMatching(/^1 partition:/) })
+  })
+})
+
+describe('a recovery that examined no partition', () => {
+  const empty: Survey = { ...makeHealthySurvey(), partitions: makeTable([], []) }
+
+  it('has lost nothing if the cluster had no topic, and its disks show none', () => {
+    expect(lossOf(baselineOf(empty), empty)).toMatchObject({ value: 0, by: expect.stringContaining('3 disks') })
+    const created = changeVolume(AFTER, 'kafka1', { partitionFolders: ['orders-0'] })
+    expect(lossOf(baselineOf(empty), created)).toMatchObject({ value: 0 })
+  })
+
+  it('has an unknown loss if a disk has other partitions, or cannot be read', () => {
+    const lossWith = (change: Parameters<typeof changeVolume>[2]) =>
+      lossOf(baselineOf(empty), changeVolume(empty, 'kafka1', change))
+    expect(lossWith({ partitionFolders: ['hidden-0'] })).toMatchObject(unknownFor('a disk has hidden-0'))
+    expect(lossWith({ state: UNKNOWN_VALUE })).toMatchObject(unknownFor('could not read every disk'))
+  })
+
+  it('has an unknown loss if no partition has had a leader', () => {
+    const offline = withOrders(makeHealthySurvey(), { leader: -1 })
+    expect(lossOf(baselineOf(offline), offline)).toMatchObject(unknownFor('none has had a leader'))
   })
 })

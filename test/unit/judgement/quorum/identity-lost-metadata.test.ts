@@ -16,7 +16,7 @@ import {
 } from '../../../helpers/survey.ts'
 
 const empty = (kind: ClusterKind): Survey => ({ ...makeHealthySurvey(kind), partitions: makeTable([], []) })
-const withFolder = (now: Survey, partitionFolder: string): Survey => changeVolume(now, 'kafka1', { partitionFolder })
+const withFolder = (now: Survey, folder: string): Survey => changeVolume(now, 'kafka1', { partitionFolders: [folder] })
 const isRefused = (now: Survey): boolean =>
   brokerStartGuards().some((guard) => guard.check(now, { broker: 1 })?.because.includes('lost the metadata') === true)
 
@@ -26,12 +26,13 @@ it('finds a partition among the names of a log directory', () => {
       { roles: ['broker', 'controller'], metadataDir: null },
       [{ path: '/d', own: true, names: ['meta.properties', ...names] }],
       'test',
-    )[0]?.partitionFolder
+    )[0]?.partitionFolders?.join()
   expect(
     folderIn('.lock', '__cluster_metadata-0', '__kdr_canary_1-0', 'old-1.0f5c-delete', 'cleaner-offset-checkpoint'),
   ).toBeUndefined()
   expect(folderIn('.lock', 'orders-12')).toBe('orders-12')
   expect(folderIn('orders-1.0f5c-stray')).toBe('orders-1.0f5c-stray')
+  expect(folderIn('a-b-0', 'a-b-1', 'a-b-2.0f5c-stray', 'c-0')).toBe('a-b-2.0f5c-stray,a-b-0,c-0')
 })
 
 it('calls a new cluster without topics healthy, and says what that leaves open', () => {

@@ -1,0 +1,49 @@
+// Reads from a store which topics a cluster had, for a diagnosis: few objects, and no key.
+import { compact, unique } from '../collections.ts'
+import { isProbeTopic } from '../model/partitions.ts'
+import type { SavedSurvey } from '../model/saved-survey.ts'
+import type { Survey } from '../model/survey.ts'
+import type { BackupStoreReader } from '../ports/backup-store.ts'
+import { scanBackupStore } from './read/catalog.ts'
+import { loadManifestPair } from './read/read-archive.ts'
+import {
+  canBelongToCluster,
+  KEEP_ALL_SURVEYS_MS,
+  listSavedSurveys,
+  manifestToSavedSurvey,
+  readSavedSurvey,
+} from './saved-surveys.ts'
+
+type NamedSurvey = SavedSurvey & { readonly source: string }
+
+/**
+ * The newest survey, and the oldest of the last 2 days: a cron job goes on to save surveys after a loss. For a cluster
+ * without topics also its newest backup. Throws the store's errors, and those of damaged files.
+ */
+export const readEarlierTopics = async (
+  store: BackupStoreReader,
+  cluster: string,
+  { takenAt, clusterId, partitions }: Survey,
+  signal: AbortSignal,
+): Promise<readonly NamedSurvey[]> => {
+  const readSurveys = async (): Promise<readonly NamedSurvey[]> => {
+    const own = (await listSavedSurveys(store, signal)).filter((file) => canBelongToCluster(file, cluster))
+    const oldest = own.find((file) => takenAt - file.takenAt <= KEEP_ALL_SURVEYS_MS)
+    return Promise.all(
+      unique(compact([own.at(-1), oldest])).map(async ({ name }) => ({
+        ...(await readSavedSurvey(store, name, signal)),
+        source: `survey ${name}`,
+      })),
+    )
+  }
+  const readBackup = async (): Promise<readonly NamedSurvey[]> => {
+    if (!clusterId.known || !partitions.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name)))
+      return []
+    const { backups } = await scanBackupStore(store, signal)
+    const newest = backups.findLast(({ cluster_id: id, topics }) => id === clusterId.value && topics > 0)
+    if (newest === undefined) return []
+    const { manifest } = await loadManifestPair(store, newest.name, signal)
+    return [{ ...manifestToSavedSurvey(manifest, cluster), source: `backup ${newest.name}` }]
+  }
+  return (await Promise.all([readSurveys(), readBackup()])).flat()
+}

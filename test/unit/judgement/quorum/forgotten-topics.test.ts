@@ -1,0 +1,81 @@
+// A quorum that forgot, after the brokers have restarted into it and applications have created topics again.
+import { describe, expect, it } from 'vitest'
+import { brokerStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
+import { checkClusterHealth } from '../../../../src/judgement/health.ts'
+import { known, valueOr } from '../../../../src/model/known.ts'
+import type { Survey } from '../../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import {
+  type ClusterKind,
+  changeVolume,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+} from '../../../helpers/survey.ts'
+
+const withTopics = (kind: ClusterKind, ...names: readonly string[]): Survey => ({
+  ...makeHealthySurvey(kind),
+  partitions: makeTable(
+    names.map((name) => makeTopic(name, { id: `new ${name}` })),
+    names.map((name) => makeRow(name, 0, [1, 2, 3])),
+  ),
+})
+
+const withDisks = (now: Survey, ...disks: readonly (readonly string[])[]): Survey =>
+  disks.reduce((survey, partitionFolders, at) => changeVolume(survey, `kafka${at + 1}`, { partitionFolders }), now)
+
+const verdictOf = (now: Survey) => diagnoseCluster(now).verdict
+
+describe('folders that the metadata does not know', () => {
+  const STRAY = ['orders-0.0f5c-stray', 'orders-0']
+
+  it('are a doubt if every broker has set them aside, also if the topic exists again', () => {
+    const now = withDisks(withTopics('kraft', 'orders'), STRAY, STRAY, STRAY)
+    expect(diagnoseCluster(now)).toMatchObject({
+      verdict: 'unknown',
+      because: expect.stringContaining('such as orders-0.0f5c-stray'),
+    })
+    expect(checkClusterHealth(now).find(({ id }) => id === 'quorum')?.result).toBe('UNKNOWN')
+    expect(brokerStartGuards().flatMap((guard) => guard.check(now, { broker: 1 })?.guard ?? [])).not.toContain('G5')
+  })
+
+  it('are no doubt where brokers have missed a deletion or a move', () => {
+    const now = withTopics('kraft', 'orders')
+    expect(verdictOf(withDisks(now, STRAY, STRAY, ['orders-0']))).toBe('healthy')
+    expect(verdictOf(withDisks(now, ['a-0.1-stray'], ['b-0.1-stray'], ['c-0.1-stray']))).toBe('healthy')
+    expect(verdictOf(withDisks(withTopics('kraft', 'orders', 'a', 'b'), STRAY, STRAY, STRAY))).toBe('healthy')
+  })
+
+  it('are a doubt with ZooKeeper, unless the topic is only hidden from kdr', () => {
+    const folders = ['orders-0', 'payments-0']
+    const withTree = (unservedTopics: readonly string[]): Survey => {
+      const now = withDisks(withTopics('zookeeper', 'orders'), folders, folders, folders)
+      const view = valueOr(now.coordination, null)
+      return view?.kind === 'zookeeper' ? { ...now, coordination: known({ ...view, unservedTopics }, 'test') } : now
+    }
+    expect(verdictOf(withTree([]))).toBe('unknown')
+    expect(verdictOf(withTree(['payments']))).toBe('healthy')
+    expect(verdictOf(withDisks(withTopics('kraft', 'orders'), folders, folders, folders))).toBe('healthy')
+  })
+})
+
+describe('topics of an earlier survey', () => {
+  const judge = (now: Survey, ids: Record<string, string>, clusterId = valueOr(now.clusterId, null)) => {
+    const topics = Object.entries(ids).map(([name, id]) => ({ name, id }))
+    return diagnoseCluster(now, { earlier: [{ source: 'survey s1', clusterId, topics }] })
+  }
+
+  it.each([[[]], [['offsets']]])('are a doubt if none has survived, and the cluster has %j', (names) => {
+    expect(judge(withTopics('kraft', ...names), { offsets: 'old', orders: 'older' })).toMatchObject({
+      verdict: 'unknown',
+      because: expect.stringContaining('survey s1 has 2 topics, such as'),
+    })
+  })
+
+  it('are no doubt in a new cluster, after a restore, or after a deletion', () => {
+    expect(judge(withTopics('kraft'), { orders: 'old' }, 'another cluster').verdict).toBe('healthy')
+    expect(judge(withTopics('kraft', 'orders'), { orders: 'old' }).verdict).toBe('healthy')
+    expect(judge(withTopics('kraft', 'offsets'), { offsets: 'new offsets', a: 'a', b: 'b' }).verdict).toBe('healthy')
+  })
+})

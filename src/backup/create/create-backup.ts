@@ -12,9 +12,9 @@ import {
   type ArchiveManifest,
   type BackupManifest,
   type BackupMetadata,
+  formatOffsetGap,
   getBackupStatus,
   isGapBackupFault,
-  type OffsetGap,
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { filterUnlistedParts } from '../read/catalog.ts'
@@ -44,9 +44,8 @@ import { readRecordsIntoArchive } from './read-records.ts'
 // backup after all. The temporary files of an unfinished one are deleted. The caller must hold the lock of the store,
 // so no other backup is running.
 
-/** The names of a backup's files (`chooseBackupName`). */
-const BACKUP_FILE_PATTERN =
-  /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
+/** The names of a backup's files (`chooseBackupName`). A merge may be running: it cleans up after killed ones itself. */
+const BACKUP_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
 
 /** The same names without those of sharded backups that are in progress. */
 const buildCleanupPattern = (files: RegExp, open: readonly string[]): RegExp =>
@@ -113,9 +112,6 @@ export const cleanUpKilledBackups = async (
   await tryCleanup(() => relistCompleteArchives(store, ours, tryCleanup, signal))
 }
 
-const formatGap = ({ from, to, why }: OffsetGap): string =>
-  from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`
-
 /** `reasons`: why the backup is incomplete, apart from its gaps. */
 export const buildFinalManifest = (
   provisional: ArchiveManifest,
@@ -128,7 +124,7 @@ export const buildFinalManifest = (
   let bytes = 0
   for (const one of partitions) {
     const faults = one.gaps.filter(isGapBackupFault)
-    if (faults.length > 0) incomplete.push(`${formatPartition(one)}: ${faults.map(formatGap).join('; ')}`)
+    if (faults.length > 0) incomplete.push(`${formatPartition(one)}: ${faults.map(formatOffsetGap).join('; ')}`)
     if (ends.has(formatPartition(one))) ends.set(formatPartition(one), BigInt(one.end))
     bytes += one.bytes
   }

@@ -19,6 +19,7 @@ import {
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { maxOffset } from '../offsets.ts'
 import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
+import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
@@ -244,7 +245,7 @@ const findFormerTopics = async (
 const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
   id: backupManifest.chain.id,
   sequence: backupManifest.chain.sequence + 1,
-  parent: { name: backupManifest.name, sha256: backupManifest.manifest.sha256 },
+  parent: getOriginal(backupManifest),
 })
 
 /** Why an incremental backup cannot continue `parent`; null if it can. */
@@ -278,7 +279,7 @@ const findParent = async (
   const requested = new Set(source.plans.map(({ topic }) => topic))
   let best: { readonly parent: ParentBackup; readonly covered: number } | null = null
   let why: string | null = null
-  for await (const parent of listParentCandidates(ports.store, clusterId, signal)) {
+  for await (const parent of listParentCandidates(ports.store, clusterId, signal, ports.cache)) {
     if (typeof parent === 'string') {
       why ??= parent
       continue

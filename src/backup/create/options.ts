@@ -13,6 +13,7 @@ import type {
   BlockingTransaction,
   OffsetGap,
 } from '../format/manifest.ts'
+import type { CatalogCache } from '../read/catalog.ts'
 
 export interface CreateBackupOptions {
   /** `auto`: incremental if kdr can continue a chain of this cluster, else full. */
@@ -47,6 +48,8 @@ export interface CreateBackupPorts {
   ) => Promise<{ readonly content: unknown; readonly missing: readonly string[] } | null>
   readonly store: BackupStore
   readonly clock: Clock
+  /** For a process that makes many backups: it then reads only what is new in the store. */
+  readonly cache?: CatalogCache
 }
 
 export interface BackupProgress {

@@ -15,6 +15,7 @@ import {
   GAP_REASON_DELETED,
   GAP_REASON_EXPIRED,
   GAP_REASON_UNDECODABLE,
+  GAP_REASON_UNREAD,
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { createSegmentRows, type PackedRows, PartitionBackupRows } from '../format/packed-rows.ts'
@@ -95,7 +96,7 @@ export class PartitionBackupReader {
   async read(): Promise<PartitionBackup> {
     const { start, problem } = this.#plan
     const since = this.#plan.since ?? this.#context.clock.now()
-    if (problem !== null) this.#state.addGap(start, start, `kdr could not read its offsets: ${problem}`)
+    if (problem !== null) this.#state.addGap(start, start, `${GAP_REASON_UNREAD}: ${problem}`)
     try {
       while (this.#state.position < this.#state.end || (await this.#extendsEnd())) await this.#step()
       const missed = await this.#compaction.describeMissedDeletes(since, this.#context.clock.now())

@@ -1,7 +1,7 @@
 // The backup manifest: the file beside an archive, derived from the manifest in it. An archive counts as a backup only
 // with this file, so an invalid one must not pass. kdr checks the list of parts before it reads any of them.
 import * as v from 'valibot'
-import { sumBy } from '../../collections.ts'
+import { omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
 import { MIB } from '../../units.ts'
@@ -34,6 +34,18 @@ const fileNameSchema = v.pipe(
   v.regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/, 'expected a plain file name'),
 )
 
+const referenceSchema = v.strictObject({ name: fileNameSchema, sha256: sha256Schema })
+
+/** The same in both manifests. */
+export const mergeRecordSchema = v.strictObject({
+  stands_for: referenceSchema,
+  first_sequence: countSchema,
+  at: rfc3339TimeSchema,
+  replaces: v.array(referenceSchema),
+  dropped_records: countSchema,
+  earlier_gaps: v.boolean(),
+})
+
 const backupManifestSchema = v.object({
   format: v.picklist(ARCHIVE_FORMATS, `expected ${ARCHIVE_FORMATS.join(' or ')}: a later kdr may have written it`),
   name: fileNameSchema,
@@ -56,11 +68,16 @@ const backupManifestSchema = v.object({
   manifest: v.object({ offset: countSchema, length: countSchema, bytes: countSchema, sha256: sha256Schema }),
   max_timestamp: v.pipe(v.number('expected a timestamp'), v.safeInteger('expected a timestamp')),
   encrypted: v.boolean('expected true or false'),
+  mends_parent: v.exactOptional(v.literal(true)),
+  merged: v.exactOptional(mergeRecordSchema),
 })
 
 /** A contradiction between the fields, which the schema cannot find; null if there is none. */
-const findContradiction = ({ name, type, chain, parts, bytes, manifest }: BackupManifest): string | null => {
-  if ((type === 'full') !== (chain.parent === null) || (type === 'full') !== (chain.sequence === 0))
+const findContradiction = ({ name, type, chain, parts, bytes, manifest, merged }: BackupManifest): string | null => {
+  const first = merged?.first_sequence ?? chain.sequence
+  if (merged !== undefined && first >= chain.sequence) return 'a merged archive must have several backups'
+  if (merged?.replaces.some((member) => member.name === name)) return 'it replaces itself'
+  if ((type === 'full') !== (chain.parent === null) || (type === 'full') !== (first === 0))
     return 'a full backup must begin its chain, and an incremental one must have a parent'
   if (chain.parent?.name === name) return 'it is its own parent'
   if (parts.some((part) => !part.name.startsWith(`${name}.`))) return 'a part belongs to another backup'
@@ -121,5 +138,6 @@ export const buildBackupManifest = (
     manifest: { offset: location.offset, length: location.length, bytes: location.bytes, sha256: location.sha256 },
     max_timestamp: latest,
     encrypted: manifest.encryption !== null,
+    ...omitUndefined({ mends_parent: manifest.mends_parent, merged: manifest.merged }),
   }
 }

@@ -141,9 +141,16 @@ export const createArchiveKeyring = async (
     }
     return own.trim()
   }
+  /** The archives that one process writes share their identity, and unwrapping it takes 1 s. */
+  const unwrapped = new Map<string, string | null>()
+  const unwrapOnce = async (identity: Uint8Array): Promise<string | null> => {
+    const key = toBuffer(identity).toString('base64')
+    if (!unwrapped.has(key)) unwrapped.set(key, await unwrapIdentity(identity))
+    return unwrapped.get(key) ?? null
+  }
   return {
     unlock: async (identity) => {
-      const own = identity !== null && keys.passphrases.length > 0 ? await unwrapIdentity(identity) : null
+      const own = identity !== null && keys.passphrases.length > 0 ? await unwrapOnce(identity) : null
       const identities = own === null ? keys.identities : [own, ...keys.identities]
       if (identities.length === 0) throw wrongKeyError()
       const decrypter = createDecrypter(identities)

@@ -11,6 +11,10 @@ export const PART_SUFFIX_PATTERN = /(?:\.part-(\d+))?\.tar\.gz$/
 /** The allowed names before `.tar.gz`. */
 export const BACKUP_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/
 
+/** The files of a merged archive. Only their names have a number after the time. */
+export const MERGED_FILE_PATTERN =
+  /^(?:full|incremental)_backup_\d{8}_\d{6}(?:\d{3})?_\d+(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
+
 export const ARCHIVE_TOPIC_PATTERN = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}$/
 
 /**

@@ -4,6 +4,7 @@ import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { limitHeapGrowth } from '../../model/memory.ts'
 import { MIB, parseInstant } from '../../units.ts'
+import { mergeRecordSchema } from './backup-manifest.ts'
 import { addDamageLocation, corruptArchiveError } from './errors.ts'
 import { parseStrictJson, StreamingJsonParser } from './json.ts'
 import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
@@ -108,6 +109,9 @@ export const archiveManifestSchema = v.strictObject({
       hanging: v.boolean(),
     }),
   ),
+  restarts: v.exactOptional(v.array(v.strictObject({ topic: topicNameSchema, why: v.string() }))),
+  mends_parent: v.exactOptional(v.literal(true)),
+  merged: v.exactOptional(mergeRecordSchema),
   overlaps: v.exactOptional(
     v.array(v.strictObject({ topic: topicNameSchema, partition: countSchema, from: offsetSchema })),
   ),

@@ -44,6 +44,14 @@ export const isExpiredGap = ({ why }: Pick<OffsetGap, 'why'>): boolean => why.in
 export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean =>
   !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
 
+/** The beginning of the reason for a partition that did not answer. The next backup starts where this one should have. */
+export const GAP_REASON_UNREAD = 'kdr could not read its offsets'
+
+export const isUnreadGap = ({ from, to, why }: OffsetGap): boolean => from === to && why.startsWith(GAP_REASON_UNREAD)
+
+export const formatOffsetGap = ({ from, to, why }: OffsetGap): string =>
+  from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`
+
 /** Offsets that the backup should have but lacks: `from` up to, not including, `to`. */
 export interface OffsetGap {
   readonly from: string
@@ -154,11 +162,18 @@ export interface BackupMetadata {
   readonly schemas: unknown
 }
 
+export interface ArchiveReference {
+  readonly name: string
+  /** The SHA-256 of its final manifest. */
+  readonly sha256: string
+}
+
 export interface BackupChainLink {
   readonly id: string
-  /** 0 for the full backup. */
+  /** 0 for a full backup from the cluster. A merged archive has the number of its last member. */
   readonly sequence: number
-  readonly parent: { readonly name: string; readonly sha256: string } | null
+  /** Never a merged archive: one may stand in for this backup (`linkBackups`). */
+  readonly parent: ArchiveReference | null
 }
 
 export interface ArchivePartFile {
@@ -181,13 +196,45 @@ export interface InconsistentApplication {
   readonly why: string
 }
 
+/** A topic that begins again in this archive. The records that earlier archives have under its name do not count. */
+export interface TopicRestart {
+  readonly topic: string
+  readonly why: string
+}
+
+/** What an archive is that kdr has made from other archives, not from the cluster. */
+export interface MergeRecord {
+  /** The last backup in it. The archive restores the same moment, and is a parent for the same children. */
+  readonly stands_for: ArchiveReference
+  /** The number of the first backup in it. */
+  readonly first_sequence: number
+  /** When kdr wrote it (RFC 3339). */
+  readonly at: string
+  /** Its members, which kdr may now delete. Empty in a full backup: the retention rules decide about the old chain. */
+  readonly replaces: readonly ArchiveReference[]
+  /** The expired records that this and earlier merges into a full backup have left out. */
+  readonly dropped_records: number
+  /** It lacks records because of a backup before its last one. */
+  readonly earlier_gaps: boolean
+}
+
 /** The fields that `kdr-archive/2` adds. Each one is missing where it would be empty. */
 interface Version2Fields {
+  readonly restarts?: readonly TopicRestart[]
+  /** The parent is incomplete, and this archive has everything that it lacked. */
+  readonly mends_parent?: true
+  readonly merged?: MergeRecord
   readonly overlaps?: readonly PartitionOverlap[]
   readonly inconsistent?: readonly InconsistentApplication[]
 }
 
-const VERSION_2_KEYS: readonly (keyof Version2Fields)[] = ['overlaps', 'inconsistent']
+const VERSION_2_KEYS: readonly (keyof Version2Fields)[] = [
+  'restarts',
+  'mends_parent',
+  'merged',
+  'overlaps',
+  'inconsistent',
+]
 
 /** The oldest format that has these fields: an older kdr reads all that it understands, and refuses the rest. */
 export const chooseArchiveFormat = (fields: Version2Fields): ArchiveFormat =>
@@ -258,7 +305,7 @@ export const getBackupStatus = ({ status, topics }: Pick<BackupManifest, 'status
  * The backup manifest beside the archive, `<name>.manifest.json`. kdr writes it last: an archive without it is not a
  * backup.
  */
-export interface BackupManifest {
+export interface BackupManifest extends Pick<Version2Fields, 'mends_parent' | 'merged'> {
   readonly format: ArchiveFormat
   readonly name: string
   readonly type: 'full' | 'incremental'

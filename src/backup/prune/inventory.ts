@@ -2,7 +2,7 @@
 // archive has them), the archives without a manifest file, and the chains with their restore points.
 // A backup that a restore would refuse does not count as a copy. A topic that was deleted and recreated counts as
 // another topic, even with the same name: the new one is not a copy of the old one.
-import { pushToGroup, unique } from '../../collections.ts'
+import { omitUndefined, pushToGroup, unique } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -17,7 +17,8 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
-import { isParentOf, scanBackupStore } from '../read/catalog.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { type ChainLinks, isMendedBy, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
 import { listPendingShardedBackups, type PendingShardedBackup } from '../shards/shard-files.ts'
@@ -96,12 +97,24 @@ const mergeTopicCoverage = (before: TopicCoverage, own: TopicCoverage): TopicCov
   return { ...own, missing }
 }
 
+/** Without the partitions that a backup could not read at all: the next one has read them from the same offset. */
+const dropEmptyRanges = (topic: TopicCoverage): TopicCoverage => ({
+  ...topic,
+  missing: new Map([...topic.missing].filter(([, { ranges }]) => ranges.some(([from, to]) => from < to))),
+})
+
 /** The topics that a restore brings back from an archive after `before`: its own topics, with their earlier records. */
-const extendCoverage = (before: CoverageByTopic, own: CoverageByTopic): CoverageByTopic =>
+const extendCoverage = (
+  before: CoverageByTopic,
+  own: CoverageByTopic,
+  restarted: readonly string[],
+  mends: boolean,
+): CoverageByTopic =>
   new Map(
     [...own].map(([key, topic]) => {
-      const earlier = before.get(key)
-      return [key, earlier === undefined ? topic : mergeTopicCoverage(earlier, topic)]
+      const earlier = restarted.includes(topic.topic) ? undefined : before.get(key)
+      if (earlier === undefined) return [key, topic]
+      return [key, mergeTopicCoverage(mends ? dropEmptyRanges(earlier) : earlier, topic)]
     }),
   )
 
@@ -127,6 +140,8 @@ export interface InventoriedBackup {
   readonly backupManifest: BackupManifest
   /** The topics in this archive alone. A restore also needs the earlier backups of the chain. */
   readonly topics: CoverageByTopic
+  /** The topics that begin again in it; omitted if there is none. */
+  readonly restarted?: readonly string[]
   /** The recipients that can decrypt it; '' without encryption. */
   readonly recipients: string
   /** Why kdr cannot use it; null if it can. */
@@ -140,7 +155,21 @@ interface UnreadableBackup {
   readonly chain: string | null
 }
 
+export interface BackupRemoval {
+  /** The name of a backup or of an unfinished archive. */
+  readonly name: string
+  readonly bytes: number
+  /** The files in the order of their deletion: the manifest file, if there is one, then the archive. */
+  readonly objects: readonly string[]
+  /** The number of files that belong to the archive. */
+  readonly parts: number
+  /** The backup that it continues. */
+  readonly parent: string | null
+}
+
 export interface StoreInventory {
+  /** Archives that a merge has replaced. The other fields do not have them. */
+  readonly replaced?: readonly BackupRemoval[]
   readonly backups: readonly InventoriedBackup[]
   /** Backups with an invalid manifest file. */
   readonly unreadable: readonly UnreadableBackup[]
@@ -169,6 +198,7 @@ const inspectBackup = async (
     return {
       backupManifest,
       topics: computeCoverage(manifest),
+      ...omitUndefined({ restarted: manifest.restarts?.map(({ topic }) => topic) }),
       recipients: [...(manifest.encryption?.recipients ?? [])].sort().join(', '),
       broken: null,
     }
@@ -191,17 +221,27 @@ const readChainId = async (store: BackupStoreReader, name: string, signal: Abort
 /** The memory limit for manifests that kdr reads in parallel: large backups have manifests of tens of megabytes. */
 const MAX_MANIFEST_MEMORY_BYTES = 32 * MIB
 
-/** Throws the store's errors. */
-export const readStoreInventory = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreInventory> => {
-  const { backups, damaged, loose } = await scanBackupStore(store, signal)
+/** `replaced` comes from `listReplacedArchives`. Throws the store's errors. */
+export const readStoreInventory = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+  replaced: readonly BackupRemoval[] = [],
+): Promise<StoreInventory> => {
+  const { damaged, ...listing } = await scanBackupStore(store, signal)
+  const going = new Set(replaced.flatMap(({ name, objects }) => [name, ...objects]))
+  const backups = listing.backups.filter(({ name }) => !going.has(name))
+  const loose = listing.loose.filter(({ name }) => !going.has(name))
+  const corrupt = new Map(damaged.flatMap(({ name, why, verified }) => (verified ? [[name, why]] : [])))
   const largest = backups.reduce((most, { manifest }) => Math.max(most, manifest.bytes), 1)
   const concurrency = Math.max(1, Math.min(16, Math.floor(MAX_MANIFEST_MEMORY_BYTES / largest)))
-  const named = new Set(backups.map(({ name }) => name))
+  const named = new Set(listing.backups.map(({ name }) => name))
   const invalid = damaged.filter(({ name }) => !named.has(name))
   return {
-    backups: await mapConcurrently(backups, concurrency, (backupManifest) =>
-      inspectBackup(store, backupManifest, signal),
-    ),
+    ...(replaced.length === 0 ? {} : { replaced }),
+    backups: await mapConcurrently(backups, concurrency, async (backupManifest) => {
+      const backup = await inspectBackup(store, backupManifest, signal)
+      return { ...backup, broken: backup.broken ?? corrupt.get(backupManifest.name) ?? null }
+    }),
     unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => ({
       name,
       why,
@@ -247,21 +287,20 @@ interface ResolvedChainLink {
   /** null if this backup or an earlier one of its chain is unreadable. */
   readonly coverage: CoverageByTopic | null
   readonly complete: boolean
+  /** The same without this backup itself. */
+  readonly completeBefore: boolean
 }
 
 /** The parent of this backup; null if a restore would not accept it. */
 const findParentLink = (
-  { chain, cluster_id: cluster }: BackupManifest,
+  { name, chain, cluster_id: cluster }: BackupManifest,
+  { parents }: ChainLinks,
   links: ReadonlyMap<string, ResolvedChainLink>,
 ): ResolvedChainLink | null => {
-  const parent = links.get(chain.parent?.name ?? '')
+  const parent = links.get(parents.get(name)?.name ?? '')
   if (parent === undefined) return null
   const { backupManifest } = parent
-  return isParentOf(backupManifest, chain) &&
-    backupManifest.chain.id === chain.id &&
-    backupManifest.cluster_id === cluster
-    ? parent
-    : null
+  return backupManifest.chain.id === chain.id && backupManifest.cluster_id === cluster ? parent : null
 }
 
 const createChain = (full: BackupManifest): StoredChain => ({
@@ -276,7 +315,7 @@ const createChain = (full: BackupManifest): StoredChain => ({
 const NO_COVERAGE: CoverageByTopic = new Map()
 
 const addToChain = (
-  { backupManifest, topics, recipients, broken }: InventoriedBackup,
+  { backupManifest, topics, restarted = [], recipients, broken }: InventoriedBackup,
   parent: ResolvedChainLink | null,
 ): ResolvedChainLink => {
   const chain = parent?.chain ?? createChain(backupManifest)
@@ -285,13 +324,15 @@ const addToChain = (
   chain.newest = Math.max(chain.newest, at)
   if (broken !== null) chain.broken ??= `${backupManifest.name}: ${broken}`
   const before = parent === null ? NO_COVERAGE : parent.coverage
-  const coverage = broken !== null || before === null ? null : extendCoverage(before, topics)
-  const complete = getBackupStatus(backupManifest) === 'complete' && (parent?.complete ?? true)
-  if (coverage === null) return { chain, backupManifest, coverage, complete }
+  const mends = parent !== null && isMendedBy(parent.backupManifest, backupManifest)
+  const coverage = broken !== null || before === null ? null : extendCoverage(before, topics, restarted, mends)
+  const completeBefore = (mends ? parent.completeBefore : parent?.complete) ?? true
+  const complete = getBackupStatus(backupManifest) === 'complete' && completeBefore
+  if (coverage === null) return { chain, backupManifest, coverage, complete, completeBefore }
   chain.recipients.add(recipients)
   for (const [key, topic] of [[CLUSTER_METADATA_KEY, METADATA_COVERAGE] as const, ...coverage])
     pushToGroup(chain.copies, key, { at, coverage: topic, complete })
-  return { chain, backupManifest, coverage, complete }
+  return { chain, backupManifest, coverage, complete, completeBefore }
 }
 
 /**
@@ -302,9 +343,15 @@ export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   const links = new Map<string, ResolvedChainLink>()
   const orphans: BackupManifest[] = []
   const bySequence = backups.toSorted((a, b) => a.backupManifest.chain.sequence - b.backupManifest.chain.sequence)
+  const linked = linkBackups({
+    backups: backups.map(({ backupManifest }) => backupManifest),
+    damaged: backups.flatMap(({ backupManifest: { name }, broken }) =>
+      broken === null ? [] : [{ name, why: broken }],
+    ),
+  })
   for (const backup of bySequence) {
     const { backupManifest } = backup
-    const parent = findParentLink(backupManifest, links)
+    const parent = findParentLink(backupManifest, linked, links)
     if (parent === null && backupManifest.chain.parent !== null) orphans.push(backupManifest)
     else links.set(backupManifest.name, addToChain(backup, parent))
   }

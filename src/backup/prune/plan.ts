@@ -6,9 +6,10 @@ import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { days, formatInstant, type Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { getOriginal } from '../read/links.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
 import { isShardedBackupAbandoned } from '../shards/shard-files.ts'
-import { groupIntoChains, type StoredChain, type StoreInventory } from './inventory.ts'
+import { type BackupRemoval, groupIntoChains, type StoredChain, type StoreInventory } from './inventory.ts'
 import {
   applyRetentionRules,
   type BackupInUse,
@@ -95,6 +96,8 @@ export interface ForgottenTopic {
 }
 
 export interface PrunePlan {
+  /** Archives whose records are in a merged one. kdr deletes them first, whatever the rules say. */
+  readonly replaced: readonly BackupRemoval[]
   /** Oldest first. */
   readonly chains: readonly ChainPrunePlan[]
   /** Archives without a manifest file. */
@@ -117,8 +120,17 @@ const findUntrustedReason = ({ full, newest }: StoredChain, now: Instant): strin
     : null
 }
 
-const findInUseReason = ({ backups }: StoredChain, inUse: readonly BackupInUse[]): string | null => {
-  const use = inUse.find(({ backup }) => backups.some(({ name }) => name === backup))
+/** A restore that began before a merge into a full backup still reads the old chain, which has the same id. */
+const findInUseReason = (
+  { full }: StoredChain,
+  { backups }: StoreInventory,
+  inUse: readonly BackupInUse[],
+): string | null => {
+  const mayRead = (last: BackupManifest, backup: string): boolean =>
+    (last.name === backup || getOriginal(last).name === backup) &&
+    last.chain.id === full.chain.id &&
+    last.chain.sequence >= full.chain.sequence
+  const use = inUse.find(({ backup }) => backups.some(({ backupManifest }) => mayRead(backupManifest, backup)))
   return use === undefined ? null : `run ${use.run} still restores from it (kdr runs show ${shellQuote(use.run)})`
 }
 
@@ -218,11 +230,13 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   const kept = new Map(clusters.flatMap(({ own, topics }) => [...applyRetentionRules(own, topics, policy, now)]))
   const needed = findUnrestorableByChain(inventory, orphans)
   for (const chain of chains) {
-    const why = findUntrustedReason(chain, now) ?? findUnreadableReason(chain, needed) ?? findInUseReason(chain, inUse)
+    const why =
+      findUntrustedReason(chain, now) ?? findUnreadableReason(chain, needed) ?? findInUseReason(chain, inventory, inUse)
     if (why !== null) kept.set(chain, why)
   }
   const children = new Map(inventory.backups.map(({ backupManifest: { name, chain } }) => [chain.parent?.name, name]))
   return {
+    replaced: inventory.replaced ?? [],
     chains: chains.map((chain): ChainPrunePlan => {
       const why = kept.get(chain)
       const bytes = sumBy(chain.backups, (one) => one.bytes)

@@ -4,20 +4,11 @@
 import { errorMessage, hasCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { linkBackups } from '../read/links.ts'
 import { hasObject, putSmallObject, readSmallObject } from '../small-objects.ts'
+import type { BackupRemoval } from './inventory.ts'
 import type { PrunePlan } from './plan.ts'
-
-interface BackupRemoval {
-  /** The name of a backup or of an unfinished archive. */
-  readonly name: string
-  readonly bytes: number
-  /** The files in the order of their deletion: the manifest file, if there is one, then the archive. */
-  readonly objects: readonly string[]
-  /** The number of files that belong to the archive. */
-  readonly parts: number
-  /** The backup that it continues. */
-  readonly parent: string | null
-}
 
 /**
  * Records each deletion before and after. The first call returns when its record is durable.
@@ -37,18 +28,23 @@ export interface PruneResult {
   readonly stopped: boolean
 }
 
+export const toBackupRemoval = ({ name, bytes, parts }: BackupManifest, parent: string | null): BackupRemoval => ({
+  name,
+  bytes,
+  objects: [toManifestFileName(name), ...parts.map((part) => part.name)],
+  parts: parts.length,
+  parent,
+})
+
+const listChainRemovals = (backups: readonly BackupManifest[]): readonly BackupRemoval[] => {
+  const { parents } = linkBackups({ backups, damaged: [] })
+  return backups.toReversed().map((one) => toBackupRemoval(one, parents.get(one.name)?.name ?? null))
+}
+
 /** All deletions of a plan, in their order. */
-export const listBackupRemovals = ({ chains, loose }: PrunePlan): readonly BackupRemoval[] => [
-  ...chains
-    .filter(({ action }) => action === 'delete')
-    .flatMap(({ backups }) => backups.toReversed())
-    .map(({ name, bytes, parts, chain }) => ({
-      name,
-      bytes,
-      objects: [toManifestFileName(name), ...parts.map((part) => part.name)],
-      parts: parts.length,
-      parent: chain.parent?.name ?? null,
-    })),
+export const listBackupRemovals = ({ replaced, chains, loose }: PrunePlan): readonly BackupRemoval[] => [
+  ...replaced,
+  ...chains.filter(({ action }) => action === 'delete').flatMap(({ backups }) => listChainRemovals(backups)),
   ...loose
     .filter(({ action }) => action === 'delete')
     .map(({ name, bytes, objects }) => ({ name, bytes, objects, parts: objects.length, parent: null })),

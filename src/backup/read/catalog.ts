@@ -2,9 +2,9 @@
 // restored, or the parent for an incremental backup. Only archives with a manifest file count. Fast for thousands of
 // backups: kdr lists the store once and reads the manifest files in parallel.
 import { groupBy } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError, onKdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError, onCode, onKdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { mapConcurrently } from '../../ports/async.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import {
@@ -13,9 +13,20 @@ import {
   parseManifestFileName,
   toManifestFileName,
 } from '../format/backup-manifest.ts'
-import { BACKUP_NAME_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
-import { type ArchiveManifest, type BackupChainLink, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
-import { listStoredObjects, readWholeObject } from '../small-objects.ts'
+import { BACKUP_NAME_PATTERN, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
+import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { listStoredNames, listStoredObjects, readWholeObject } from '../small-objects.ts'
+import { findCorruptBackups, listVerifications } from '../verify/results.ts'
+import {
+  type BackupDamage,
+  type BackupListing,
+  findArchiveOrStandIn,
+  findBrokenChainLink,
+  findMergedInto,
+  getOriginal,
+  linkBackups,
+  listChain,
+} from './links.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
 
 // Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with
@@ -32,24 +43,54 @@ export interface ParentBackup {
  */
 const MAX_CHAINS_CHECKED = 8
 
-/** Whether this is the backup that a link of a chain continues. */
-export const isParentOf = ({ manifest, chain }: BackupManifest, { parent, sequence }: BackupChainLink): boolean =>
-  manifest.sha256 === parent?.sha256 && chain.sequence === sequence - 1
+/** What a plan of merges needs from the manifest in an archive. */
+export interface ArchiveOutline {
+  readonly topics: ReadonlySet<string>
+  readonly restartsTopics: boolean
+  /** Its recipients. Archives with other ones cannot be merged with it. */
+  readonly keys: string
+}
 
-/**
- * Names the first missing backup of a chain; null if the chain reaches back to its full backup. Uses only the backup
- * manifests.
- */
-export const findBrokenChainLink = (backupManifest: BackupManifest, all: readonly BackupManifest[]): string | null => {
-  const byName = new Map(all.map((one) => [one.name, one]))
-  for (let link = backupManifest; link.chain.parent !== null; ) {
-    const { name } = link.chain.parent
-    const before = byName.get(name)
-    if (before === undefined) return `${link.name} continues ${name}, which is not in the store`
-    if (!isParentOf(before, link.chain)) return `${name} is not the backup that ${link.name} continues`
-    link = before
+/** What a process that runs for long remembers of one store. Objects never change, so it reads each one once. */
+export interface CatalogCache {
+  /** By the name of the file. */
+  readonly manifestFiles: Map<string, { readonly object: StoredObject; readonly content: BackupManifest }>
+  /** By the SHA-256 of the manifest, as is `verified`. */
+  readonly outlines: Map<string, ArchiveOutline>
+  /** Whether a merged archive was intact when this process read it. */
+  readonly verified: Map<string, boolean>
+  /** The outline that was made last. Most archives have the same topics, and share them. */
+  lastOutline: ArchiveOutline | null
+}
+
+export const createCatalogCache = (): CatalogCache => ({
+  manifestFiles: new Map(),
+  outlines: new Map(),
+  verified: new Map(),
+  lastOutline: null,
+})
+
+/** Also keeps the outline in the cache. */
+export const outlineArchive = ({ backupManifest, manifest }: ParentBackup, cache: CatalogCache): ArchiveOutline => {
+  const before = cache.lastOutline?.topics
+  const isSame = before?.size === manifest.topics.length && manifest.topics.every((topic) => before.has(topic))
+  const outline = {
+    topics: isSame ? before : new Set(manifest.topics),
+    restartsTopics: manifest.restarts !== undefined,
+    keys: manifest.encryption?.recipients.toSorted().join() ?? '',
   }
-  return null
+  cache.lastOutline = outline
+  cache.outlines.set(backupManifest.manifest.sha256, outline)
+  return outline
+}
+
+const forgetDeleted = (cache: CatalogCache, sizes: ReadonlyMap<string, number>): void => {
+  for (const [file, { content }] of cache.manifestFiles) {
+    if (sizes.has(file)) continue
+    cache.manifestFiles.delete(file)
+    cache.outlines.delete(content.manifest.sha256)
+    cache.verified.delete(content.manifest.sha256)
+  }
 }
 
 /** Many in parallel, because each request mostly waits for the network. */
@@ -97,23 +138,51 @@ export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly 
   )
 }
 
+const readManifestFiles = async (
+  store: BackupStoreReader,
+  objects: readonly StoredObject[],
+  sizes: ReadonlyMap<string, number>,
+  { manifestFiles }: CatalogCache,
+  signal: AbortSignal,
+) => {
+  const found = new Map<StoredObject, BackupManifest | string | null>()
+  for (const object of objects) {
+    const cached = manifestFiles.get(object.name)
+    const isSame = cached?.object.bytes === object.bytes && cached.object.modified === object.modified
+    // A missing part is no damage if its backup was deleted during the listing: then this file is gone, too.
+    found.set(object, isSame && findPartMismatch(cached.content, sizes) === null ? cached.content : null)
+  }
+  const unread = objects.filter((object) => found.get(object) === null)
+  await forEachConcurrently(unread, STORE_READ_CONCURRENCY, async (object) => {
+    const content = await readManifestFile(store, object, signal)
+    found.set(object, content)
+    if (content !== null && typeof content !== 'string') manifestFiles.set(object.name, { object, content })
+  })
+  return found
+}
+
 /** Throws the store's errors. */
-export const scanBackupStore = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreListing> => {
+export const scanBackupStore = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+  cache = createCatalogCache(),
+): Promise<StoreListing> => {
   const objects = await listStoredObjects(store, '', signal)
   const sizes = new Map(objects.map(({ name, bytes }) => [name, bytes]))
+  forgetDeleted(cache, sizes)
   const manifestObjects = objects.filter(({ name }) => BACKUP_NAME_PATTERN.test(parseManifestFileName(name) ?? ''))
-  const read = await mapConcurrently(manifestObjects, STORE_READ_CONCURRENCY, (object) =>
-    readManifestFile(store, object, signal),
-  )
+  const corrupt = findCorruptBackups(await listVerifications(store, signal))
   const backups: BackupManifest[] = []
-  const damaged: { name: string; why: string }[] = []
-  for (const [at, found] of read.entries()) {
-    const name = parseManifestFileName(manifestObjects[at]?.name ?? '') ?? ''
+  const damaged: BackupDamage[] = []
+  for (const [object, found] of await readManifestFiles(store, manifestObjects, sizes, cache, signal)) {
+    const name = parseManifestFileName(object.name) ?? ''
     if (typeof found === 'string') damaged.push({ name, why: found })
     if (found === null || typeof found === 'string') continue
-    backups.push(found)
     const why = findPartMismatch(found, sizes)
+    backups.push(found)
     if (why !== null) damaged.push({ name, why })
+    else if (corrupt.has(name))
+      damaged.push({ name, why: `kdr backup verify ${shellQuote(name)} has found damage`, verified: true })
   }
   return { backups: backups.sort(compareByDate), damaged, loose: filterUnlistedParts(objects) }
 }
@@ -126,22 +195,51 @@ export async function* listParentCandidates(
   store: BackupStoreReader,
   clusterId: string,
   signal: AbortSignal,
+  cache = createCatalogCache(),
 ): AsyncGenerator<ParentBackup | string> {
-  const { backups, damaged } = await scanBackupStore(store, signal)
-  const own = backups.filter((backupManifest) => backupManifest.cluster_id === clusterId)
-  for (const chain of [...groupBy(own.toReversed(), (one) => one.chain.id).values()].slice(0, MAX_CHAINS_CHECKED)) {
-    const backupManifest = chain[0] as BackupManifest
-    const bad = damaged.find(({ name }) => chain.some((link) => link.name === name))
-    const broken = findBrokenChainLink(backupManifest, backups) ?? (bad && `${bad.name} is damaged: ${bad.why}`)
-    yield broken ??
+  const listing = await scanBackupStore(store, signal, cache)
+  const links = linkBackups(listing)
+  const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} is damaged: ${why}`]))
+  const own = listing.backups.filter((backupManifest) => backupManifest.cluster_id === clusterId)
+  for (const same of [...groupBy(own.toReversed(), (one) => one.chain.id).values()].slice(0, MAX_CHAINS_CHECKED)) {
+    const backupManifest = links.findStandIn(getOriginal(same[0] as BackupManifest).name) as BackupManifest
+    const chain = listChain(backupManifest, links)
+    yield findBrokenChainLink(chain, links) ??
+      chain.map(({ name }) => damage.get(name)).find((why) => why !== undefined) ??
       (await openArchive(store, backupManifest.name, null, signal).then(
-        ({ manifest }) => ({ backupManifest, manifest }),
+        ({ manifest }) => {
+          outlineArchive({ backupManifest, manifest }, cache)
+          return { backupManifest, manifest }
+        },
         onKdrError(
           signal,
           (error) => `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`,
         ),
       ))
   }
+}
+
+/** The listing, if the store has merged archives; else null, as also where kdr may not list it. */
+export const scanIfMerged = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreListing | null> => {
+  const names = await listStoredNames(store, '', signal).catch(onCode([], 'store-denied'))
+  return names.some((name) => MERGED_FILE_PATTERN.test(name)) ? scanBackupStore(store, signal) : null
+}
+
+/**
+ * The name of the archive that restores the backup `name`: a merged one if it stands in for a backup that is gone.
+ * Throws `no-such-backup` (exit 23) if a merge has kept its records but not its moment.
+ */
+export const findStandInName = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
+  const listing = (await headManifestFile(store, name, signal)) === 'nothing' ? await scanIfMerged(store, signal) : null
+  if (listing === null) return name
+  const standIn = findArchiveOrStandIn(name, listing, linkBackups(listing))
+  const later = findMergedInto(name, listing.backups)
+  if (standIn !== undefined || later === undefined) return standIn?.name ?? name
+  throw noSuchBackupError(
+    `there is no backup ${name} in ${store.location}: the backups of that time were merged into ${later.name}`,
+    store.location,
+    `${later.name} restores the moment ${later.date}; kdr backup list shows the earlier ones`,
+  )
 }
 
 /** `full_backup_1.tar.gz` and `full_backup_1.manifest.json` → `full_backup_1`. */
@@ -153,7 +251,7 @@ const noSuchBackupError = (
   hint = `kdr backup list --store ${shellQuote(where)}`,
 ): KdrError => new KdrError(message, { code: 'no-such-backup', exit: 'noSuchStore', hint })
 
-const describeNoUsableBackup = ({ backups, damaged }: Pick<StoreListing, 'backups' | 'damaged'>): string => {
+const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => {
   const [first] = damaged
   if (first !== undefined) return `${first.name}: ${first.why}`
   return backups.length === 0 ? 'the store is empty' : 'every chain has a missing backup'
@@ -161,14 +259,15 @@ const describeNoUsableBackup = ({ backups, damaged }: Pick<StoreListing, 'backup
 
 /**
  * The newest backup with a complete chain and all its parts. It may be incomplete: then it has gaps, but an older
- * backup would lack all later records.
+ * backup would lack all later records. Damage that a verification has found does not make it an older one: the command
+ * must say so, and a repaired archive must be found again.
  */
 const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): Promise<BackupManifest> => {
   const { backups, damaged } = await scanBackupStore(store, signal)
-  const unusable = new Set(damaged.map(({ name }) => name))
-  const usable = backups.filter(({ name }) => !unusable.has(name))
-  const found = usable.findLast((backupManifest) => findBrokenChainLink(backupManifest, usable) === null)
-  if (found !== undefined) return found
+  const listed = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
+  const found = backups.findLast(({ name }) => listed.isUsable(name))
+  const best = found && linkBackups({ backups, damaged }).findStandIn(getOriginal(found).name)
+  if (found !== undefined) return best !== undefined && listed.isUsable(best.name) ? best : found
   const why = describeNoUsableBackup({ backups, damaged })
   throw noSuchBackupError(`${store.location} has no usable backup: ${why}`, store.location)
 }
@@ -207,49 +306,18 @@ export const findBackup = async (
   })
 }
 
-interface StoreListing {
-  /** Oldest first. */
-  readonly backups: readonly BackupManifest[]
-  /** Damage that the listing shows: an invalid manifest file, or a part that is missing or has another size. */
-  readonly damaged: readonly { readonly name: string; readonly why: string }[]
+export interface StoreListing extends BackupListing {
   /** Archives without a manifest file: unfinished, or from the old script. Only their content shows which. */
   readonly loose: readonly StoredObject[]
-}
-
-/** Why a restore could not follow the chain of a backup, by the name of each such backup. */
-export const findBrokenChains = ({
-  backups,
-  damaged,
-}: Pick<StoreListing, 'backups' | 'damaged'>): ReadonlyMap<string, string> => {
-  const byName = new Map(backups.map((backupManifest) => [backupManifest.name, backupManifest]))
-  const unusable = new Set(damaged.map(({ name }) => name))
-  const broken = new Map<string, string>()
-  const findFault = (link: BackupChainLink): string | undefined => {
-    const { parent } = link
-    if (parent === null) return undefined
-    if (unusable.has(parent.name)) return `its chain needs ${parent.name}, which is damaged`
-    const found = byName.get(parent.name)
-    if (found === undefined) return `its chain needs ${parent.name}, which is not in the store`
-    if (!isParentOf(found, link)) return `${parent.name} is not the backup that its chain needs`
-    return broken.get(parent.name)
-  }
-  for (const { name, chain } of backups.toSorted((one, other) => one.chain.sequence - other.chain.sequence)) {
-    const why = findFault(chain)
-    if (why !== undefined) broken.set(name, why)
-  }
-  return broken
 }
 
 /**
  * The complete backups of one cluster whose chain is intact, oldest first. Backups that do not name their cluster count
  * for none.
  */
-export const listRestorableBackups = (
-  listing: Pick<StoreListing, 'backups' | 'damaged'>,
-  clusterId: string,
-): readonly BackupManifest[] => {
-  const unusable = new Set([...listing.damaged.map(({ name }) => name), ...findBrokenChains(listing).keys()])
+export const listRestorableBackups = (listing: BackupListing, clusterId: string): readonly BackupManifest[] => {
+  const { isUsable } = linkBackups(listing)
   return listing.backups.filter(
-    (one) => one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && !unusable.has(one.name),
+    (one) => one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && isUsable(one.name),
   )
 }

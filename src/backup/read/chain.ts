@@ -6,10 +6,19 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { corruptArchiveError } from '../format/errors.ts'
-import { createNextStartFinder, type PartitionBackup } from '../format/manifest.ts'
+import { type BackupManifest, createNextStartFinder, type PartitionBackup } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
-import { type BackupArchive, openArchive } from './read-archive.ts'
+import { scanIfMerged } from './catalog.ts'
+import {
+  chooseChainToRestore,
+  findArchiveOrStandIn,
+  getFirstSequence,
+  getOriginal,
+  isMendedBy,
+  linkBackups,
+} from './links.ts'
+import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
 
 const brokenChainError = (what: string, cause?: unknown): KdrError =>
   new KdrError(what, {
@@ -34,23 +43,57 @@ const findPartitionMismatch = (child: PartitionBackup, parent: PartitionBackup, 
 /** Why `child` does not follow `parent`; null if it does. */
 const findLinkProblem = (child: BackupArchive, parent: BackupArchive): string | null => {
   const { chain, cluster_id: cluster } = child.manifest
-  if (chain.parent?.sha256 !== parent.backupManifest.manifest.sha256)
+  if (chain.parent?.sha256 !== getOriginal(parent.backupManifest).sha256)
     return 'the store has another archive of the same name: the SHA-256 of its manifest differs'
   if (chain.id !== parent.manifest.chain.id)
     return `they belong to different chains, ${parent.manifest.chain.id} and ${chain.id}`
-  if (chain.sequence !== parent.manifest.chain.sequence + 1)
+  if (getFirstSequence(child.manifest) !== parent.manifest.chain.sequence + 1)
     return `their numbers in the chain are ${parent.manifest.chain.sequence} and ${chain.sequence}`
   if (cluster !== parent.manifest.cluster_id)
     return `they come from different clusters, ${parent.manifest.cluster_id ?? 'unknown'} and ${cluster ?? 'unknown'}`
   const findInParent = createPartitionFinder(parent.manifest.partitions)
   const findNextStart = createNextStartFinder(parent.manifest)
+  const restarted = new Set(child.manifest.restarts?.map(({ topic }) => topic))
   for (const partition of child.manifest.partitions) {
-    const earlier = findInParent(partition)
+    const earlier = restarted.has(partition.topic) ? undefined : findInParent(partition)
     const problem = earlier === undefined ? null : findPartitionMismatch(partition, earlier, findNextStart(earlier))
     if (problem !== null) return problem
   }
   return null
 }
+
+/** Throws `chain-broken` (exit 21) unless `child` follows `parent`. */
+export const requireLink = (child: BackupArchive, parent: BackupArchive): void => {
+  const problem = findLinkProblem(child, parent)
+  if (problem !== null)
+    throw brokenChainError(`${child.manifest.name} does not follow ${parent.manifest.name}: ${problem}`)
+}
+
+export interface ChainRoute {
+  /** The requested backup, or the merged archive that stands in for it. */
+  readonly last: string
+  /** The archive to read before this one; undefined for a full backup. */
+  findParent(backup: Pick<BackupManifest, 'name' | 'chain'>): string | undefined
+}
+
+/** Without merged archives, each backup names the one before it. Throws the store's errors. */
+export const findChainRoute = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<ChainRoute> => {
+  const listing = await scanIfMerged(store, signal)
+  const last = listing === null ? undefined : findArchiveOrStandIn(name, listing, linkBackups(listing))
+  const chain = listing === null || last === undefined ? [] : chooseChainToRestore(last, listing)
+  const parents = new Map(chain.map((link, at) => [link.name, chain[at - 1]?.name]))
+  return { last: last?.name ?? name, findParent: (backup) => parents.get(backup.name) ?? backup.chain.parent?.name }
+}
+
+/** An archive as its chain sees it: complete if the next one has everything that it lacked. */
+const applyMending = (archive: IndexedArchive, child: BackupArchive): IndexedArchive =>
+  isMendedBy(archive.manifest, child.manifest)
+    ? { ...archive, manifest: { ...archive.manifest, status: 'complete', incomplete: [] } }
+    : archive
 
 /**
  * Throws `chain-broken` (exit 21) with the name of the backup, `no-such-backup` if `name` itself does not exist, and
@@ -61,31 +104,45 @@ export const openBackupChain = async (
   name: string,
   keyring: ArchiveKeyring | null,
   signal: AbortSignal,
+  route?: ChainRoute,
 ) => {
-  let first = await openArchive(store, name, keyring, signal)
+  const { last, findParent } = route ?? (await findChainRoute(store, name, signal))
+  let first = await openArchive(store, last, keyring, signal)
   const chain = [first]
-  while (first.manifest.chain.parent !== null) {
-    const [childName, parentName] = [first.manifest.name, first.manifest.chain.parent.name]
+  for (let next = findParent(first.manifest); next !== undefined; next = findParent(first.manifest)) {
+    const [childName, parentName] = [first.manifest.name, next]
     const parent = await openArchive(store, parentName, keyring, signal).catch((error: unknown) => {
       throw hasCode(error, 'no-such-backup')
         ? brokenChainError(`${childName} continues ${parentName}, which is not in ${store.location}`, error)
         : error
     })
-    const problem = findLinkProblem(first, parent)
-    if (problem !== null) throw brokenChainError(`${childName} does not follow ${parent.manifest.name}: ${problem}`)
-    chain.unshift(parent)
+    requireLink(first, parent)
+    chain.unshift(applyMending(parent, first))
     first = parent
   }
   const full = first.manifest
-  if (full.backup_type !== 'full' || full.chain.sequence !== 0)
+  if (full.backup_type !== 'full' || getFirstSequence(full) !== 0)
     throw brokenChainError(`${full.name} begins its chain but is not a full backup`)
   return chain
 }
 
-/**
- * Like `openBackupChain`, but also checks every byte first, so that a restore does not begin with a damaged chain.
- * Throws `archive-corrupt` (exit 21) for the first damage.
- */
+/** Checks every byte, so that a restore does not begin with a damaged chain. Throws `archive-corrupt` (exit 21). */
+export const verifyChainBytes = async (
+  store: BackupStoreReader,
+  chain: readonly IndexedArchive[],
+  progress: VerifyProgressListener,
+  signal: AbortSignal,
+): Promise<void> => {
+  const total = sumBy(chain, ({ backupManifest }) => backupManifest.bytes)
+  let before = 0
+  for (const archive of chain) {
+    const [problem] = await checkArchiveCrcs(store, archive, (bytesRead) => progress(before + bytesRead, total), signal)
+    if (problem !== undefined) throw corruptArchiveError(problem)
+    before += archive.backupManifest.bytes
+  }
+}
+
+/** `openBackupChain`, then `verifyChainBytes`. */
 export const openVerifiedChain = async (
   store: BackupStoreReader,
   name: string,
@@ -94,12 +151,6 @@ export const openVerifiedChain = async (
   signal: AbortSignal,
 ): Promise<readonly BackupArchive[]> => {
   const chain = await openBackupChain(store, name, keyring, signal)
-  const total = sumBy(chain, ({ backupManifest }) => backupManifest.bytes)
-  let before = 0
-  for (const archive of chain) {
-    const [problem] = await checkArchiveCrcs(store, archive, (bytesRead) => progress(before + bytesRead, total), signal)
-    if (problem !== undefined) throw corruptArchiveError(problem)
-    before += archive.backupManifest.bytes
-  }
+  await verifyChainBytes(store, chain, progress, signal)
   return chain
 }

@@ -156,6 +156,8 @@ export interface BackupArchive {
 /** An archive that kdr wrote. */
 export interface IndexedArchive extends BackupArchive {
   readonly index: ManifestIndex
+  /** The content as it lies in the tar, checked by its SHA-256. Throws `archive-corrupt` and the store's errors. */
+  rawEntry(path: string, signal: AbortSignal): Promise<BorrowedBuffer>
 }
 
 /** Archives of an older kdr do not have these. */
@@ -285,11 +287,11 @@ export const openArchive = async (
   for (const problem of manifests.problems) throw corruptArchiveError(problem)
   const { backupManifest, manifest, index } = manifests
   const entries = openEntryReader(store, manifests, keyring, false)
-  const borrowEntry = async (path: string, signal: AbortSignal): Promise<BorrowedBuffer> => {
+  const borrowEntry = async (path: string, signal: AbortSignal, raw = false): Promise<BorrowedBuffer> => {
     const found = index.find(path)
     if (found === undefined)
       throw corruptArchiveError({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
-    return entries.readDecoded(found, signal).catch((error: unknown) => {
+    return (raw ? entries.readRaw(found.entry, signal) : entries.readDecoded(found, signal)).catch((error: unknown) => {
       throw addDamageLocation(error, entries.formatLocation(found.entry))
     })
   }
@@ -313,6 +315,7 @@ export const openArchive = async (
     manifest,
     index,
     entry: (path, signal) => withBorrowedBuffer(borrowEntry(path, signal), (bytes) => Buffer.from(bytes)),
+    rawEntry: (path, signal) => borrowEntry(path, signal, true),
     segment: (_partition, { path }, signal) => borrowEntry(path, signal),
     metadata: async (signal) => {
       metadata ??= await readMetadata(signal)

@@ -67,7 +67,9 @@ export const translateGroupOffset = async (
 ): Promise<TranslatedGroupOffset> => {
   const countRecordsBefore = async (): Promise<number | bigint> => {
     if (how === 'preserved') return countDenseRecordsBefore(stored, BigInt(offset))
-    if (archivedIndex === null || toTime !== null) return countInChainBefore(stored, BigInt(offset), toTime, signal)
+    // A merged archive has the groups of its last member, with the counts of that one.
+    const isCounted = archivedIndex !== null && positionArchive.manifest.merged === undefined
+    if (!isCounted || toTime !== null) return countInChainBefore(stored, BigInt(offset), toTime, signal)
     // The backup has counted the records of its own archive. Those of the earlier archives come on top.
     return (
       archivedIndex +

@@ -1,7 +1,15 @@
 // Combines the archives of a chain for each partition: its segments, its records and its missing offsets.
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { type ArchiveSegment, isExpiredGap, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import {
+  type ArchiveSegment,
+  isExpiredGap,
+  isUnreadGap,
+  type OffsetGap,
+  type PartitionBackup,
+  type TopicRestart,
+} from '../format/manifest.ts'
 import { compareByPartition, minOffset } from '../offsets.ts'
+import { isMendedBy } from '../read/links.ts'
 import type { RestoreArchive } from './options.ts'
 
 export interface StoredSegment {
@@ -85,13 +93,15 @@ export const countDenseRecordsBefore = (stored: StoredOffsetRange, offset: bigin
   offset - stored.first - countExpiredBefore(stored, offset)
 
 /** A partition in one archive, by its index in the manifest. */
-interface ArchivePartitionRef {
-  readonly archive: RestoreArchive
+export interface ArchivePartitionRef<Archive = RestoreArchive> {
+  readonly archive: Archive
   readonly at: number
 }
 
 /** Where two archives overlap, the later one has all records: see `PartitionOverlap`. */
-function* iterateSegments(parts: readonly ArchivePartitionRef[]): Generator<StoredSegment> {
+export function* iterateSegments<Archive extends RestoreArchive>(
+  parts: readonly ArchivePartitionRef<Archive>[],
+): Generator<StoredSegment & { readonly archive: Archive }> {
   for (const [index, { archive, at }] of parts.entries()) {
     const partition = archive.manifest.partitions[at]
     if (partition === undefined) continue
@@ -125,14 +135,16 @@ class ChainPartition implements StoredPartition {
     this.#parts = parts
     this.topic = topic
     this.partition = partition
-    for (const { archive, at } of parts) {
+    for (const [index, { archive, at }] of parts.entries()) {
       const row = archive.manifest.partitions[at]
       if (row === undefined) continue
       this.largestBatch = Math.max(this.largestBatch, row.largestBatch)
       this.topicId = row.topicId
       this.end = BigInt(row.end)
-      if (row.gaps.length > 0)
-        this.gaps = [...this.gaps, ...row.gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
+      if (row.gaps.length === 0) continue
+      const mended = isMendedBy(archive.manifest, parts[index + 1]?.archive.manifest)
+      const gaps = row.gaps.filter((gap) => !(mended && isUnreadGap(gap)))
+      this.gaps = [...this.gaps, ...gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
     }
     let [first, last]: [bigint | null, bigint] = [null, -1n]
     for (const { segment } of iterateSegments(parts)) {
@@ -154,19 +166,25 @@ class ChainPartition implements StoredPartition {
 
 /**
  * The archives of each partition, by topic and partition number. A partition that is missing in the archive before
- * begins again: its topic was deleted, so earlier records of the same name do not belong to it.
+ * begins again: its topic was deleted, so earlier records of the same name do not belong to it. So does a topic in
+ * `restarts`.
  */
-const indexArchivePartitions = (archives: readonly RestoreArchive[], requested: ReadonlySet<string>) => {
-  let before = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
+export const indexArchivePartitions = <Archive extends RestoreArchive>(
+  archives: readonly Archive[],
+  requested: ReadonlySet<string>,
+) => {
+  let before = new Map<string, Map<number, ArchivePartitionRef<Archive>[]>>()
   for (const archive of archives) {
-    const current = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
+    for (const { topic } of archive.manifest.restarts ?? []) before.delete(topic)
+    const current: typeof before = new Map()
     for (const [at, { topic, partition }] of archive.manifest.partitions.entries()) {
       if (!requested.has(topic)) continue
-      const rows = current.get(topic) ?? new Map<number, readonly ArchivePartitionRef[]>()
+      const rows = current.get(topic) ?? new Map<number, ArchivePartitionRef<Archive>[]>()
       if (rows.size === 0) current.set(topic, rows)
       const earlier = before.get(topic)?.get(partition)
-      // Spreading an empty array would allocate space for 17 items.
-      rows.set(partition, earlier === undefined ? [{ archive, at }] : [...earlier, { archive, at }])
+      earlier?.push({ archive, at })
+      // Pushing to an empty array would allocate space for 17 items.
+      rows.set(partition, earlier ?? [{ archive, at }])
     }
     before = current
   }
@@ -182,26 +200,28 @@ export const listStoredPartitions = (
     .flatMap(([topic, rows]) => Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)))
     .sort(compareByPartition)
 
-/** The topics that were deleted and recreated within the chain, each with the first archive of the current topic. */
-export const findRecreatedInChain = (
+/** The topics that begin again within the chain, each with the reason and the first archive of the current topic. */
+export const findRestartsInChain = (
   archives: readonly RestoreArchive[],
   topics: readonly string[],
-): ReadonlyMap<string, string> => {
-  // It takes one archive with the first topic, one without, and one with the second.
-  if (archives.length < 3) return new Map()
+): readonly (TopicRestart & { readonly archive: string })[] => {
+  if (archives.length < 2) return []
   const requested = new Set(topics)
-  const [seen, recreated] = [new Set<string>(), new Map<string, string>()]
+  const [seen, restarts] = [new Set<string>(), new Map<string, TopicRestart & { readonly archive: string }>()]
   let before = new Set<string>()
   for (const { manifest } of archives) {
     const current = new Set<string>()
     for (const { topic } of manifest.partitions) if (requested.has(topic)) current.add(topic)
     for (const topic of current) {
-      if (seen.has(topic) && !before.has(topic)) recreated.set(topic, manifest.name)
+      if (seen.has(topic) && !before.has(topic))
+        restarts.set(topic, { topic, why: `${topic} was deleted and recreated`, archive: manifest.name })
       seen.add(topic)
     }
+    for (const restart of manifest.restarts ?? [])
+      if (current.has(restart.topic)) restarts.set(restart.topic, { ...restart, archive: manifest.name })
     before = current
   }
-  return recreated
+  return [...restarts.values()]
 }
 
 /** The segment with this record (0 is the first), and the number of the record in that segment. */

@@ -25,7 +25,7 @@ import { ArchiveManifestParser } from '../format/manifest-json.ts'
 import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { overlayManifestFile } from '../read/unlisted-archives.ts'
-import { hasObject, removeIfPermitted } from '../small-objects.ts'
+import { hasObject, putSmallObject, removeIfPermitted } from '../small-objects.ts'
 import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../verify/check-manifest.ts'
 import { checkPartBoundaries, verifyArchiveFiles } from '../verify/verify-file.ts'
 import { verifyArchiveRecords } from '../verify/verify-records.ts'
@@ -315,12 +315,14 @@ const writeLastPart = async (
   try {
     await writeMetadataEntries(writer, seen.metadata)
     await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
-    const check = async (text: string): Promise<void> =>
+    const publish = async (text: string): Promise<void> => {
       throwOnProblem(
         name,
         await verifyParts(overlayManifestFile(store, { name, text: Buffer.from(text) }), collected, signal),
       )
-    return buildBackupResult(manifest, await writer.finish(manifest, check), seen.chosen.forcedFull)
+      await putSmallObject(store, toManifestFileName(name), text, signal)
+    }
+    return buildBackupResult(manifest, await writer.finish(manifest, publish), seen.chosen.forcedFull)
   } catch (error) {
     await writer.abandon(error).catch(() => {})
     throw error

@@ -157,18 +157,46 @@ export const listVerifications = async (
 const toRecordName = ({ backup, at, outcome }: VerificationRecord): string =>
   `${VERIFIED_FOLDER}${backup}.${formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '')}Z-${outcome}.json`
 
-/** Also removes earlier records of this backup, and those of backups that are gone. Throws the store's errors. */
+/** The backups whose last verification has found damage. */
+export const findCorruptBackups = (records: readonly VerificationRecord[]): ReadonlySet<string> => {
+  const corrupt = new Set<string>()
+  const isCorrupt = ({ outcome }: VerificationRecord): number => Number(outcome === 'corrupt')
+  for (const record of records.toSorted((one, other) => one.at - other.at || isCorrupt(one) - isCorrupt(other)))
+    if (isCorrupt(record)) corrupt.add(record.backup)
+    else corrupt.delete(record.backup)
+  return corrupt
+}
+
+/** The archive that a problem is about. */
+export const findDamagedArchive = ({ where }: ArchiveProblem, archives: readonly string[]): string | undefined =>
+  archives.find((name) => where === name || where.startsWith(`${name}.`) || where.startsWith(`${name}:`))
+
+/**
+ * Records the result for the backup, and for each archive of its chain that is damaged or no longer so. Also removes
+ * earlier records of these, and those of backups that are gone. Throws the store's errors.
+ */
 export const recordVerification = async (
   store: BackupStore,
   record: VerificationRecord,
-  result: unknown,
+  result: Partial<Pick<BackupVerifyResult, 'links' | 'problems'>> & object,
   signal: AbortSignal,
 ): Promise<void> => {
   const before = await listVerifications(store, signal)
-  if (before.map(toRecordName).includes(toRecordName(record))) return
+  const { links = [], problems = [] } = result
+  const wasCorrupt = findCorruptBackups(before)
+  const others =
+    record.outcome === 'corrupt'
+      ? compact(problems.map((problem) => findDamagedArchive(problem, links)))
+      : links.filter((name) => wasCorrupt.has(name))
   const backups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))
+  const about = new Set([...others.filter((name) => backups.has(name)), record.backup])
+  const written = Array.from(about, (backup) => toRecordName({ ...record, backup }))
   // Another worker may have had the same result within the same second.
-  await putIfAbsent(store, toRecordName(record), `${JSON.stringify(result, null, 2)}\n`, signal)
-  const old = before.filter(({ backup, at }) => (backup === record.backup ? at < record.at : !backups.has(backup)))
-  await removeIfPermitted(store, old.map(toRecordName), signal)
+  for (const name of written) await putIfAbsent(store, name, `${JSON.stringify(result, null, 2)}\n`, signal)
+  const old = before.filter(({ backup, at }) => (about.has(backup) ? at <= record.at : !backups.has(backup)))
+  await removeIfPermitted(
+    store,
+    old.map(toRecordName).filter((name) => !written.includes(name)),
+    signal,
+  )
 }

@@ -157,17 +157,25 @@ const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffe
   scan.addTimestamps(min, max)
 }
 
-const checkPartitionTotals = (scan: PartitionScan, partition: PartitionBackup, where: string): void => {
+const checkPartitionTotals = (
+  scan: PartitionScan,
+  partition: PartitionBackup,
+  where: string,
+  merged: boolean,
+): void => {
   reportMismatch(scan, where, 'records', partition.records, scan.records)
   reportMismatch(scan, where, 'bytes of batches', partition.bytes, scan.bytes)
   reportMismatch(scan, where, 'as its earliest timestamp', partition.minTimestamp, scan.minTimestamp)
   reportMismatch(scan, where, 'as its latest timestamp', partition.maxTimestamp, scan.maxTimestamp)
-  reportMismatch(scan, where, 'bytes in its largest batch', partition.largestBatch, scan.largestBatch)
+  // A merge may have left out the largest batch of its members.
+  if (!merged || scan.largestBatch > partition.largestBatch)
+    reportMismatch(scan, where, 'bytes in its largest batch', partition.largestBatch, scan.largestBatch)
   // A wrong number would make a restore preserve offsets incorrectly, or would hide lost offsets.
   reportMismatch(scan, where, 'offsets without a record', partition.holes, scan.holes)
   if (scan.next > BigInt(partition.end))
     scan.report(`its last offset is ${scan.next - 1n}, after its end ${partition.end}`)
-  scan.checkGroupOffsets()
+  // A restore does not use the counts in a merged archive.
+  if (!merged) scan.checkGroupOffsets()
 }
 
 /** The part of an archive that one of several workers verifies. */
@@ -286,7 +294,7 @@ export const verifyArchiveRecords = async (
     const positions = byPartition.get(formatPartition(partition)) ?? []
     const scan = new PartitionScan(where, BigInt(partition.start), positions)
     await scanPartition(archive, partition, scan, read, signal)
-    checkPartitionTotals(scan, partition, where)
+    checkPartitionTotals(scan, partition, where, manifest.merged !== undefined)
     partitions += 1
     records += scan.records
     const warnings = [

@@ -5,6 +5,7 @@
 // - `protect` is the lease of kdr protect. Its archives have milliseconds in their names, so no holder of `backups`
 //   takes such a name or clears such a file away. Therefore it writes while a full backup or a prune runs.
 // - kdr protect deletes only under `backups`, as a lease. It never waits for that lock, but other commands wait for it.
+// - `merges` is the lease of a merge. Its archives have a number after their time. It takes `backups` to list one.
 import { errorMessage, hasCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -33,16 +34,18 @@ export interface StoreLockRequest {
   readonly holder: string
   /** Default: the lock of the whole store. */
   readonly key?: string
+  /** Takes the lock as a lease of this length. */
+  readonly lease?: Millis
   /** Omitted: kdr does not wait for another holder. The default timeout outlasts the lock of a killed kdr. */
   readonly wait?: { readonly clock: Clock; readonly report: BackupEventListener; readonly timeout?: Millis }
 }
 
 const acquireStoreLock = (
   store: BackupStore,
-  { holder, key = BACKUP_STORE_LOCK_KEY, wait }: StoreLockRequest,
+  { holder, key = BACKUP_STORE_LOCK_KEY, lease, wait }: StoreLockRequest,
   signal: AbortSignal,
 ) => {
-  const lock = () => store.lock(key, holder, signal)
+  const lock = () => (lease === undefined ? store.lock(key, holder, signal) : store.lease(key, holder, lease, signal))
   if (wait === undefined) return lock()
   const { clock, report, timeout = STALE_LOCK_TIMEOUT_MS } = wait
   const onWait = firstTimeOnly((error) =>

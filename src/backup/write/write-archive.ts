@@ -8,7 +8,13 @@ import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from
 import { compressGzip, compressZstd } from '../format/compression.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
 import { buildDeflatedMember, buildStoredMember, countBytes, deflateMemberStream } from '../format/gzip-member.ts'
-import { buildTarHeader, computeTarPadding, isArchiveEntryPath, toTarMtime } from '../format/layout.ts'
+import {
+  buildTarHeader,
+  computeTarPadding,
+  IDENTITY_ENTRY_PATH,
+  isArchiveEntryPath,
+  toTarMtime,
+} from '../format/layout.ts'
 import {
   type ArchiveCompression,
   type ArchiveManifest,
@@ -42,12 +48,14 @@ export interface ArchiveWriter {
     pieces: readonly Buffer[],
     how: { readonly compression: ArchiveCompression },
   ): Promise<ManifestEntry>
+  /** Adds an entry of another archive with the same keys, as it lies in the tar. */
+  addRaw(path: string, content: Buffer): Promise<ManifestEntry>
   /**
    * Finishes the backup. Replaces `entries` of the given manifest by the written ones. Throws `archive-unreadable` if
-   * kdr's own reader rejects the result. `check` gets the text of the backup manifest when all parts are stored; if it
-   * throws, there is no backup.
+   * kdr's own reader rejects the result. `publish` gets the text of the backup manifest when all parts are stored, and
+   * must store it; if it throws, there is no backup.
    */
-  finish(manifest: ArchiveManifest, check?: (text: string) => Promise<void>): Promise<BackupManifest>
+  finish(manifest: ArchiveManifest, publish?: (text: string) => Promise<void>): Promise<BackupManifest>
   /** Ends the parts of one of several writers. Another one finishes the backup. */
   finishParts(): Promise<WrittenArchiveParts & { readonly entries: readonly ManifestEntry[] }>
   /** Deletes an unfinished archive. Does nothing after `finish`. */
@@ -183,7 +191,7 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
   for (const { path, content } of encryption?.keys ?? [])
     void addEntry(path, () => writeContent(plainContent(path, [content], false)))
 
-  const finish: ArchiveWriter['finish'] = async (manifest, check) => {
+  const finish: ArchiveWriter['finish'] = async (manifest, publish) => {
     if (manifest.name !== name || manifest.backup_date !== provisional.backup_date)
       throw new Error('the manifest belongs to another backup than the provisional one')
     const final: ArchiveManifest = { ...manifest, entries: entries.list() }
@@ -195,8 +203,7 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     })
     const manifestJson = serializeBackupManifest(backupManifest)
     checkNewManifestFile(name, manifestJson, own)
-    await check?.(manifestJson)
-    await putSmallObject(store, toManifestFileName(name), manifestJson, signal)
+    await (publish?.(manifestJson) ?? putSmallObject(store, toManifestFileName(name), manifestJson, signal))
     finished = true
     return backupManifest
   }
@@ -217,9 +224,13 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     addText: (path, pieces) => addEntry(path, () => writeText(path, pieces)),
     addSegment: (path, pieces, { compression }) =>
       addEntry(path, () => writeContent(encodeSegment(path, pieces, compression, encryption))),
-    finish: async (manifest, check) => {
+    addRaw: (path, content) => {
+      const encrypted = provisional.encryption !== null && path !== IDENTITY_ENTRY_PATH
+      return addEntry(path, () => writeContent({ path, pieces: [content], encrypted, deflate: false }))
+    },
+    finish: async (manifest, publish) => {
       try {
-        return await finish(manifest, check)
+        return await finish(manifest, publish)
       } catch (error) {
         await abandon(error).catch(() => {})
         throw error

@@ -4,6 +4,7 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { S3StoreOptions } from '../../adapters/s3/bucket.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
 import {
@@ -105,9 +106,8 @@ export const resolveBackupName = async (
   signal: AbortSignal,
 ): Promise<string> => {
   const name = toBackupName(given)
-  if (name !== 'latest') return name
-  const { findBackup } = await import('../../backup/read/catalog.ts')
-  return (await findBackup(store, name, signal)).name
+  const { findBackup, findStandInName } = await import('../../backup/read/catalog.ts')
+  return name === 'latest' ? (await findBackup(store, name, signal)).name : findStandInName(store, name, signal)
 }
 
 /** Settings that are not configured are left to the SDK and the server. */
@@ -171,23 +171,29 @@ export const loadDecryptionKeys = async ({ secrets }: ChosenStore): Promise<Arch
 
 /**
  * Opens archives of kdr and of the old script. Checks every backup of the chain and every byte, or throws. Without
- * `whole`, another kdr has done that, and each segment is checked when it is read.
+ * `whole`, another kdr has done that, and each segment is checked when it is read. A lease keeps the archives in the
+ * store after a merge; a dry run takes none.
  */
 export const createArchiveSource = async (
   chosen: ChosenStore,
-  store: BackupStoreReader,
-  { whole } = { whole: true },
+  store: BackupStore,
+  { whole = true, dryRun = false } = {},
 ): Promise<ArchiveSource> => {
   const opener = await loadDecryptionKeys(chosen)
-  const { openBackupChain, openVerifiedChain } = await import('../../backup/read/chain.ts')
+  const { openBackupChain, verifyChainBytes } = await import('../../backup/read/chain.ts')
   const { openIfLegacyArchive } = await import('./legacy-archives.ts')
+  const lease = (await import('../../backup/read/read-leases.ts')).createReadLease(store, systemClock)
   return {
     open: async (name, progress, signal) => {
       const legacy = await openIfLegacyArchive(store, name, signal)
       if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
-      const archives = whole
-        ? await openVerifiedChain(store, name, opener, progress, signal)
-        : await openBackupChain(store, name, opener, signal)
+      const archives = await openBackupChain(lease.store, name, opener, signal)
+      if (!dryRun)
+        await lease.hold(
+          archives.map(({ manifest }) => manifest.name),
+          signal,
+        )
+      if (whole) await verifyChainBytes(lease.store, archives, progress, signal)
       return { archives, lossy: null }
     },
   }
@@ -205,7 +211,12 @@ export const createLazyArchiveSource = (
   const openSource = async () => {
     const chosen = chooseStoreByLocation(invocation, where)
     const store = await openBackupStore(chosen, { create: false })
-    return { store, source: await createArchiveSource(chosen, store) }
+    return {
+      store,
+      source: await createArchiveSource(chosen, store, {
+        dryRun: 'dryRun' in invocation.options && invocation.options.dryRun === true,
+      }),
+    }
   }
   return {
     open: async (name, progress, signal) => {

@@ -6,7 +6,7 @@ import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listRestoreTargetNames } from '../../backup/topic-selection.ts'
-import { sumBy } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -83,9 +83,20 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
   }
 }
 
-export const hasSameArchives = (chain: Pick<RestoreChain, 'archives'>, archives: ChosenBackup['archives']): boolean =>
-  chain.archives.length === archives.length &&
-  chain.archives.every(({ backupManifest }, at) => backupManifest.manifest.sha256 === archives[at]?.sha256)
+/**
+ * Whether the chain restores the same records as `archives`. After a merge it has other archives: then it must end at
+ * the same backup, and must not have lost expired records.
+ */
+export const hasSameArchives = (chain: Pick<RestoreChain, 'archives'>, archives: ChosenBackup['archives']): boolean => {
+  const manifests = chain.archives.map(({ backupManifest }) => backupManifest)
+  const [first, last] = [manifests[0], manifests.at(-1)]
+  if (first === undefined || last === undefined) return archives.length === 0
+  const ends = compact([last.manifest, last.merged?.stands_for, last.merged?.replaces.at(-1)])
+  return (
+    ends.some(({ sha256 }) => sha256 === archives.at(-1)?.sha256) &&
+    (first.manifest.sha256 === archives[0]?.sha256 || first.merged?.dropped_records === 0)
+  )
+}
 
 /** The chosen chain. Throws if the archives have changed since. */
 export const openChosenChain = async (

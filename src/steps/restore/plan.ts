@@ -15,7 +15,7 @@ import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
 import {
   computePreservedBaseOffset,
-  findRecreatedInChain,
+  findRestartsInChain,
   type StoredPartition,
 } from '../../backup/restore/stored-partitions.ts'
 import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
@@ -331,10 +331,9 @@ export const resolveRestorePlan = async (
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const notes = compact([
     ...listTopicOperatorWarnings(now, backedUpTopics),
-    ...[...findRecreatedInChain(chain.archives, listSources(selected))].map(
-      ([topic, name]) =>
-        `${topic} was deleted and recreated between two backups of the chain: ` +
-        `records from before ${name} are not restored`,
+    ...findRestartsInChain(chain.archives, listSources(selected)).map(
+      ({ topic, why, archive }) =>
+        `${why}; ${topic} begins again in ${archive}: records that only earlier backups have are not restored`,
     ),
     writtenSince.size > 0 &&
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,

@@ -1,5 +1,7 @@
 // kdr backup list: prints the backups of a store, oldest first, with those of the old script.
-import { findBrokenChains, scanBackupStore } from '../../../backup/read/catalog.ts'
+import type { BackupManifest } from '../../../backup/format/manifest.ts'
+import { scanBackupStore } from '../../../backup/read/catalog.ts'
+import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup/read/links.ts'
 import type { UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
 import type { ExitName } from '../../../errors.ts'
 import { joinTruncatedBy } from '../../../judgement/findings.ts'
@@ -9,7 +11,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import type { ClassifiedArchives } from '../../wiring/legacy-archives.ts'
-import { formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
+import { type BackupListRow, formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
 
 export const spec = defineCommand({
   flags: STORE_FLAG,
@@ -37,12 +39,24 @@ const UNLISTED_NOTES: readonly (readonly [UnlistedArchive['kind'], (files: strin
 
 const formatObjectNames = (objects: readonly StoredObject[]): string => joinTruncatedBy(objects, ({ name }) => name, 3)
 
+/** The backups in which a verification has found damage, and those that need one of them. */
+const findCorruptChains = (
+  backups: readonly BackupManifest[],
+  damaged: readonly BackupDamage[],
+  parents: ChainLinks['parents'],
+): ReadonlySet<string> => {
+  const corrupt = new Set(damaged.flatMap(({ name, verified }) => (verified ? [name] : [])))
+  for (const { name } of backups) if (corrupt.has(parents.get(name)?.name ?? '')) corrupt.add(name)
+  return corrupt
+}
+
 export const run = async (invocation: Invocation): Promise<ExitName> =>
   withStore(chooseBackupStore(invocation), async (store): Promise<ExitName> => {
     const { terminal, interruption } = invocation
     const { backups: readable, damaged, loose } = await scanBackupStore(store, interruption.signal)
     const broken = new Map(damaged.map(({ name, why }) => [name, why]))
-    const unchained = findBrokenChains({ backups: readable, damaged })
+    const { broken: unchained, parents } = linkBackups({ backups: readable, damaged })
+    const corrupt = findCorruptChains(readable, damaged, parents)
     const { legacy, own, foreign } =
       loose.length === 0
         ? NO_LOOSE_ARCHIVES
@@ -54,9 +68,12 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     const backups = [
       ...legacy,
       ...readable
-        .filter(({ name }) => !broken.has(name))
-        .map((manifest) => toBackupListRow(manifest, !unchained.has(manifest.name))),
-      ...damaged.map(({ name }) => toBareListRow(name, 'corrupt')),
+        .filter(({ name }) => !broken.has(name) || corrupt.has(name))
+        .map((manifest): BackupListRow => {
+          const row = toBackupListRow(manifest, !unchained.has(manifest.name))
+          return corrupt.has(manifest.name) ? { ...row, status: 'corrupt' } : row
+        }),
+      ...damaged.filter(({ name }) => !corrupt.has(name)).map(({ name }) => toBareListRow(name, 'corrupt')),
     ]
     const unfinished = own.flatMap(({ kind, parts }) => parts.map(({ name, bytes }) => ({ name, bytes, state: kind })))
     if (terminal.format === 'json')

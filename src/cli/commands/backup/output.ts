@@ -17,7 +17,7 @@ export interface BackupListRow {
   /** null if unknown. */
   readonly type: 'full' | 'incremental' | null
   /**
-   * `corrupt`: the listing already shows the damage. `lossy`: text of the old script, which cannot restore the original
+   * `corrupt`: the listing or a verification shows damage. `lossy`: text of the old script, which cannot restore the original
    * records.
    */
   readonly status: BackupStatus | 'lossy' | 'corrupt'

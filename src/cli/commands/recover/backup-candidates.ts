@@ -3,8 +3,9 @@
 // backups of other clusters, too: cluster ids and broker addresses tell them apart.
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../../../backup/format/manifest.ts'
-import { findBrokenChainLink, scanBackupStore } from '../../../backup/read/catalog.ts'
+import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
+import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../../../backup/read/links.ts'
 import { loadManifestPair } from '../../../backup/read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
 import { KdrError, onCode, usageError } from '../../../errors.ts'
@@ -43,21 +44,6 @@ const parseBackupNameTime = (name: string): Instant => {
 
 const damagedDefect = (why: string): BackupDefect => ({ kind: 'damaged', why })
 
-/** The backups of its chain that exist, itself first. */
-const listChainManifests = (
-  manifest: BackupManifest,
-  byName: ReadonlyMap<string, BackupManifest>,
-): readonly BackupManifest[] => {
-  const links = new Set<BackupManifest>()
-  for (
-    let link: BackupManifest | undefined = manifest;
-    link !== undefined && !links.has(link);
-    link = byName.get(link.chain.parent?.name ?? '')
-  )
-    links.add(link)
-  return [...links]
-}
-
 /** The first defect in the chain, by the backup manifests. */
 const findChainDefect = (
   links: readonly BackupManifest[],
@@ -72,7 +58,8 @@ const findChainDefect = (
     const status = getBackupStatus(link)
     if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
     const lack = own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`
-    if (status === 'incomplete') return { kind: 'incomplete', why: `${lack}: kdr backup show ${shellQuote(link.name)}` }
+    if (status === 'incomplete' && !isMendedBy(link, links[at - 1]))
+      return { kind: 'incomplete', why: `${lack}: kdr backup show ${shellQuote(link.name)}` }
   }
   return null
 }
@@ -86,6 +73,7 @@ export const listRebuildCandidates = async (
   const { legacy, own } =
     loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
   const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
+  const linked = linkBackups({ backups, damaged: broken })
   const reasons = new Map(broken.map(({ name, why }) => [name, why]))
   const withoutManifest = (name: string, defect: BackupDefect) => ({
     name,
@@ -96,8 +84,9 @@ export const listRebuildCandidates = async (
   })
   const found: BackupCandidate[] = [
     ...backups.map((manifest) => {
-      const links = listChainManifests(manifest, byName)
-      const defect = findChainDefect(links, reasons, findBrokenChainLink(manifest, backups))
+      const chain = listChain(manifest, linked)
+      const links = chain.toReversed()
+      const defect = findChainDefect(links, reasons, findBrokenChainLink(chain, linked))
       return {
         name: manifest.name,
         at: parseInstant(manifest.date),

@@ -10,7 +10,7 @@ import { describeZstdFallback } from '../../../../src/backup/restore/batch-feed.
 import {
   computePreservedBaseOffset,
   countDenseRecordsBefore,
-  findRecreatedInChain,
+  findRestartsInChain,
   listStoredPartitions,
 } from '../../../../src/backup/restore/stored-partitions.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
@@ -72,7 +72,7 @@ describe('a partition of a chain', () => {
     const [first] = listStoredPartitions(archives, ['orders'])
     expect(first).toMatchObject({ records: 60, first: 0n, end: 60n, dense: true })
     expect(first?.gaps).toEqual([{ from: '0', to: '1', why: 'incremental_backup_20261123_010000: lost' }])
-    expect(findRecreatedInChain(archives, ['orders'])).toEqual(new Map())
+    expect(findRestartsInChain(archives, ['orders'])).toEqual([])
   })
 
   it('has no records of a deleted topic with the same name', async () => {
@@ -85,9 +85,9 @@ describe('a partition of a chain', () => {
     const stored = listStoredPartitions(archives, ['orders'])
     expect(stored).toHaveLength(2)
     expect(stored[0]).toMatchObject({ records: 40, first: 0n, end: 40n, dense: true, gaps: [] })
-    expect(findRecreatedInChain(archives, ['orders'])).toEqual(
-      new Map([['orders', 'incremental_backup_20261123_020000']]),
-    )
+    expect(findRestartsInChain(archives, ['orders'])).toMatchObject([
+      { topic: 'orders', archive: 'incremental_backup_20261123_020000' },
+    ])
     // The last archive does not have a topic that was deleted before it.
     expect(listStoredPartitions(archives.slice(0, 2), ['orders'])).toEqual([])
   })

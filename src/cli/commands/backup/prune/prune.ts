@@ -1,10 +1,12 @@
 // kdr backup prune: deletes whole chains that the retention rule no longer keeps, and unfinished archives. It first
 // prints the plan with its reasons, as text or as JSON (docs/json.md). Then the operator approves it by typing the
 // store's name, or with --allow delete --confirm.
+import { listReplacedArchives } from '../../../../backup/merge/replaced-archives.ts'
 import { readStoreInventory } from '../../../../backup/prune/inventory.ts'
 import { type ForgottenTopic, type PrunePlan, planPrune } from '../../../../backup/prune/plan.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
+import { type CatalogCache, createCatalogCache } from '../../../../backup/read/catalog.ts'
 import { withStoreLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
@@ -67,14 +69,20 @@ const formatForgottenTopic = ({ copies, going }: ForgottenTopic): string => {
 const listTopicsLosingLastCopy = ({ forgotten }: PrunePlan): readonly string[] =>
   forgotten.filter(({ copies, going }) => copies === going).map(({ topic }) => topic)
 
+const REPLACED_REASON = 'replaced by a merged archive, which kdr has verified'
+
+const formatReplaced = (replaced: PrunePlan['replaced']): string =>
+  `${plural(replaced.length, 'replaced archive')}, ${formatBytes(sumBytes(replaced))}`
+
 /** The plan: a line for each chain or file that kdr deletes or keeps, with the reason. */
 const formatPrunePlan = (
-  { chains, loose, broken, forgotten, notes }: PrunePlan,
+  { replaced, chains, loose, broken, forgotten, notes }: PrunePlan,
   columns: number,
 ): readonly string[] => {
   const line = (word: string, what: string, why: string) =>
     wrapText(`${word.padEnd(6)} ${what}: ${why}`, columns, '', '       ')
   return [
+    ...(replaced.length === 0 ? [] : line('delete', formatReplaced(replaced), REPLACED_REASON)),
     ...chains.flatMap(({ name, backups, bytes, action, why }) =>
       line(
         action,
@@ -95,11 +103,12 @@ const formatPrunePlan = (
   ]
 }
 
-const formatDeletions = ({ chains, loose }: PrunePlan): string => {
+const formatDeletions = ({ replaced, chains, loose }: PrunePlan): string => {
   const deleted = chains.filter(({ action }) => action === 'delete')
   const backups = deleted.flatMap((chain) => chain.backups)
   const unfinished = loose.filter(({ action }) => action === 'delete')
   return compact([
+    replaced.length > 0 && formatReplaced(replaced),
     deleted.length > 0 &&
       `${plural(backups.length, 'backup')} of ${plural(deleted.length, 'chain')}, ${formatBytes(sumBytes(backups))}`,
     unfinished.length > 0 && `${plural(unfinished.length, 'unfinished archive')}, ${formatBytes(sumBytes(unfinished))}`,
@@ -152,7 +161,11 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
     schema: 'kdr/backup-prune/1',
     store: where,
     run,
-    delete: [...backupsOf('delete'), ...looseOf('delete')],
+    delete: [
+      ...plan.replaced.map(({ name, bytes }) => ({ name, chain: null, bytes, why: REPLACED_REASON })),
+      ...backupsOf('delete'),
+      ...looseOf('delete'),
+    ],
     keep: [
       ...backupsOf('keep'),
       ...looseOf('keep'),
@@ -195,16 +208,17 @@ interface PruneTask {
   readonly policy: PrunePolicy
   /** The time of the first plan. It stays the same, so that only a change of the store changes the plan. */
   readonly now: Instant
+  /** So that kdr reads a merged archive once, and not under the lock. */
+  readonly cache: CatalogCache
   readonly signal: AbortSignal
 }
 
 /** Makes a plan from the current files of the store. */
-const makePrunePlan = async ({ localState, store, policy, now, signal }: PruneTask): Promise<PrunePlan> =>
-  planPrune(
-    await readStoreInventory(store, signal),
-    { ...policy, inUse: listBackupsInUse(localState.store, store.location, now) },
-    now,
-  )
+const makePrunePlan = async ({ localState, store, policy, now, cache, signal }: PruneTask): Promise<PrunePlan> => {
+  const inUse = listBackupsInUse(localState.store, store.location, now)
+  const replaced = await listReplacedArchives(store, { now, inUse, cache }, signal)
+  return planPrune(await readStoreInventory(store, signal, replaced), { ...policy, inUse }, now)
+}
 
 const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation
@@ -280,7 +294,14 @@ export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
   const chosen = chooseBackupStore(invocation)
   const policy = parsePrunePolicy(invocation, chosen)
   return withStore(chosen, async (store) => {
-    const task = { localState: await openLocalState(env), store, policy, now: Date.now(), signal: interruption.signal }
+    const task = {
+      localState: await openLocalState(env),
+      store,
+      policy,
+      now: Date.now(),
+      cache: createCatalogCache(),
+      signal: interruption.signal,
+    }
     const plan = await makePrunePlan(task)
     if (terminal.format === 'text') printLines(terminal, formatPrunePlan(plan, terminal.columns))
     const hasDeletions = listBackupRemovals(plan).length > 0

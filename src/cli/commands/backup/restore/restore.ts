@@ -223,7 +223,7 @@ const openRestoreSession = async (
   const { pods } = options
   try {
     // Pods read the whole backup, so that its records do not pass through this machine.
-    const source = await createArchiveSource(chosen, store, { whole: pods === undefined })
+    const source = await createArchiveSource(chosen, store, { whole: pods === undefined, dryRun })
     const baseWorld = await openWorld(invocation, dryRun ? 'read' : 'write')
     const lock = new CoordinatorLock(baseWorld.lock)
     const world = { ...baseWorld, lock }

@@ -3,7 +3,8 @@
 import type { ArchiveKeyring } from '../../../../backup/format/encryption.ts'
 import { type ArchiveProblem, CorruptArchiveError } from '../../../../backup/format/errors.ts'
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
-import { openBackupChain } from '../../../../backup/read/chain.ts'
+import { findChainRoute, openBackupChain } from '../../../../backup/read/chain.ts'
+import { isMendedBy } from '../../../../backup/read/links.ts'
 import { type BackupArchive, loadManifestPair, openArchive } from '../../../../backup/read/read-archive.ts'
 import { assignShardsBySize } from '../../../../backup/shards/balance.ts'
 import type {
@@ -61,10 +62,11 @@ export const readChainLinks = async (
   signal: AbortSignal,
 ): Promise<readonly ChainLinkStatus[]> => {
   const links: ChainLinkStatus[] = []
-  for (let next: string | undefined = name; next !== undefined && !links.some((link) => link.name === next); ) {
-    const link: ChainLinkStatus = await readChainLink(store, next, next === name, signal)
+  const { last, findParent } = await findChainRoute(store, name, signal)
+  for (let next: string | undefined = last; next !== undefined && !links.some((link) => link.name === next); ) {
+    const link: ChainLinkStatus = await readChainLink(store, next, next === last, signal)
     links.unshift(link)
-    next = link.backupManifest?.chain.parent?.name
+    next = link.backupManifest === null ? undefined : findParent(link.backupManifest)
   }
   return links
 }
@@ -236,7 +238,9 @@ export const checkBackupChain = async (
   const last = links.at(-1)?.name ?? ''
   if (isFirstShare) {
     const broken = await catchCorruption(async () => {
-      await openBackupChain(store, last, opener, signal)
+      // A merge may have ended meanwhile. These are the archives that kdr has read.
+      const parents = new Map(links.map(({ name }, at) => [name, links[at - 1]?.name]))
+      await openBackupChain(store, last, opener, signal, { last, findParent: ({ name }) => parents.get(name) })
       return []
     }, last)
     if (broken.length > 0) return { ...findings, broken }
@@ -257,13 +261,11 @@ export const checkBackupChain = async (
   }, last)
   if (damaged.length > 0) return { ...findings, files: damaged }
   if (!isFirstShare) return read
-  const { findRecreatedInChain } = await import('../../../../backup/restore/stored-partitions.ts')
-  const recreated = [...findRecreatedInChain(archives, archives.at(-1)?.manifest.topics ?? [])].map(
-    ([topic, where]) => ({
-      what: `${topic} was deleted and recreated within the chain: a restore brings back the topic that begins here`,
-      where,
-    }),
-  )
+  const { findRestartsInChain } = await import('../../../../backup/restore/stored-partitions.ts')
+  const recreated = findRestartsInChain(archives, archives.at(-1)?.manifest.topics ?? []).map(({ why, archive }) => ({
+    what: `${why} within the chain: a restore brings back the topic that begins here`,
+    where: archive,
+  }))
   const empty =
     archives.at(-1)?.manifest.topics.length === 0
       ? [{ what: 'it has no topic, so a restore brings back no record', where: last }]
@@ -271,6 +273,8 @@ export const checkBackupChain = async (
   return {
     ...read,
     contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty] }]],
-    lacking: archives.flatMap(listMissingContent),
+    lacking: archives
+      .filter(({ manifest }, at) => !isMendedBy(manifest, archives[at + 1]?.manifest))
+      .flatMap(listMissingContent),
   }
 }

@@ -1,6 +1,7 @@
 // kdr backup verify NAME: reads the whole chain that a restore would need and names every problem. A backup is intact
 // only if kdr has read and checked every byte. The exit code tells incomplete from corrupt.
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
+import { createReadLease } from '../../../../backup/read/read-leases.ts'
 import { overlayManifestFile, rebuildManifestFile, relistBackup } from '../../../../backup/read/unlisted-archives.ts'
 import {
   type BackupVerifyResult,
@@ -186,7 +187,8 @@ const verifyBackup = async (
   // Such an archive is one compressed text: it cannot be shared.
   if (legacy !== null)
     return worker === null || worker.index === 0 ? document(toLegacyVerification(legacy.archive, level)) : null
-  const reader = rebuilt === null ? store : overlayManifestFile(store, rebuilt)
+  const lease = createReadLease(store, (await openLocalState(invocation.env)).clock)
+  const reader = rebuilt === null ? lease.store : overlayManifestFile(store, rebuilt)
   const task = {
     store: reader,
     opener: await loadDecryptionKeys(chosen),
@@ -195,8 +197,14 @@ const verifyBackup = async (
     line,
     signal,
   }
-  const work = async (): Promise<VerifyFindings> =>
-    checkBackupChain(task, await readChainLinks(task.store, name, signal))
+  const work = async (): Promise<VerifyFindings> => {
+    const links = await readChainLinks(task.store, name, signal)
+    await lease.hold(
+      links.map((link) => link.name),
+      signal,
+    )
+    return checkBackupChain(task, links).finally(() => lease.release(signal))
+  }
   const findings = worker === null ? [await work()] : await submitWorkerFindings(store, worker, work, signal)
   if (findings === null) return null
   const result = mergeVerifyFindings(findings, level)

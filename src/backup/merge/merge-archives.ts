@@ -1,0 +1,308 @@
+// Merges archives of a chain into one, from the store alone. The result has the records of all members, and the date,
+// the end offsets and the metadata of the last one. It stands in for that one, so the chain goes on meanwhile.
+//  1. Take the lock for merges, and finish or clear what a killed merge has left.
+//  2. Write the archive, read it again and verify it.
+//  3. Under the lock of the store, write its manifest file. Only from then on does it count.
+// Nothing here deletes a member: see `listReplacedArchives`.
+import { omitUndefined, sumBy } from '../../collections.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { formatInstant, hours, type Instant, minutes } from '../../units.ts'
+import type { BackupEventListener, CreateBackupOptions } from '../create/options.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { createCompressionPolicy } from '../format/compression.ts'
+import type { ArchiveEncrypter, ArchiveKeyring } from '../format/encryption.ts'
+import { CorruptArchiveError, formatArchiveProblem } from '../format/errors.ts'
+import { IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, METADATA_ENTRY_PATHS, parseSegmentPath } from '../format/layout.ts'
+import { type ArchiveManifest, type BackupManifest, chooseArchiveFormat, type MergeRecord } from '../format/manifest.ts'
+import { type CatalogCache, scanBackupStore } from '../read/catalog.ts'
+import { requireLink } from '../read/chain.ts'
+import { getFirstSequence, getOriginal, linkBackups } from '../read/links.ts'
+import { type IndexedArchive, openArchive } from '../read/read-archive.ts'
+import {
+  classifyUnlistedArchives,
+  overlayManifestFile,
+  rebuildManifestFile,
+  writeRebuiltManifest,
+} from '../read/unlisted-archives.ts'
+import { hasObject, listStoredNames, putSmallObject } from '../small-objects.ts'
+import { findDamagedArchive, recordVerification } from '../verify/results.ts'
+import { verifyArchiveFiles } from '../verify/verify-file.ts'
+import { withStoreLock } from '../write/store-lock.ts'
+import { openArchiveWriter } from '../write/write-archive.ts'
+import { copyEntry, mergePartitions } from './merge-partitions.ts'
+import type { MergePlan } from './plan-merges.ts'
+import { findReplacedNames } from './replaced-archives.ts'
+
+export interface MergeOptions
+  extends Pick<CreateBackupOptions, 'compression' | 'encryption' | 'kdrVersion' | 'holder'> {
+  /** Without a key that opens them, kdr copies the segments of encrypted archives, and cannot join small ones. */
+  readonly keyring: ArchiveKeyring | null
+  /**
+   * A new full backup leaves out records that Kafka has deleted and that are older than this: now minus the days to
+   * keep. With null, every full backup has all records since the chain began.
+   */
+  readonly dropExpiredBefore: Instant | null
+}
+
+export interface MergePorts {
+  readonly store: BackupStore
+  readonly clock: Clock
+  readonly cache: CatalogCache
+  readonly report: BackupEventListener
+}
+
+interface MergeContext extends MergePorts {
+  readonly options: MergeOptions
+  readonly signal: AbortSignal
+}
+
+const MERGE_LOCK_KEY = 'merges'
+/** The locks of a killed merge are free after this time, also on another machine. */
+const LEASE_MS = minutes(1)
+/** A full backup from the cluster holds the lock of the store for hours. A finished merge is worth the wait. */
+const STORE_LOCK_TIMEOUT_MS = hours(24)
+
+const underStoreLock = <T>({ store, clock, options, signal }: MergeContext, work: () => Promise<T>): Promise<T> => {
+  const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS }
+  return withStoreLock(store, { holder: options.holder, lease: LEASE_MS, wait }, signal, work)
+}
+
+/** The first problem of an archive that has no manifest file yet; null if it has none. */
+const findUnlistedProblem = async (
+  { store, signal }: MergeContext,
+  file: { readonly name: string; readonly text: Buffer },
+  keyring: ArchiveKeyring | null,
+): Promise<string | null> => {
+  const [problem] = await verifyArchiveFiles(overlayManifestFile(store, file), file.name, keyring, () => {}, signal)
+  return problem === undefined ? null : formatArchiveProblem(problem)
+}
+
+/** Deletes the temporary files of killed merges. A merge that was killed after its last byte counts after all. */
+const finishKilledMerges = async (context: MergeContext): Promise<void> => {
+  const { store, clock, cache, report, signal } = context
+  await store.removeUnfinished({ olderThan: clock.now(), ours: MERGED_FILE_PATTERN }, signal)
+  const { backups, loose } = await scanBackupStore(store, signal, cache)
+  const parts = loose.filter(({ name }) => MERGED_FILE_PATTERN.test(name))
+  const replaced = new Set(backups.flatMap(({ merged }) => merged?.replaces.map(({ name }) => name) ?? []))
+  for (const { name, kind } of await classifyUnlistedArchives(store, parts, signal)) {
+    if (kind !== 'whole' || replaced.has(name)) continue
+    const file = await rebuildManifestFile(store, name, signal).catch(onCode(null, 'archive-corrupt'))
+    if (file === null || (await findUnlistedProblem(context, file, null)) !== null) continue
+    await underStoreLock(context, () => writeRebuiltManifest(store, file, signal))
+    report({ type: 'note', text: `${name} was merged when kdr was killed: kdr has verified and listed it` })
+  }
+}
+
+/** Whether the store still has the members, and no other merge has done the work. */
+const isStillDue = async ({ store, cache, signal }: MergeContext, { type, members }: MergePlan): Promise<boolean> => {
+  const listing = await scanBackupStore(store, signal, cache)
+  const links = linkBackups(listing)
+  const [listed, replaced] = [new Set(listing.backups.map(({ name }) => name)), findReplacedNames(listing, links)]
+  const standIn = links.findStandIn(getOriginal(members.at(-1) as BackupManifest).name)
+  return (
+    members.every(({ name }) => listed.has(name) && links.isUsable(name) && !replaced.has(name)) &&
+    !(type === 'full' && standIn?.type === 'full')
+  )
+}
+
+/** The time of the last member, and the number of backups in it: `incremental_backup_20261123_031550_6`. */
+const chooseMergedName = async ({ store, signal }: MergeContext, { type, members }: MergePlan): Promise<string> => {
+  const [first, last] = [members[0] as BackupManifest, members.at(-1) as BackupManifest]
+  const time =
+    /\d{8}_\d{6}(?:\d{3})?/.exec(last.name)?.[0] ?? last.date.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '_')
+  for (let count = last.chain.sequence - getFirstSequence(first) + 1; ; count += 1) {
+    const name = `${type}_backup_${time}_${count}`
+    if ((await listStoredNames(store, `${name}.`, signal)).length === 0) return name
+  }
+}
+
+/** The encrypter for new entries; 'copy' if kdr cannot decrypt the members, or would encrypt for other recipients. */
+const chooseEncryption = async (
+  { options: { encryption, keyring }, signal }: MergeContext,
+  last: IndexedArchive,
+): Promise<ArchiveEncrypter | 'copy' | null> => {
+  const recipients = last.manifest.encryption?.recipients
+  if (recipients === undefined) return null
+  if (keyring === null || encryption?.recipients.toSorted().join() !== recipients.toSorted().join()) return 'copy'
+  return last.entry(METADATA_ENTRY_PATHS.topics, signal).then(() => encryption, onCode('copy' as const, 'wrong-key'))
+}
+
+/** Entries can be copied only between archives with the same identity: with a passphrase, each may have its own. */
+const requireOneIdentity = (members: readonly IndexedArchive[]): void => {
+  if (new Set(members.map(({ index }) => index.find(IDENTITY_ENTRY_PATH)?.entry.sha256)).size === 1) return
+  throw new KdrError(`kdr cannot merge ${members[0]?.manifest.name} and later backups without their passphrase`, {
+    code: 'wrong-key',
+    exit: 'wrongKey',
+    hint: 'set the passphrase and the recipients of these backups in backup.encryption of the configuration',
+  })
+}
+
+/** The topics that do not continue those of the parent: they begin again in the first member, or were gone for a while. */
+const listRestarts = async ({ store, cache, signal }: MergeContext, members: readonly IndexedArchive[]) => {
+  const { manifest: first } = members[0] as IndexedArchive
+  const known = new Set(first.topics)
+  const added = members.at(-1)?.manifest.topics.filter((topic) => !known.has(topic)) ?? []
+  if (added.length === 0 || first.chain.parent === null) return first.restarts
+  const parent = linkBackups(await scanBackupStore(store, signal, cache)).parents.get(first.name)
+  const { manifest } = await openArchive(store, parent?.name ?? first.chain.parent.name, null, signal)
+  const before = new Set(manifest.topics)
+  const again = added
+    .filter((topic) => before.has(topic))
+    .map((topic) => ({ topic, why: `${topic} was deleted and recreated` }))
+  return again.length === 0 ? first.restarts : [...(first.restarts ?? []), ...again]
+}
+
+const buildProvisionalManifest = async (
+  context: MergeContext,
+  plan: MergePlan,
+  members: readonly IndexedArchive[],
+): Promise<ArchiveManifest> => {
+  const { manifest: first } = members[0] as IndexedArchive
+  const { since_timestamp, restarts, mends_parent, merged, ...last } = (members.at(-1) as IndexedArchive).manifest
+  return {
+    ...last,
+    ...omitUndefined({
+      since_timestamp: first.since_timestamp,
+      restarts: await listRestarts(context, members),
+      mends_parent: first.mends_parent,
+    }),
+    backup_type: plan.type,
+    format: 'kdr-archive/2',
+    name: await chooseMergedName(context, plan),
+    kdr_version: context.options.kdrVersion,
+    chain: { ...last.chain, parent: first.chain.parent },
+    partitions: [],
+    entries: [],
+  }
+}
+
+const buildFinalManifest = (
+  provisional: ArchiveManifest,
+  { type, members }: MergePlan,
+  { partitions, earlierGaps, droppedRecords }: Awaited<ReturnType<typeof mergePartitions>>,
+  now: Instant,
+): ArchiveManifest => {
+  const [first, last] = [members[0] as BackupManifest, members.at(-1) as BackupManifest]
+  const merged: MergeRecord = {
+    stands_for: getOriginal(last),
+    first_sequence: getFirstSequence(first),
+    at: formatInstant(now),
+    replaces: type === 'full' ? [] : members.map(({ name, manifest }) => ({ name, sha256: manifest.sha256 })),
+    dropped_records: (first.merged?.dropped_records ?? 0) + droppedRecords,
+    earlier_gaps: earlierGaps.length > 0 || last.merged?.earlier_gaps === true,
+  }
+  return {
+    ...provisional,
+    format: chooseArchiveFormat({ merged }),
+    merged,
+    // Only the metadata of the last member counts, so of the others only their gaps do.
+    status: earlierGaps.length > 0 ? 'incomplete' : provisional.status,
+    incomplete: [...earlierGaps, ...provisional.incomplete],
+    backup_size_bytes: sumBy(partitions, ({ bytes }) => bytes),
+    partitions,
+  }
+}
+
+/** Verifies the stored archive, then writes its manifest file. */
+const publish = async (
+  context: MergeContext,
+  { members }: MergePlan,
+  file: { readonly name: string; readonly text: Buffer },
+  keyring: ArchiveKeyring | null,
+): Promise<void> => {
+  const { store, signal } = context
+  const problem = await findUnlistedProblem(context, file, keyring)
+  if (problem !== null)
+    throw new KdrError(`kdr deleted the merged archive ${file.name} because it could not read it again: ${problem}`, {
+      code: 'archive-unreadable',
+      hint: 'the backups that kdr wanted to merge are unchanged; check the disk or the server of the store',
+    })
+  await underStoreLock(context, async () => {
+    // Prune deletes a chain from its end.
+    const last = (members.at(-1) as BackupManifest).name
+    if (!(await hasObject(store, toManifestFileName(last), signal)))
+      throw new KdrError(`${last} was deleted while kdr merged it`, { code: 'no-such-backup', exit: 'noSuchStore' })
+    await putSmallObject(store, toManifestFileName(file.name), file.text, signal)
+  })
+}
+
+const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promise<BackupManifest> => {
+  const { store, clock, options, signal } = context
+  const members: IndexedArchive[] = []
+  for (const { name } of plan.members) {
+    const [before, archive] = [members.at(-1), await openArchive(store, name, options.keyring, signal)]
+    if (before !== undefined) requireLink(archive, before)
+    members.push(archive)
+  }
+  const last = members.at(-1) as IndexedArchive
+  const encryption = await chooseEncryption(context, last)
+  const copies = encryption === 'copy'
+  if (copies) requireOneIdentity(members)
+  const provisional = await buildProvisionalManifest(context, plan, members)
+  const { name } = provisional
+  const writer = openArchiveWriter({ store, name, provisional, encryption: copies ? null : encryption }, signal)
+  try {
+    for (const { path } of last.manifest.entries) {
+      if (parseSegmentPath(path) !== null) continue
+      if (copies) await copyEntry({ writer, signal }, last, path)
+      else if (path !== IDENTITY_ENTRY_PATH) await writer.add(path, await last.entry(path, signal))
+    }
+    const written = await mergePartitions({
+      members,
+      writer,
+      compression: copies ? null : createCompressionPolicy(options.compression),
+      dropExpiredBefore: plan.type === 'full' ? options.dropExpiredBefore : null,
+      signal,
+    })
+    return await writer.finish(buildFinalManifest(provisional, plan, written, clock.now()), (text) =>
+      publish(context, plan, { name, text: Buffer.from(text) }, copies ? null : options.keyring),
+    )
+  } catch (error) {
+    await writer.abandon(error).catch(() => {})
+    throw error
+  }
+}
+
+/** Keeps damage that a merge has met, like that of a verification: the next backup must not build on it. */
+const recordDamage = async ({ store, clock, signal }: MergeContext, { members }: MergePlan, error: unknown) => {
+  if (!(error instanceof CorruptArchiveError)) return
+  const links = members.map(({ name }) => name)
+  const backup = findDamagedArchive(error.problem, links)
+  if (backup === undefined) return
+  const result = { name: backup, outcome: 'corrupt', links: [backup], problems: [error.problem] } as const
+  await recordVerification(store, { backup, at: clock.now(), outcome: 'corrupt' }, result, signal)
+}
+
+/**
+ * Runs one plan of `planMerges`. Returns the new archive; null if the plan is out of date. Throws `store-locked` (exit 8)
+ * while another merge runs, `archive-corrupt`, `wrong-key`, the store's errors and the signal's reason. After an error
+ * or a kill, the members are as they were.
+ */
+export const mergeArchives = (
+  plan: MergePlan,
+  options: MergeOptions,
+  ports: MergePorts,
+  signal: AbortSignal,
+): Promise<BackupManifest | null> => {
+  const context = { ...ports, options, signal }
+  return withStoreLock(
+    ports.store,
+    { holder: options.holder, key: MERGE_LOCK_KEY, lease: LEASE_MS },
+    signal,
+    async () => {
+      await finishKilledMerges(context)
+      if (!(await isStillDue(context, plan))) return null
+      try {
+        const merged = await writeMergedArchive(context, plan)
+        ports.cache.verified.set(merged.manifest.sha256, true)
+        return merged
+      } catch (error) {
+        if (hasCode(error, 'no-such-backup')) return null
+        await recordDamage(context, plan, error)
+        throw error
+      }
+    },
+  )
+}

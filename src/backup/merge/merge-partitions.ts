@@ -1,0 +1,179 @@
+// Writes the partitions of a merged archive: the segments that a restore would read from its members, small ones joined.
+import { sumBy } from '../../collections.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { type Instant, MIB } from '../../units.ts'
+import type { CompressionPolicy } from '../format/compression.ts'
+import { buildSegmentPath } from '../format/layout.ts'
+import {
+  type ArchiveSegment,
+  createNextStartFinder,
+  formatOffsetGap,
+  isGapBackupFault,
+  isUnreadGap,
+  type OffsetGap,
+  type PartitionBackup,
+} from '../format/manifest.ts'
+import { PartitionBackupRows } from '../format/packed-rows.ts'
+import { minOffset } from '../offsets.ts'
+import { isMendedBy } from '../read/links.ts'
+import type { IndexedArchive } from '../read/read-archive.ts'
+import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { type ArchivePartitionRef, indexArchivePartitions, iterateSegments } from '../restore/stored-partitions.ts'
+import type { ArchiveWriter } from '../write/write-archive.ts'
+
+/** About the size of the segments in a backup from the cluster. */
+const JOINED_SEGMENT_BYTES = 4 * MIB
+
+export interface PartitionMerge {
+  /** The oldest first. */
+  readonly members: readonly IndexedArchive[]
+  readonly writer: ArchiveWriter
+  /** null: kdr cannot decrypt the segments, and copies each one as it is. */
+  readonly compression: CompressionPolicy | null
+  /** Segments that Kafka has deleted, and whose records are all older than this, stay out; null keeps all. */
+  readonly dropExpiredBefore: Instant | null
+  readonly signal: AbortSignal
+}
+
+interface MemberSegment {
+  readonly archive: IndexedArchive
+  readonly partition: PartitionBackup
+  readonly segment: ArchiveSegment
+}
+
+const sumUp = (segments: readonly ArchiveSegment[]) => {
+  const times = { minTimestamp: -1, maxTimestamp: -1 }
+  for (const { minTimestamp: min, maxTimestamp: max } of segments) {
+    if (min >= 0 && (times.minTimestamp < 0 || min < times.minTimestamp)) times.minTimestamp = min
+    times.maxTimestamp = Math.max(times.maxTimestamp, max)
+  }
+  return { records: sumBy(segments, (one) => one.records), bytes: sumBy(segments, (one) => one.bytes), ...times }
+}
+
+/** The segments to join. A segment that the next backup replaces never joins an earlier one. */
+function* groupSegments(segments: readonly MemberSegment[], nextStart: bigint): Generator<readonly MemberSegment[]> {
+  let group: MemberSegment[] = []
+  let [bytes, wasReplaced] = [0, false]
+  for (const one of segments) {
+    const isReplaced = BigInt(one.segment.baseOffset) >= nextStart
+    if (group.length > 0 && (bytes + one.segment.bytes > JOINED_SEGMENT_BYTES || isReplaced !== wasReplaced)) {
+      yield group
+      ;[group, bytes] = [[], 0]
+    }
+    group.push(one)
+    bytes += one.segment.bytes
+    wasReplaced = isReplaced
+  }
+  if (group.length > 0) yield group
+}
+
+const joinSegments = async (
+  { writer, signal }: PartitionMerge,
+  policy: CompressionPolicy,
+  group: readonly MemberSegment[],
+): Promise<ArchiveSegment> => {
+  const segments = group.map(({ segment }) => segment)
+  const [first, totals] = [group[0] as MemberSegment, sumUp(segments)]
+  const content = Buffer.allocUnsafe(totals.bytes)
+  let used = 0
+  for (const { archive, partition, segment } of group)
+    used += await withBorrowedBuffer(archive.segment(partition, segment, signal), (bytes) => bytes.copy(content, used))
+  const bytesByCodec: number[] = []
+  for (const { codec, bytes } of walkBatches(content)) bytesByCodec[codec] = (bytesByCodec[codec] ?? 0) + bytes.length
+  const { baseOffset } = first.segment
+  const compression = policy.choose(bytesByCodec)
+  const path = buildSegmentPath(first.partition.topic, first.partition.partition, BigInt(baseOffset))
+  const entry = await writer.addSegment(path, [content], { compression })
+  policy.settle(compression, totals.bytes, entry.length)
+  const { lastOffset } = segments.at(-1) as ArchiveSegment
+  return { path: entry.path, baseOffset, lastOffset, batches: sumBy(segments, (one) => one.batches), ...totals }
+}
+
+/** Copies an entry as it lies in the tar: still compressed and encrypted. */
+export const copyEntry = (
+  { writer, signal }: Pick<PartitionMerge, 'writer' | 'signal'>,
+  archive: IndexedArchive,
+  path: string,
+) => withBorrowedBuffer(archive.rawEntry(path, signal), (bytes) => writer.addRaw(path, bytes))
+
+const writeSegments = async (merge: PartitionMerge, segments: readonly MemberSegment[], nextStart: bigint) => {
+  const { compression } = merge
+  const written: ArchiveSegment[] = []
+  for (const group of groupSegments(segments, nextStart)) {
+    // Compressing a single segment again would gain nothing.
+    const isCompressed = group.length === 1 && group[0]?.archive.manifest.encryption === null
+    if (compression !== null && !(isCompressed && group[0]?.segment.path.endsWith('.zst')))
+      written.push(await joinSegments(merge, compression, group))
+    else
+      for (const { archive, segment } of group) {
+        await copyEntry(merge, archive, segment.path)
+        written.push(segment)
+      }
+  }
+  return written
+}
+
+/** The number of segments at the beginning that stay out. */
+const countExpired = (segments: readonly MemberSegment[], logStart: bigint, before: Instant | null): number => {
+  if (before === null) return 0
+  const first = segments.findIndex(
+    ({ segment }) => BigInt(segment.lastOffset) >= logStart || segment.maxTimestamp >= before,
+  )
+  return first < 0 ? segments.length : first
+}
+
+const mergePartition = async (
+  merge: PartitionMerge,
+  parts: readonly ArchivePartitionRef<IndexedArchive>[],
+  findNextStart: (row: PartitionBackup) => string,
+) => {
+  const rows = parts.map(({ archive, at }) => archive.manifest.partitions[at] as PartitionBackup)
+  const [first, last] = [rows[0] as PartitionBackup, rows.at(-1) as PartitionBackup]
+  const all = [...iterateSegments(parts)]
+  const nextStart = BigInt(findNextStart(last))
+  const expired = all.slice(0, countExpired(all, minOffset(BigInt(last.logStart), nextStart), merge.dropExpiredBefore))
+  const lastExpired = expired.at(-1)?.segment.lastOffset
+  const start = lastExpired === undefined ? BigInt(first.start) : BigInt(lastExpired) + 1n
+  const segments = await writeSegments(merge, all.slice(expired.length), nextStart)
+  const earlierGaps = parts.slice(0, -1).flatMap(({ archive }, at) => {
+    const mended = isMendedBy(archive.manifest, parts[at + 1]?.archive.manifest)
+    const counts = (gap: OffsetGap): boolean => !(mended && isUnreadGap(gap)) && BigInt(gap.to) >= start
+    return rows[at]?.gaps.filter(counts) ?? []
+  })
+  const totals = sumUp(segments)
+  const span = BigInt(segments.at(-1)?.lastOffset ?? -1) - BigInt(segments[0]?.baseOffset ?? 0) + 1n
+  const row: PartitionBackup = {
+    ...last,
+    ...totals,
+    start: String(start),
+    largestBatch: rows.reduce((most, { largestBatch }) => Math.max(most, largestBatch), 0),
+    holes: Number(span) - totals.records,
+    gaps: [...earlierGaps, ...last.gaps],
+    segments,
+  }
+  return { row, faults: earlierGaps.filter(isGapBackupFault), dropped: sumBy(expired, (one) => one.segment.records) }
+}
+
+/** Writes the partitions of the last member. Throws the errors of reading the members, and those of the writer. */
+export const mergePartitions = async (merge: PartitionMerge) => {
+  const { manifest } = merge.members.at(-1) as IndexedArchive
+  const byTopic = indexArchivePartitions(merge.members, new Set(manifest.topics))
+  const findNextStart = createNextStartFinder(manifest)
+  const rows = new PartitionBackupRows()
+  /** What the members before the last one lack, one line for each partition. */
+  const earlierGaps: string[] = []
+  let droppedRecords = 0
+  for (const { topic, partition } of manifest.partitions) {
+    merge.signal.throwIfAborted()
+    const { row, faults, dropped } = await mergePartition(
+      merge,
+      byTopic.get(topic)?.get(partition) ?? [],
+      findNextStart,
+    )
+    rows.push(row)
+    droppedRecords += dropped
+    if (faults.length > 0) earlierGaps.push(`${formatPartition(row)}: ${faults.map(formatOffsetGap).join('; ')}`)
+  }
+  return { partitions: rows.list(), earlierGaps, droppedRecords }
+}

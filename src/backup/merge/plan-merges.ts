@@ -1,0 +1,122 @@
+// Chooses the archives to merge next. Pure. Recent moments stay, and older ones get fewer: each merged archive keeps
+// only the moment of its last member. A byte is written again at most once for each tier, and once for each doubling of
+// the chain, so the store grows linearly even if nothing is deleted.
+import { groupBy, sumBy } from '../../collections.ts'
+import { days, GIB, hours, type Instant, type Millis, minutes, parseInstant } from '../../units.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import type { ArchiveOutline } from '../read/catalog.ts'
+
+/** An undamaged archive that no other one replaces. `listMergeCandidates` finds them. */
+export interface MergeCandidate extends ArchiveOutline {
+  readonly backupManifest: BackupManifest
+  /** The name of the archive that a restore reads before it. */
+  readonly parent: string | null
+}
+
+export interface MergePlan {
+  /** `incremental` replaces its members. `full` begins a new chain; the retention rules decide about the old one. */
+  readonly type: 'full' | 'incremental'
+  /** The oldest first. Each one continues the one before. */
+  readonly members: readonly BackupManifest[]
+}
+
+/** From this age on, one moment stays of each window. Every window is a multiple of those below it. */
+const TIERS: readonly { readonly age: Millis; readonly window: Millis }[] = [
+  { age: days(7), window: days(1) },
+  { age: days(1), window: hours(6) },
+  { age: hours(3), window: hours(1) },
+  { age: minutes(30), window: minutes(10) },
+  { age: minutes(2), window: minutes(1) },
+]
+
+/** A merge has all its members open at once. */
+const MAX_MEMBERS = 64
+const MAX_MERGE_BYTES = 64 * GIB
+/** Merging an archive of this size again would cost much, and make no restore faster. */
+const LARGE_ARCHIVE_BYTES = 4 * GIB
+/** The age of the moment that becomes a full backup, and the shortest time between two full backups. */
+const FULL_AGE_MS = days(1)
+
+const getTime = ({ backupManifest }: MergeCandidate): Instant => parseInstant(backupManifest.date)
+const sumBytes = (archives: readonly MergeCandidate[]): number => sumBy(archives, (one) => one.backupManifest.bytes)
+
+/** The largest window around the archive that is old enough as a whole; null if there is none. */
+const findWindow = (archive: MergeCandidate, now: Instant): string | null => {
+  for (const { age, window } of TIERS) {
+    const index = Math.floor(getTime(archive) / window)
+    if ((index + 1) * window <= now - age) return `${window} ${index}`
+  }
+  return null
+}
+
+/** Whether `before` is the last backup of a topic: the next one lacks it, or begins it again. */
+export const isLastBackupOfTopic = (before: ArchiveOutline, next: ArchiveOutline): boolean =>
+  next.restartsTopics || (before.topics !== next.topics && [...before.topics].some((topic) => !next.topics.has(topic)))
+
+const isMergeable = ({ backupManifest: { type, merged, bytes } }: MergeCandidate): boolean =>
+  type === 'incremental' && (merged === undefined || bytes < LARGE_ARCHIVE_BYTES)
+
+type ChildrenByName = ReadonlyMap<string | null, readonly MergeCandidate[]>
+
+/** Runs of incremental backups within one window. */
+const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, now: Instant) => {
+  const runs: MergeCandidate[][] = []
+  /** By the name of their last archive. */
+  const open = new Map<string | null, MergeCandidate[]>()
+  for (const archive of backups.toSorted((a, b) => a.backupManifest.chain.sequence - b.backupManifest.chain.sequence)) {
+    const window = findWindow(archive, now)
+    if (window === null || !isMergeable(archive)) continue
+    const run = open.get(archive.parent) ?? []
+    const before = run.at(-1)
+    const continues =
+      before !== undefined &&
+      children.get(archive.parent)?.length === 1 &&
+      findWindow(before, now) === window &&
+      before.keys === archive.keys &&
+      !isLastBackupOfTopic(before, archive) &&
+      run.length < MAX_MEMBERS &&
+      sumBytes([...run, archive]) <= MAX_MERGE_BYTES
+    const own = continues ? run : []
+    if (own.push(archive) === 1) runs.push(own)
+    open.set(archive.backupManifest.name, own)
+  }
+  return runs.filter(({ length }) => length > 1)
+}
+
+/** The beginning of a chain that should become a full backup: its incremental backups have outgrown the full one. */
+const findOutgrownStart = (chain: readonly MergeCandidate[], now: Instant): readonly MergeCandidate[] | null => {
+  const members = chain.slice(0, chain.findLastIndex((one) => getTime(one) <= now - FULL_AGE_MS - hours(6)) + 1)
+  const [full, last] = [members[0], members.at(-1)]
+  if (full?.backupManifest.type !== 'full' || last === undefined) return null
+  const isDue = getTime(last) - getTime(full) >= FULL_AGE_MS && sumBytes(members.slice(1)) >= sumBytes([full])
+  return isDue && members.every(({ keys }) => keys === full.keys) ? members : null
+}
+
+/** The chains that still get backups, each up to its newest one. */
+const listLiveChains = (backups: readonly MergeCandidate[], children: ChildrenByName, now: Instant) => {
+  const byName = new Map<string | null, MergeCandidate>(backups.map((one) => [one.backupManifest.name, one]))
+  const byFirst = new Map<MergeCandidate | undefined, readonly MergeCandidate[]>()
+  for (const last of backups.toSorted((one, other) => getTime(one) - getTime(other))) {
+    if (children.has(last.backupManifest.name) || getTime(last) <= now - FULL_AGE_MS) continue
+    const chain: MergeCandidate[] = []
+    for (let link: MergeCandidate | undefined = last; link !== undefined; link = byName.get(link.parent))
+      chain.push(link)
+    byFirst.set(chain.at(-1), chain.reverse())
+  }
+  return [...byFirst.values()]
+}
+
+/** The merges that are due, in the order to run them. No two share an archive. Plan again after the last one. */
+export const planMerges = (backups: readonly MergeCandidate[], now: Instant): readonly MergePlan[] => {
+  const children = groupBy(backups, ({ parent }) => parent)
+  const runs = listRuns(backups, children, now)
+  const taken = new Set(runs.flat())
+  const fulls = listLiveChains(backups, children, now)
+    .map((chain) => findOutgrownStart(chain, now) ?? [])
+    .filter((members) => members.length > 0 && !members.some((one) => taken.has(one)))
+  const toPlan = (type: MergePlan['type']) => (members: readonly MergeCandidate[]) => ({
+    type,
+    members: members.map(({ backupManifest }) => backupManifest),
+  })
+  return [...runs.map(toPlan('incremental')), ...fulls.map(toPlan('full'))]
+}

@@ -1,0 +1,154 @@
+// Tells the archives that merges have replaced from those that still count. A merged archive names its members, and
+// gets its manifest file only after kdr has verified it. So the listing alone shows what is replaced, also after a crash.
+import { groupBy, sumBy } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Instant, minutes, parseInstant } from '../../units.ts'
+import { isUnreadableArchive } from '../format/errors.ts'
+import { PART_SUFFIX_PATTERN } from '../format/layout.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import type { BackupRemoval } from '../prune/inventory.ts'
+import { toBackupRemoval } from '../prune/remove.ts'
+import type { BackupInUse } from '../prune/retention-rules.ts'
+import { type CatalogCache, outlineArchive, scanBackupStore } from '../read/catalog.ts'
+import { type BackupListing, type ChainLinks, findArchiveOrStandIn, linkBackups } from '../read/links.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { listLeasedArchives } from '../read/read-leases.ts'
+import { verifyArchiveFiles } from '../verify/verify-file.ts'
+import type { MergeCandidate } from './plan-merges.ts'
+
+/** A command that has just listed the store gets this long to take its lease. */
+const DELETE_AFTER_MS = minutes(1)
+
+/** Finds the members of a merged archive that the store still has, the oldest first. */
+const createMemberFinder = (backups: readonly BackupManifest[]) => {
+  const byDigest = new Map(backups.map((one) => [one.manifest.sha256, one]))
+  return ({ merged }: BackupManifest): readonly BackupManifest[] =>
+    merged?.replaces.flatMap(({ sha256 }) => byDigest.get(sha256) ?? []) ?? []
+}
+
+/** The names of the archives whose records are in an undamaged merged one. */
+export const findReplacedNames = ({ backups }: BackupListing, links: ChainLinks): ReadonlySet<string> => {
+  const findMembers = createMemberFinder(backups)
+  const replaced = new Set(backups.filter(({ name }) => links.isUsable(name)).flatMap(findMembers))
+  // The loop also visits what it adds.
+  for (const archive of replaced) for (const member of findMembers(archive)) replaced.add(member)
+  return new Set(Array.from(replaced, ({ name }) => name))
+}
+
+const ignoreUnreadable = (error: unknown): null => {
+  if (isUnreadableArchive(error)) return null
+  return onCode(null, 'no-such-backup', 'no-such-object')(error)
+}
+
+export interface MergeScope {
+  /** kdr leaves the backups of other clusters alone. */
+  readonly clusterId: string
+  readonly cache: CatalogCache
+}
+
+/** What `planMerges` needs. Reads the manifest of each archive once for each cache. Throws the store's errors. */
+export const listMergeCandidates = async (
+  store: BackupStoreReader,
+  { clusterId, cache }: MergeScope,
+  signal: AbortSignal,
+): Promise<readonly MergeCandidate[]> => {
+  const listing = await scanBackupStore(store, signal, cache)
+  const links = linkBackups(listing)
+  const replaced = findReplacedNames(listing, links)
+  const candidates: MergeCandidate[] = []
+  for (const backupManifest of listing.backups) {
+    const { name, cluster_id: cluster, manifest } = backupManifest
+    if (cluster !== clusterId || replaced.has(name) || !links.isUsable(name)) continue
+    const outline =
+      cache.outlines.get(manifest.sha256) ??
+      (await openArchive(store, name, null, signal).then((one) => outlineArchive(one, cache), ignoreUnreadable))
+    if (outline !== null) candidates.push({ ...outline, backupManifest, parent: links.parents.get(name)?.name ?? null })
+  }
+  return candidates
+}
+
+export interface ReplacedQuery {
+  readonly now: Instant
+  /** The restores of this machine (`listBackupsInUse`). Those of other machines have a lease in the store. */
+  readonly inUse: readonly BackupInUse[]
+  readonly cache: CatalogCache
+}
+
+/** A replacement may have been damaged since its merge. kdr reads it again, unless it has done so with this cache. */
+const isIntact = async (
+  store: BackupStoreReader,
+  { name, manifest }: BackupManifest,
+  { verified }: CatalogCache,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  if (!verified.has(manifest.sha256)) {
+    const problems = await verifyArchiveFiles(store, name, null, () => {}, signal).catch(ignoreUnreadable)
+    verified.set(manifest.sha256, problems?.length === 0)
+  }
+  return verified.get(manifest.sha256) === true
+}
+
+/** The archives that must stay: `roots`, their chains, and each merged archive that names one of them. */
+const findNeeded = (roots: readonly BackupManifest[], { backups }: BackupListing, links: ChainLinks) => {
+  const mergedInto = new Map(backups.flatMap((one) => one.merged?.replaces.map(({ name }) => [name, one]) ?? []))
+  const needed = new Set(roots)
+  for (const { name } of needed)
+    for (const other of [links.parents.get(name), mergedInto.get(name)]) if (other !== undefined) needed.add(other)
+  return needed
+}
+
+/**
+ * The archives that kdr may delete: an intact merged archive has their records, and no restore needs them. In this
+ * order, every backup that is still listed can be restored at any time. The first call may read whole archives. So
+ * call it once without the lock of the store, then again with the lock and the same cache, and give that result to
+ * `removeBackups`. Throws the store's errors.
+ */
+export const listReplacedArchives = async (
+  store: BackupStoreReader,
+  { now, inUse, cache }: ReplacedQuery,
+  signal: AbortSignal,
+): Promise<readonly BackupRemoval[]> => {
+  const listing = await scanBackupStore(store, signal, cache)
+  const { backups } = listing
+  if (backups.every(({ merged }) => merged === undefined)) return []
+  const links = linkBackups(listing)
+  const findMembers = createMemberFinder(backups)
+  /** A killed deletion leaves an archive without its manifest file. */
+  const halfDeleted = groupBy(listing.loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
+  const removals = new Map<string, BackupRemoval>()
+  const addMembers = (archive: BackupManifest): void => {
+    for (const { name } of archive.merged?.replaces ?? []) {
+      const parts = halfDeleted.get(name) ?? []
+      const [objects, bytes] = [parts.map((part) => part.name), sumBy(parts, (part) => part.bytes)]
+      if (parts.length > 0) removals.set(name, { name, bytes, objects, parts: parts.length, parent: null })
+    }
+    for (const member of findMembers(archive).toReversed()) {
+      addMembers(member)
+      removals.set(member.name, toBackupRemoval(member, links.parents.get(member.name)?.name ?? null))
+    }
+  }
+  // The widest first: its members need no check of their own.
+  const bySpan = backups.toSorted(
+    (a, b) => b.chain.sequence - a.chain.sequence || (a.merged?.first_sequence ?? 0) - (b.merged?.first_sequence ?? 0),
+  )
+  for (const archive of bySpan) {
+    const { name, merged } = archive
+    if (merged === undefined || removals.has(name) || !links.isUsable(name)) continue
+    const hasMembers = findMembers(archive).length > 0 || merged.replaces.some((one) => halfDeleted.has(one.name))
+    const isDue = hasMembers && parseInstant(merged.at) <= now - DELETE_AFTER_MS
+    if (isDue && (await isIntact(store, archive, cache, signal))) addMembers(archive)
+  }
+  const leased = new Set(await listLeasedArchives(store, now, signal))
+  // The journal of a restore has only the name of its last archive, and it may read any archive before that.
+  const restored = inUse.flatMap(({ backup }) => findArchiveOrStandIn(backup, listing, links) ?? [])
+  const isInUse = ({ name, chain }: BackupManifest): boolean =>
+    leased.has(name) || restored.some((last) => last.chain.id === chain.id && last.chain.sequence >= chain.sequence)
+  const needed = findNeeded(
+    backups.filter((one) => !removals.has(one.name) || isInUse(one)),
+    listing,
+    links,
+  )
+  for (const { name } of needed) removals.delete(name)
+  return [...removals.values()]
+}

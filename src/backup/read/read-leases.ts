@@ -1,0 +1,95 @@
+// Tells a kdr on another machine which archives a restore or a verification reads, so that it does not delete them
+// after a merge. A lease is a file in the folder `reading` of the store, with its end in its name.
+import * as v from 'valibot'
+import { onCode, onKdrError } from '../../errors.ts'
+import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { days, hours, type Instant } from '../../units.ts'
+import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
+import { MERGED_FILE_PATTERN } from '../format/layout.ts'
+import {
+  listStoredNames,
+  listStoredObjects,
+  putIfAbsent,
+  readWholeObject,
+  removeIfPermitted,
+} from '../small-objects.ts'
+import { unreadableShardFileError } from '../write/marker-files.ts'
+import { PROTECT_NAME_PATTERN } from '../write/store-lock.ts'
+
+const LEASE_FOLDER = 'reading/'
+/** Long enough to resume a killed restore on the next day. */
+const LEASE_MS = days(1)
+const RENEW_AFTER_MS = hours(1)
+
+const leaseSchema = v.object({ archives: v.array(v.string()) })
+
+/** NaN for a file that is no lease. */
+const parseLeaseEnd = (file: string): Instant => Number(/^reading\/until-(\d+)-[0-9a-f]+\.json$/.exec(file)?.[1])
+
+export interface ReadLease {
+  /** The store. Reading from it renews the lease. */
+  readonly store: BackupStoreReader
+  /** Adds archives to the lease. Does nothing in a store that kdr may not write to, or that kdr protect does not use. */
+  hold(archives: readonly string[], signal: AbortSignal): Promise<void>
+  release(signal: AbortSignal): Promise<void>
+}
+
+export const createReadLease = (store: BackupStore, clock: Pick<Clock, 'now' | 'randomHex'>): ReadLease => {
+  const held = new Set<string>()
+  let own: string | null = null
+  let renewAt = Number.POSITIVE_INFINITY
+  const write = async (signal: AbortSignal): Promise<void> => {
+    const [now, before] = [clock.now(), own]
+    const file = `${LEASE_FOLDER}until-${Math.floor(now + LEASE_MS)}-${clock.randomHex(4)}.json`
+    await putIfAbsent(store, file, `${JSON.stringify({ archives: [...held] })}\n`, signal)
+    own = file
+    const files = await listStoredNames(store, LEASE_FOLDER, signal)
+    await removeIfPermitted(
+      store,
+      files.filter((one) => one === before || parseLeaseEnd(one) < now),
+      signal,
+    )
+  }
+  const renew = (signal: AbortSignal): Promise<void> => {
+    renewAt = clock.now() + RENEW_AFTER_MS
+    return write(signal).catch(onKdrError(signal, () => {}))
+  }
+  return {
+    store: {
+      ...store,
+      read: async (name, range, signal, into) => {
+        if (clock.now() >= renewAt) await renew(signal)
+        return store.read(name, range, signal, into)
+      },
+    },
+    hold: async (archives, signal) => {
+      const names = await listStoredNames(store, '', signal).catch(onKdrError(signal, () => []))
+      if (!names.some((name) => PROTECT_NAME_PATTERN.test(name) || MERGED_FILE_PATTERN.test(name))) return
+      for (const name of archives) held.add(name)
+      await renew(signal)
+    },
+    release: async (signal) => {
+      renewAt = Number.POSITIVE_INFINITY
+      if (own !== null) await store.remove([own], signal).catch(onKdrError(signal, () => {}))
+    },
+  }
+}
+
+/** The archives of all leases that have not ended. Throws the store's errors, and exit 21 for a damaged lease. */
+export const listLeasedArchives = async (
+  store: BackupStoreReader,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const archives: string[] = []
+  for (const object of await listStoredObjects(store, LEASE_FOLDER, signal)) {
+    if (!(parseLeaseEnd(object.name) >= now)) continue
+    const text = await readWholeObject(store, object, signal).catch(onCode(null, 'no-such-object'))
+    // Its reader has renewed or released it meanwhile.
+    if (text === null) return listLeasedArchives(store, now, signal)
+    const toError = (why: string) => unreadableShardFileError(store, object.name, why)
+    archives.push(...validateStoredJson(leaseSchema, parseJsonOrThrow(String(text), toError), toError).archives)
+  }
+  return archives
+}

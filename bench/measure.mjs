@@ -56,16 +56,24 @@ export const measure = async (argv, { env, cwd, signal = stopped } = {}) => {
 
 export const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)]
 
+const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, map(value)]))
+
 /**
- * Medians in seconds of what runs in turn, under the same names: `runs` has functions that resolve to a measurement,
- * given the number of the round. `warm`: how many rounds before the first do not count.
+ * The medians `wall` and `cpu` of what runs in turn, under the same names: `runs` has functions that resolve to a
+ * measurement, given the number of the round. `warm`: how many rounds before the first do not count.
  */
-export const inTurn = async (rounds, runs, { warm = 1 } = {}) => {
-  const walls = Object.fromEntries(Object.keys(runs).map((name) => [name, []]))
+export const measureInTurn = async (rounds, runs, { warm = 1 } = {}) => {
+  const measured = mapValues(runs, () => [])
   for (let round = 1 - warm; round <= rounds; round += 1)
     for (const [name, run] of Object.entries(runs)) {
-      const { wall } = await run(round)
-      if (round > 0) walls[name].push(wall)
+      const used = await run(round)
+      if (round > 0) measured[name].push(used)
     }
-  return Object.fromEntries(Object.entries(walls).map(([name, all]) => [name, median(all)]))
+  return mapValues(measured, (all) => ({
+    wall: median(all.map(({ wall }) => wall)),
+    cpu: median(all.map(({ cpu }) => cpu)),
+  }))
 }
+
+/** Only the times by the clock. */
+export const inTurn = async (...given) => mapValues(await measureInTurn(...given), ({ wall }) => wall)

@@ -1,16 +1,18 @@
-// A topic with a million records of 1 KiB, all on the first broker: what backups and restores of much data are measured
+// A topic with a million records of 1 KiB, on all three brokers: what backups and restores of much data are measured
 // with.
+import { NAME } from './lab.mjs'
 
-const RECORDS = '1000000'
-export const PARTITIONS = 6
+export const RECORDS = 1_000_000
+const LEADERS = [1, 2, 3, 1, 2, 3]
+export const PARTITIONS = LEADERS.length
 const TOOLS = 'org.apache.kafka.tools'
 
 export const emptyTopic = (lab, name) =>
-  lab.tool('kafka-topics', '--create', '--topic', name, '--replica-assignment', Array(PARTITIONS).fill(1).join())
+  lab.tool('kafka-topics', '--create', '--topic', name, '--replica-assignment', LEADERS.join())
 
 /** With Kafka's own benchmark of producers. */
 export const produce = (lab, topic, codec) => {
-  const records = ['--topic', topic, '--num-records', RECORDS, '--record-size', '1024', '--throughput', '-1']
+  const records = ['--topic', topic, '--num-records', `${RECORDS}`, '--record-size', '1024', '--throughput', '-1']
   return lab.java(
     `${TOOLS}.ProducerPerformance`,
     ...records,
@@ -29,7 +31,7 @@ export const consume = (lab, topic) =>
     '--topic',
     topic,
     '--messages',
-    RECORDS,
+    `${RECORDS}`,
     '--timeout',
     '60000',
   )
@@ -39,7 +41,7 @@ export const consume = (lab, topic) =>
  * to wait for the disk.
  */
 export const readLog = ({ home, run }, topic) =>
-  run(['sh', '-c', 'cat "$1"/kdr/labs/*/kafka1/data/"$2"-*/*.log > /dev/null', 'readLog', home, topic])
+  run(['sh', '-c', 'cat "$1"/kdr/labs/*/kafka*/data/"$2"-*/*.log > /dev/null', 'readLog', home, topic])
 
 /** Gives `use` the name of a full topic, and removes it afterwards. */
 export const withRecords = async (lab, codec, use) => {
@@ -52,3 +54,10 @@ export const withRecords = async (lab, codec, use) => {
     await lab.remove(topic)
   }
 }
+
+/** Restores the newest backup in the store as topics with this prefix. */
+export const restoreLatest = ({ kdr }, store, prefix) =>
+  kdr([
+    ...['backup', 'restore', 'latest', 'all', '--cluster', NAME, '--store', store, '--output', 'json'],
+    ...['--topic-prefix', prefix, '--no-groups', '--non-interactive', '--allow', 'change'],
+  ])

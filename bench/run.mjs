@@ -12,6 +12,7 @@ import { stopped } from './measure.mjs'
 import { backup } from './parts/backup.mjs'
 import { diagnose } from './parts/diagnose.mjs'
 import { growth } from './parts/growth.mjs'
+import { limits } from './parts/limits.mjs'
 import { manifest } from './parts/manifest.mjs'
 import { memory } from './parts/memory.mjs'
 import { recover } from './parts/recover.mjs'
@@ -27,6 +28,7 @@ const PARTS = {
   recover: () => recover,
   restore,
   backup,
+  limits,
   workers,
   memory: () => memory,
   manifest,

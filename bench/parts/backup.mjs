@@ -1,21 +1,12 @@
-// A backup of 1 GB beside the plainest reader that gets the same records onto the same disk, and beside Kafka's
-// benchmark of consumers.
+// A backup of 1 GB beside Kafka's benchmark of consumers, and a backup of many small partitions.
 import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
 import { inTurn } from '../measure.mjs'
-import { consume, PARTITIONS, readLog, withRecords } from '../records.mjs'
-
-const compileReader = async ({ home, run }) => {
-  const reader = path.join(home, 'reader')
-  await run(['cc', '-O2', '-o', reader, path.join(import.meta.dirname, '..', 'reader.c')]).catch((cause) => {
-    throw new Error(`the plainest reader needs a C compiler: ${cause.message}`, { cause })
-  })
-  return reader
-}
+import { consume, readLog, withRecords } from '../records.mjs'
 
 /** Each writes to an empty place, after disks have finished what the one before it left to them. */
-const measureAll = (machine, lab, codec) =>
+const measureBoth = (machine, lab, codec) =>
   withRecords(lab, codec, async (topic) => {
     const { home, run, kdr } = machine
     const place = path.join(home, 'backup')
@@ -25,42 +16,25 @@ const measureAll = (machine, lab, codec) =>
       await readLog(machine, topic)
       return measured()
     }
-    const [, port] = lab.bootstrap.split(/[:,]/)
-    const reader = await compileReader(machine).catch((error) => error)
     const runs = {
-      backup: fresh(() =>
+      ours: fresh(() =>
         kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json']),
       ),
-      ...(reader instanceof Error
-        ? {}
-        : { reader: fresh(() => run([reader, port, topic, String(PARTITIONS), place])) }),
-      consumer: fresh(() => consume(lab, topic)),
+      theirs: fresh(() => consume(lab, topic)),
     }
     // In their first minute, brokers still compile what they do most, on the same cores.
-    const medians = await inTurn(7, runs, { warm: 4 })
-    return { reader, ...medians }
+    return inTurn(7, runs, { warm: 4 })
   })
 
-/** The rows of a codec share one series of measurements. */
-const rowsOf = (codec) => {
-  let series = null
-  const row = (other, words, target) => ({
-    what: `\`kdr backup create\` of 1 GB, ${codec} ÷ ${words}`,
-    lab: 'once',
-    target: () => target,
-    run: async (machine, lab) => {
-      if (!machine.onDisk) throw new Error(`${machine.home} is in memory: set KDR_BENCH_HOME to a folder on a disk`)
-      series ??= measureAll(machine, lab, codec)
-      const { backup, [other]: theirs } = await series
-      if (theirs instanceof Error) throw theirs
-      return { ours: backup, theirs }
-    },
-  })
-  return [
-    row('reader', 'plainest reader', codec === 'lz4' ? 1.15 : undefined),
-    row('consumer', 'ConsumerPerformance', codec === 'none' ? 1.33 : 0.67),
-  ]
-}
+const large = (codec) => ({
+  what: `\`kdr backup create\` of 1 GB, ${codec} ÷ ConsumerPerformance`,
+  lab: 'once',
+  target: () => (codec === 'none' ? 1.33 : 0.67),
+  run: (machine, lab) => {
+    if (!machine.onDisk) throw new Error(`${machine.home} is in memory: set KDR_BENCH_HOME to a folder on a disk`)
+    return measureBoth(machine, lab, codec)
+  },
+})
 
 /** Few records in many partitions: Kafka has no tool to compare that with. */
 const whole = {
@@ -84,4 +58,4 @@ const whole = {
   },
 }
 
-export const backup = ({ codecs }) => [whole, ...codecs.flatMap(rowsOf)]
+export const backup = ({ codecs }) => [whole, ...codecs.map(large)]

@@ -3,39 +3,20 @@
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
 import { inTurn } from '../measure.mjs'
-import { emptyTopic, produce, withRecords } from '../records.mjs'
+import { emptyTopic, produce, restoreLatest, withRecords } from '../records.mjs'
 
 /** Backs the topics up and measures both in turn. Each gets a prefix for its own topics, which are removed after it. */
-const besideBackup = async ({ home, run, kdr }, lab, topics, theirs) => {
-  const where = [
-    '--cluster',
-    NAME,
-    '--store',
-    path.join(home, `of-${lab.partitions}-${topics.replace('*', '')}`),
-    '--output',
-    'json',
-  ]
-  await kdr(['backup', 'create', ...where, '--topic', topics])
+const besideBackup = async (machine, lab, topics, theirs) => {
+  const { home, run, kdr } = machine
+  const store = path.join(home, `of-${lab.partitions}-${topics.replace('*', '')}`)
+  await kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--output', 'json', '--topic', topics])
   // Each round has its own prefix: kdr remembers what it has restored, and does not load deleted records again.
   const alone = (measured) => async (round) => {
     const prefix = `again-${lab.partitions}-${round}-`
     await run(['sync'])
     return measured(prefix).finally(() => lab.remove(prefix))
   }
-  const ours = (prefix) =>
-    kdr([
-      'backup',
-      'restore',
-      'latest',
-      'all',
-      ...where,
-      '--topic-prefix',
-      prefix,
-      '--no-groups',
-      '--non-interactive',
-      '--allow',
-      'change',
-    ])
+  const ours = (prefix) => restoreLatest(machine, store, prefix)
   return inTurn(3, { ours: alone(ours), theirs: alone(theirs) }, { warm: 0 })
 }
 

@@ -76,7 +76,8 @@ const downloadInto = async (
     } catch (error) {
       return signal.aborted || attempt >= MAX_ATTEMPTS ? bucket.onError(`read ${name}`, signal)(error) : 'failed'
     }
-    if (attempt > MAX_ATTEMPTS) throw downloadError(bucket, name, `broke off at byte ${start + filled}`)
+    if (filled < into.length && attempt >= MAX_ATTEMPTS)
+      throw downloadError(bucket, name, `broke off at byte ${start + filled}`)
     return 'ended'
   }
   await poll(systemClock, download, {

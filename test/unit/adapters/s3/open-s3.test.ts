@@ -48,3 +48,23 @@ it('an object without a date counts as new', async () => {
   expect(object).toMatchObject({ name: 'a.tar.gz', bytes: 5 })
   expect(Math.abs(Date.now() - (object?.modified ?? 0))).toBeLessThan(60_000)
 })
+
+/** Every answer ends without an error after its first byte. Returns the requested ranges. */
+const serveOneByteEach = (content: string): readonly string[] => {
+  const ranges: string[] = []
+  server.removeAllListeners('request').on('request', ({ headers }, response) => {
+    const from = Number(/\d+/.exec(headers.range ?? '')?.[0])
+    ranges.push(headers.range ?? '')
+    response.writeHead(206, { 'content-range': `bytes ${from}-${content.length - 1}/${content.length}` })
+    response.end(content[from])
+  })
+  return ranges
+}
+
+it('a download goes on where an answer ends, five times', async () => {
+  serveOneByteEach('abcde')
+  expect(String(await store.read('a.tar.gz', { start: 0, end: 5 }, signal))).toBe('abcde')
+  const ranges = serveOneByteEach('abcdef')
+  await expect(store.read('a.tar.gz', { start: 0, end: 6 }, signal)).rejects.toThrow('broke off at byte 5')
+  expect(ranges).toHaveLength(5)
+})

@@ -492,3 +492,19 @@ it('ends a pod whose topics have lost the settings for loading, because no other
   const pod = help(third, all, 2, 2, minutes(1), third.store.list()[0])
   await expect(pod.ended).rejects.toMatchObject({ code: 'not-for-loading' })
 })
+
+it('ends a pod that cannot read the settings of its topics for 5 min', async () => {
+  const all = await prepared()
+  const { store, second } = all
+  let alive = true
+  const leads = begun(store)
+  const killed = startRun(leading(second, all, 2, () => alive).deps).catch(() => {})
+  await leads
+  await second.beside().clock.sleep(seconds(20))
+  alive = false
+  const third = second.reboot()
+  await killed
+  await third.write.restore.deleteTopics(['orders'], signal)
+  const pod = help(third, all, 2, 2, minutes(1), third.store.list()[0])
+  await expect(pod.ended).rejects.toMatchObject({ code: 'not-seen', message: expect.stringContaining('for 5 min') })
+})

@@ -61,7 +61,7 @@ import {
   type LoadWorld,
   loadPlannedPartitions,
 } from '../restore/loader.ts'
-import { LoaderPodMonitor, WorkerShardMonitor } from './monitors.ts'
+import { LoaderPodMonitor, monitorWhile, WorkerShardMonitor } from './monitors.ts'
 
 export const readClusterId = async (
   { backup }: Pick<LoadWorld, 'backup'>,
@@ -206,28 +206,6 @@ const beginSharedLoad = async (coordinator: Coordinator, shardCount: number, sig
 /** The schemas are a shard of their own, so that only one process writes them. */
 const SCHEMAS_SHARD = 0
 
-/** Polls the workers' progress while the coordinator loads its own shard. A failed poll is retried. */
-const monitorWhile = async (
-  refresh: () => Promise<void>,
-  clock: WriteWorld['clock'],
-  work: () => Promise<void>,
-): Promise<void> => {
-  const finished = new AbortController()
-  const monitor = async (): Promise<void> => {
-    while (!finished.signal.aborted) {
-      try {
-        await clock.sleep(3 * LEASE_POLL_INTERVAL_MS, finished.signal)
-        await refresh()
-      } catch (error) {
-        if (!(error instanceof KdrError)) return
-      }
-    }
-  }
-  const monitoring = monitor()
-  await work().finally(() => finished.abort())
-  await monitoring
-}
-
 interface SupervisionContext {
   readonly world: WriteWorld
   readonly lease: LoadWriteLease
@@ -251,7 +229,7 @@ const loadAndSupervise = async (context: SupervisionContext, ownClaim: HeldResto
   const { world, lease, monitor, load, stopSignal } = context
   const { clock } = world
   const refresh = async () => monitor.update(await world.survey(['contents']), lease.load, clock.monotonic())
-  await monitorWhile(refresh, clock, () => load(1, ownClaim))
+  await monitorWhile(world, refresh, () => load(1, ownClaim))
   for (await refresh(); !monitor.allLoaded; await refresh()) {
     ownClaim.mayWrite()
     const stalled = monitor.findStalledShard(clock.monotonic())

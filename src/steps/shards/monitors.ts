@@ -1,14 +1,15 @@
 // How the processes of a sharded restore watch each other: step 8 of the protocol in coordinator.ts.
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { LEASE_POLL_INTERVAL_MS } from '../../backup/restore/shard-lease.ts'
 import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'
 import { sumBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
-import { raceAbort } from '../../ports/async.ts'
+import { raceAbort, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunLock } from '../../ports/run-store.ts'
-import type { ProgressUpdate } from '../../ports/world.ts'
+import type { ProgressUpdate, ReadWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
 import {
   countUnloadedRecords,
@@ -241,4 +242,24 @@ export const createCoordinatorCheck = (
         exit: 'locked',
       })
   }
+}
+
+/**
+ * Polls the workers' progress while the coordinator loads its own shard. A failed poll does not stop that load: kdr
+ * reports it and polls again.
+ */
+export const monitorWhile = async (
+  { clock, reportProgress }: Pick<ReadWorld, 'clock' | 'reportProgress'>,
+  refresh: () => Promise<void>,
+  work: () => Promise<void>,
+): Promise<void> => {
+  const finished = new AbortController()
+  const pause = () => clock.sleep(3 * LEASE_POLL_INTERVAL_MS, finished.signal).catch(() => 'finished')
+  const report = (error: unknown) => reportProgress({ detail: `cannot watch the other shards: ${errorMessage(error)}` })
+  const monitor = async (): Promise<void> => {
+    while ((await pause()) !== 'finished') await refresh().catch(report)
+  }
+  const monitoring = suppressUnhandledRejection(monitor())
+  await work().finally(() => finished.abort())
+  await monitoring
 }

@@ -1,6 +1,7 @@
 // A worker of a sharded restore (--shard 2/4, or a pod): steps 4 to 7 of the protocol in coordinator.ts.
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { LOAD_STALL_TIMEOUT_MS } from '../../backup/restore/sender.ts'
 import {
   acquireRestoreShard,
   isLoadEndedError,
@@ -20,7 +21,7 @@ import { KdrError, onCode, usageError } from '../../errors.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
-import type { Millis } from '../../units.ts'
+import { formatDuration, type Millis } from '../../units.ts'
 import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../restore/context.ts'
 import { assignPartitionsToShards, type LoadWorld, loadPlannedPartitions } from '../restore/loader.ts'
 import { compareBoundaryRecords, samplePartitionPlans } from '../restore/verify.ts'
@@ -63,7 +64,10 @@ interface PublishedLoad {
   readonly partitions: readonly PartitionRestorePlan[]
 }
 
-/** The topics of a restore that was given up long ago have their settings back, and applications may write to them. */
+/**
+ * The topics of a restore that was given up long ago have their settings back, and applications may write to them.
+ * Throws `not-seen`.
+ */
 const areTopicsInLoadMode = async (
   world: LoadWorld,
   partitions: readonly PartitionRestorePlan[],
@@ -77,9 +81,16 @@ const areTopicsInLoadMode = async (
   const settings = await poll(world.clock, readSettings, {
     until: (all) => !all.includes(null),
     every: LEASE_POLL_INTERVAL_MS,
+    timeout: LOAD_STALL_TIMEOUT_MS,
     signal,
     onWait,
   })
+  if (settings.includes(null))
+    throw new KdrError(`kdr could not read the settings of the topics for ${formatDuration(LOAD_STALL_TIMEOUT_MS)}`, {
+      code: 'not-seen',
+      exit: 'unknown',
+      hint: 'run kdr diagnose, check that the topics exist and that kdr may describe them, then run this command again',
+    })
   return settings.every((overrides) => overrides !== null && hasLoadModeConfigs(overrides))
 }
 

@@ -1,6 +1,6 @@
 // Pods that wait for the kdr that leads them: it is gone only if that was seen for 10 min.
 import { expect, it } from 'vitest'
-import { createCoordinatorCheck } from '../../../../src/steps/shards/monitors.ts'
+import { createCoordinatorCheck, monitorWhile } from '../../../../src/steps/shards/monitors.ts'
 import { minutes } from '../../../../src/units.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'
 
@@ -21,4 +21,19 @@ it('gives up when nobody has led for 10 min', async () => {
 it('goes on, and says why, while the lock does not answer', async () => {
   const said = await watched(() => new Promise(() => {}), minutes(30))
   expect(said[0]).toBe('kdr cannot see whether another kdr leads run r1: no answer within 10 s')
+})
+
+it('reports a failed look at the other shards, and looks again', async () => {
+  const { clock } = createSimulation({ seed: 1, mode: 'kraft' })
+  const said: string[] = []
+  let looks = 0
+  const refresh = async () => {
+    looks += 1
+    if (looks === 1) throw new TypeError('no such field')
+  }
+  await monitorWhile({ clock, reportProgress: ({ detail }) => void said.push(detail) }, refresh, () =>
+    clock.sleep(minutes(1)),
+  )
+  expect(said).toEqual(['cannot watch the other shards: no such field'])
+  expect(looks).toBeGreaterThan(1)
 })

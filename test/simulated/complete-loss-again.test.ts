@@ -166,6 +166,35 @@ describe('complete loss, records older than their topic keeps them', () => {
     expect(await retentionOf(loss.simulation)).toBe(WEEK)
   })
 
+  it('shows the command that sets the retention of the backup', async () => {
+    const { deps, events } = composeRebuild(await withOldRecords())
+    await startRun(deps)
+    const intent = events.find((event) => event.type === 'step.intent' && event.step === 'expire-old')
+    expect(JSON.stringify(intent)).toContain(`--add-config retention.ms=${WEEK} --delete-config retention.bytes`)
+  })
+
+  it('still asks if it cannot read the settings of the topic', async () => {
+    const { simulation, ...loss } = await withOldRecords()
+    const asked: string[] = []
+    const approver: Approver = {
+      ask: async ({ optional, text }) => {
+        if (optional === true) asked.push(...text)
+        return { approved: optional !== true, by: 'operator', answer: '' }
+      },
+    }
+    const { backup } = simulation.ports
+    const { topicOverrides } = backup
+    const { deps, events } = composeRebuild({ ...loss, simulation }, {}, { approver })
+    Object.assign(backup, {
+      topicOverrides: async (topics: readonly string[], signal: AbortSignal) => {
+        const step = events.flatMap((event) => (event.type === 'step.started' ? [event.step] : [])).at(-1)
+        return step === 'expire-old' ? new Map() : topicOverrides(topics, signal)
+      },
+    })
+    await startRun(deps)
+    expect(asked.join('\n')).toContain('orders: at least 320 records beyond its retention')
+  })
+
   it('keeps them if there is no terminal and no grant', async () => {
     const loss = await withOldRecords()
     const approver = createGrantApprover(

@@ -3,7 +3,7 @@
 // until an operator accepts the loss.
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { compact, pick, sumBy } from '../../collections.ts'
+import { pick, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -31,9 +31,11 @@ const UNLIMITED_RETENTION = { 'retention.ms': '-1', 'retention.bytes': '-1' }
 const hasUnlimitedRetention = (current: ReadonlyMap<string, string | null>): boolean =>
   Object.entries(UNLIMITED_RETENTION).every(([key, value]) => current.get(key) === value)
 
-const isRetentionSuspended = (now: Survey, topic: string): boolean => {
-  const current = findTopicOverrides(now, topic)
-  return current !== null && hasUnlimitedRetention(current)
+/** Also true if the settings could not be read: that is no proof that the topic has its retention again. */
+const mayHaveSuspendedRetention = ({ contents }: Survey, topic: string): boolean => {
+  if (!contents.known) return true
+  const overrides = contents.value.topics.get(topic)?.overrides
+  return overrides !== undefined && (!overrides.known || hasUnlimitedRetention(overrides.value))
 }
 
 const beyondRetentionCache = new WeakMap<RestorePlan, ReadonlySet<string>>()
@@ -240,26 +242,32 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
     }),
     resolve: async (world) => {
       const now = await world.survey()
-      const suspended = restore.plan.value().beyond.filter(({ topic }) => isRetentionSuspended(now, topic))
+      const suspended = restore.plan.value().beyond.filter(({ topic }) => mayHaveSuspendedRetention(now, topic))
       return suspended.length === 0
         ? { nothing: 'no record is beyond the retention of its topic' }
         : { target: { topics: suspended } }
     },
     preview: ({ topics }, commands) => {
       const names = topics.map(({ topic }) => topic)
-      const unset = { 'retention.ms': null, 'retention.bytes': null }
+      const formatCommand = (name: string): string => {
+        const changes = { 'retention.ms': null, 'retention.bytes': null, ...getBackupRetention(restore, name) }
+        return formatAlterConfigCommand(commands, { type: 'topic', name }, changes)
+      }
       return {
         sentence: `restore the retention of ${joinTruncated(names)} and let older records expire`,
         changes: ['if you decline, these topics keep every restored record'],
-        commands: names.slice(0, 5).map((name) => formatAlterConfigCommand(commands, { type: 'topic', name }, unset)),
+        commands: names.slice(0, 5).map(formatCommand),
       }
     },
     act: async (world, { topics }, signal) => {
       const now = await world.survey(['contents'])
-      const changes = topics.flatMap(({ topic }) =>
-        compact([computeRetentionChanges(restore, now, topic)]).map((each) => [topic, each] as const),
-      )
-      await alterTopicConfigs(world, new Map(changes), signal)
+      const changesByTopic = new Map<string, TopicConfigChanges>()
+      for (const { topic } of topics) {
+        const changes = computeRetentionChanges(restore, now, topic)
+        if (changes === null) throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
+        changesByTopic.set(topic, changes)
+      }
+      await alterTopicConfigs(world, changesByTopic, signal)
     },
     expect: (now, { topics }) =>
       withTopicOverrides(restore, now, { topics: topics.map(({ topic }) => topic) }, ({ target }, overrides) => {

@@ -1,6 +1,7 @@
 // A cluster without a platform in the configuration: brokers under systemd, a managed service, a jump host without a
 // kubeconfig. kdr can diagnose such a cluster and back it up, but it cannot start, stop or change its nodes.
 import { connect } from 'node:net'
+import { buildOnReadOptions } from '../../adapters/system/streams.ts'
 import { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
@@ -136,7 +137,7 @@ export const openNoPlatform = (cluster: string, bootstrap: readonly string[]): P
     archiveDataDirs: refuse,
     replicas: refuse,
     events: async () => [],
-    dial: (host, port) => connect({ host, port, noDelay: true }),
+    dial: (host, port, intake) => connect({ host, port, noDelay: true, ...buildOnReadOptions(intake) }),
     permissions: async () => [],
     close: async () => {},
     stop: refuse,

@@ -5,7 +5,9 @@ import { connect, isIP, type LookupFunction } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { V1Pod, V1Service } from '@kubernetes/client-node'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import type { ReceiveBuffer } from '../../../ports/platform.ts'
 import type { Millis } from '../../../units.ts'
+import { buildOnReadOptions } from '../../system/streams.ts'
 import type { KubeClient } from '../client.ts'
 import { nullIfNotFound } from '../objects.ts'
 import { isPodReady, readPod } from '../read/pods.ts'
@@ -95,8 +97,13 @@ export const withRetryWithoutClusterDomain =
       return otherDomain ? resolve(host.slice(0, -DEFAULT_CLUSTER_DOMAIN.length), options, done) : done(error, ...found)
     })
 
-const dialInCluster = (host: string, port: number): Duplex => {
-  const socket = connect({ host, port, lookup: withRetryWithoutClusterDomain(lookup as LookupFunction) })
+const dialInCluster = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
+  const socket = connect({
+    host,
+    port,
+    lookup: withRetryWithoutClusterDomain(lookup as LookupFunction),
+    ...buildOnReadOptions(intake),
+  })
   socket.setNoDelay(true)
   return socket
 }
@@ -107,7 +114,7 @@ const LOOKUP_TIMEOUT_MS: Millis = 15_000
 const NO_SUCH_NAME = 'no-such-name'
 
 interface KubeDialer {
-  dial(host: string, port: number): Duplex
+  dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
   /** Ends every tunnel. */
   close(): void
 }

@@ -19,6 +19,9 @@ export const topicGlobToRegExp = (glob: string): RegExp => {
   return new RegExp(`^${escaped.replaceAll('*', '.*').replaceAll('?', '.')}$`)
 }
 
+/** Kafka Streams deletes the records of such a topic soon after it has processed them. */
+export const isRepartitionTopic = (topic: string): boolean => topic.endsWith('-repartition')
+
 /** A complete name, without wildcards. */
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
 

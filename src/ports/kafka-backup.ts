@@ -83,7 +83,16 @@ export interface RawFetchOptions {
   readonly rack: string | null
   /** How long the broker may wait for records if it has none. Otherwise it answers almost at once. */
   readonly wait?: Millis
+  /** Read up to the high watermark, also the batches of open transactions. `aborted` is then empty. */
+  readonly uncommitted?: boolean
+  /** Do not try again if the leader cannot read this offset. */
+  readonly once?: boolean
 }
+
+/**
+ * The error of `fetchRaw` if the leader answers, but cannot read that offset: for example, a remote segment is gone.
+ */
+export const UNREADABLE_OFFSET_CODE = 'offset-unreadable'
 
 /** With the names of Kafka's own tools: `WRITE`, `ALTER_CONFIGS`. */
 export type AclOperations = ReadonlySet<string>

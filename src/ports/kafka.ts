@@ -111,6 +111,8 @@ export interface ProducerState {
   readonly producerId: bigint
   readonly producerEpoch: number
   readonly lastTimestamp: number
+  /** Of the coordinator that wrote its last marker in this partition; -1: it has none. Omitted if not known. */
+  readonly coordinatorEpoch?: number
   /** The offset where its open transaction begins in this partition; null: none is open. */
   readonly openSince: bigint | null
 }

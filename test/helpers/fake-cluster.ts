@@ -177,9 +177,9 @@ export class FakeCluster {
       if (partition.error !== null) return this.#answer(partition.error, partition, [])
       if (offset < partition.logStart || offset > partition.highWatermark)
         return this.#answer('OFFSET_OUT_OF_RANGE', null, [])
+      const end = options.uncommitted === true ? partition.highWatermark : partition.lastStable
       const found = partition.batches.filter(
-        (batch) =>
-          getEndOffset(batch) > offset && batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) < partition.lastStable,
+        (batch) => getEndOffset(batch) > offset && batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) < end,
       )
       const sent: Buffer[] = []
       for (let bytes = 0; sent.length < found.length; ) {
@@ -188,7 +188,8 @@ export class FakeCluster {
         bytes += next.length
         sent.push(next)
       }
-      return this.#answer(null, partition, sent)
+      const answer = this.#answer(null, partition, sent)
+      return options.uncommitted === true ? { ...answer, aborted: [] } : answer
     },
   }
 

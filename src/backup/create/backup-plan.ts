@@ -1,12 +1,16 @@
-// Plans a backup before kdr reads a record: its topics and metadata, the groups, how far to read each partition, and the
-// chain to continue. Each part that kdr cannot read makes the backup incomplete, with a reason.
+// Plans a backup before kdr reads a record: its topics and metadata, the groups, how far to read each partition, and
+// the chain to continue. Each part that kdr cannot read makes the backup incomplete, with a reason.
+import { omitUndefined } from '../../collections.ts'
+import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { GroupOffsets, TopicListing } from '../../ports/kafka-backup.ts'
+import { poll } from '../../ports/retry.ts'
 import { formatInstant, seconds } from '../../units.ts'
 import {
-  ARCHIVE_FORMAT,
   type ArchiveManifest,
   type BackupMetadata,
   type BlockingTransaction,
+  chooseArchiveFormat,
+  type InconsistentApplication,
 } from '../format/manifest.ts'
 import { listStoredNames } from '../small-objects.ts'
 import {
@@ -16,8 +20,8 @@ import {
   selectTopicsToBackUp,
 } from '../topic-selection.ts'
 import { captureClusterMetadata } from './cluster-metadata.ts'
-import { readGroupsForBackup } from './consumer-groups.ts'
-import { findBlockingTransactions, formatHangingReason, planPartitionReads } from './end-offsets.ts'
+import { formatHangingReason } from './end-offsets.ts'
+import { type BackupCut, findBackupCut, lacksTransactions, TRANSACTION_STATE_TOPIC } from './find-cut.ts'
 import { type BackupTypeChoice, chooseBackupType } from './incremental.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
 
@@ -31,49 +35,71 @@ export interface BackupPlan {
   readonly groups: readonly GroupOffsets[]
   readonly chosen: BackupTypeChoice
   readonly open: readonly BlockingTransaction[]
+  /** When kdr had found the cut; missing in the plan of an older kdr for its shards. */
+  readonly cutTime?: string
+  readonly inconsistent: readonly InconsistentApplication[]
   /** The reasons so far; more may come while kdr reads. */
   readonly incomplete: string[]
 }
 
-/**
- * The order matters: first the groups, then the end of each partition, so that every committed offset lies within the
- * backup.
- */
+/** Topics with partitions that kdr has not watched, although a transaction of the cut may have written to them. */
+const findNewTopics = async (
+  { topics: globs }: CreateBackupOptions,
+  { backup }: CreateBackupPorts,
+  { cluster, cut }: { readonly cluster: TopicListing; readonly cut: BackupCut },
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  if (lacksTransactions(cluster))
+    return (await backup.topics([TRANSACTION_STATE_TOPIC], signal)).topics.map(({ name }) => name)
+  if (!cut.transactional) return []
+  const before = new Map(cluster.topics.map(({ name, partitions }) => [name, partitions.length]))
+  return (await backup.topics(null, signal)).topics
+    .filter(({ name, partitions }) => partitions.length > (before.get(name) ?? 0))
+    .map(({ name }) => name)
+    .filter((name) => name === OFFSETS_TOPIC || isSelectedForBackup(name, globs))
+}
+
+const MAX_PLAN_ATTEMPTS = 3
+
+const inspectCluster = async (options: CreateBackupOptions, ports: CreateBackupPorts, signal: AbortSignal) => {
+  const incomplete: string[] = []
+  const cluster = await ports.backup.topics(null, signal)
+  const { kept, leftOut } = selectTopicsToBackUp(cluster.topics, options.topics, options.schemasTopic)
+  const named = options.topics.length > 0 && options.topics.every(isLiteralTopicName)
+  if (!cluster.complete.known && !named) incomplete.push(`kdr may not see all topics: ${cluster.complete.why}`)
+  for (const { topic, error } of cluster.missing)
+    if (isSelectedForBackup(topic, options.topics)) incomplete.push(`kdr could not describe ${topic}: ${error}`)
+  const metadata = await captureClusterMetadata(ports, kept, incomplete, signal)
+  const cut = await findBackupCut(ports, { cluster, kept }, incomplete, signal)
+  const cutTime = formatInstant(ports.clock.now())
+  const added = await findNewTopics(options, ports, { cluster, cut }, signal)
+  return { cluster, topics: kept.map(({ name }) => name), leftOut, metadata, cut, cutTime, added, incomplete }
+}
+
 export const planBackup = async (
   options: CreateBackupOptions,
   ports: CreateBackupPorts,
   signal: AbortSignal,
 ): Promise<BackupPlan> => {
-  const incomplete: string[] = []
-  const cluster = await ports.backup.topics(null, signal)
-  const selection = selectTopicsToBackUp(cluster.topics, options.topics, options.schemasTopic)
-  const named = options.topics.length > 0 && options.topics.every(isLiteralTopicName)
-  if (!cluster.complete.known && !named) incomplete.push(`kdr may not see all topics: ${cluster.complete.why}`)
-  for (const { topic, error } of cluster.missing)
-    if (isSelectedForBackup(topic, options.topics)) incomplete.push(`kdr could not describe ${topic}: ${error}`)
-  const groups = await readGroupsForBackup(ports, incomplete, signal)
-  const metadata = await captureClusterMetadata(ports, selection.kept, incomplete, signal)
-  const plans = await planPartitionReads(ports, selection.kept, signal)
-  const chosen = await chooseBackupType(
-    options,
-    ports,
-    { clusterId: cluster.clusterId, topics: cluster.topics, plans },
+  const { cluster, cut, added, ...seen } = await poll(ports.clock, () => inspectCluster(options, ports, signal), {
+    until: (one) => one.added.length === 0,
+    every: 0,
+    attempts: MAX_PLAN_ATTEMPTS,
     signal,
-  )
-  const open = await findBlockingTransactions(ports, chosen.plans, signal)
-  for (const transaction of open) if (transaction.hanging) incomplete.push(formatHangingReason(transaction))
-  const { clusterId, brokers } = cluster
-  return {
-    clusterId,
-    brokers,
-    topics: selection.kept.map(({ name }) => name),
-    leftOut: selection.leftOut,
-    metadata,
-    groups,
-    chosen,
-    open,
-    incomplete,
-  }
+  })
+  const { clusterId, brokers, topics } = cluster
+  const { plans, groups, open } = cut
+  const chosen = await chooseBackupType(options, ports, { clusterId, topics, plans }, signal)
+  for (const transaction of open) if (transaction.hanging) seen.incomplete.push(formatHangingReason(transaction))
+  const inconsistent = [
+    ...cut.inconsistent,
+    ...added.map((topic) => ({
+      what: `topic ${topic}`,
+      why: 'it got new partitions while transactions were under way, so the backup may have half a transaction',
+      topics: seen.topics,
+    })),
+  ]
+  return { ...seen, clusterId, brokers, groups, chosen, open, inconsistent }
 }
 
 /** `full_backup_20261123_031500`, from the current second; a later second if that name exists. */
@@ -96,6 +122,13 @@ export const buildProvisionalManifest = (
   plan: BackupPlan,
 ): ArchiveManifest => {
   const { topics, chosen, groups, open } = plan
+  const overlaps = chosen.plans.flatMap(({ topic, partition, end, tail }) =>
+    tail === null ? [] : [{ topic, partition, from: String(end) }],
+  )
+  const version2 = omitUndefined({
+    overlaps: overlaps.length === 0 ? undefined : overlaps,
+    inconsistent: plan.inconsistent.length === 0 ? undefined : plan.inconsistent,
+  })
   const kept = new Set(topics)
   const groupNames = groups
     .filter(({ offsets }) => offsets.some(({ topic }) => kept.has(topic)))
@@ -110,7 +143,7 @@ export const buildProvisionalManifest = (
     consumer_groups_count: groupNames.length,
     consumer_groups: groupNames,
     backup_size_bytes: 0,
-    format: ARCHIVE_FORMAT,
+    format: chooseArchiveFormat(version2),
     name,
     status: 'in-progress',
     incomplete: [],
@@ -123,6 +156,7 @@ export const buildProvisionalManifest = (
     compression: options.compression,
     left_out: plan.leftOut,
     open_transactions: open,
+    ...version2,
     partitions: [],
     entries: [],
   }

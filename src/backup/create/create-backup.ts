@@ -1,19 +1,22 @@
-// Makes a backup. The order matters: first the consumer groups, then the end offset of each partition, then the
+// Makes a backup. The order matters: first the cut, with the groups and the end offset of each partition, then the
 // records, and the manifest last. An interrupted backup leaves nothing that could pass for a backup.
-import { sumBy } from '../../collections.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
-import { formatInstant, type Instant, plural } from '../../units.ts'
+import { retry } from '../../ports/retry.ts'
+import { formatInstant, type Instant, type Millis, minutes, plural } from '../../units.ts'
 import { requireCompressionSupport } from '../format/compression.ts'
-import { buildMetadataEntries, METADATA_ENTRY_PATHS } from '../format/layout.ts'
+import { buildMetadataEntries, CUT_ENTRY_PATH, METADATA_ENTRY_PATHS } from '../format/layout.ts'
 import {
   type ArchiveManifest,
   type BackupManifest,
-  type BackupMetadata,
+  chooseArchiveFormat,
+  createNextStartFinder,
   formatOffsetGap,
   getBackupStatus,
+  type InconsistentApplication,
   isGapBackupFault,
   type PartitionBackup,
 } from '../format/manifest.ts'
@@ -44,7 +47,9 @@ import { readRecordsIntoArchive } from './read-records.ts'
 // backup after all. The temporary files of an unfinished one are deleted. The caller must hold the lock of the store,
 // so no other backup is running.
 
-/** The names of a backup's files (`chooseBackupName`). A merge may be running: it cleans up after killed ones itself. */
+/**
+ * The names of a backup's files (`chooseBackupName`). A merge may be running: it cleans up after killed ones itself.
+ */
 const BACKUP_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
 
 /** The same names without those of sharded backups that are in progress. */
@@ -112,28 +117,45 @@ export const cleanUpKilledBackups = async (
   await tryCleanup(() => relistCompleteArchives(store, ours, tryCleanup, signal))
 }
 
-/** `reasons`: why the backup is incomplete, apart from its gaps. */
+/** What kdr has found while it read the records. */
+export interface RecordReadFindings {
+  /** Why the backup is incomplete, apart from its gaps. */
+  readonly incomplete: readonly string[]
+  readonly inconsistent: readonly InconsistentApplication[]
+}
+
+const addInconsistent = (manifest: ArchiveManifest, found: readonly InconsistentApplication[]): ArchiveManifest => {
+  if (found.length === 0) return manifest
+  const byName = groupBy([...(manifest.inconsistent ?? []), ...found], ({ what }) => what)
+  const inconsistent = [...byName.values()].map((same) => ({
+    ...(same[0] as InconsistentApplication),
+    topics: unique(same.flatMap(({ topics }) => topics)),
+  }))
+  return { ...manifest, inconsistent, format: chooseArchiveFormat({ inconsistent }) }
+}
+
 export const buildFinalManifest = (
   provisional: ArchiveManifest,
-  reasons: readonly string[],
+  { incomplete: reasons, inconsistent }: RecordReadFindings,
   partitions: readonly PartitionBackup[],
   now: Instant,
 ): ArchiveManifest => {
   const incomplete = [...reasons]
   const ends = new Map(provisional.open_transactions.map((one) => [formatPartition(one), 0n]))
+  const findNextStart = createNextStartFinder(provisional)
   let bytes = 0
   for (const one of partitions) {
     const faults = one.gaps.filter(isGapBackupFault)
     if (faults.length > 0) incomplete.push(`${formatPartition(one)}: ${faults.map(formatOffsetGap).join('; ')}`)
-    if (ends.has(formatPartition(one))) ends.set(formatPartition(one), BigInt(one.end))
+    if (ends.has(formatPartition(one))) ends.set(formatPartition(one), BigInt(findNextStart(one)))
     bytes += one.bytes
   }
   return {
-    ...provisional,
+    ...addInconsistent(provisional, inconsistent),
     status: incomplete.length === 0 ? 'complete' : 'incomplete',
     incomplete,
     finished_at: formatInstant(now),
-    // A transaction that ended meanwhile may be in the backup: kdr reads on in a compacted log.
+    // A transaction that ended meanwhile may be in the backup.
     open_transactions: provisional.open_transactions.filter(
       (one) => BigInt(one.from) >= (ends.get(formatPartition(one)) ?? 0n),
     ),
@@ -162,14 +184,16 @@ export const buildBackupResult = (
   chain: manifest.chain,
   parent: manifest.chain.parent?.name ?? null,
   openTransactions: manifest.open_transactions,
+  inconsistent: manifest.inconsistent ?? [],
   leftOut: manifest.left_out,
 })
 
 /** The groups come last, and by themselves. */
 export const writeMetadataEntries = async (
   writer: ArchiveWriter,
-  metadata: Omit<BackupMetadata, 'groups'>,
+  { metadata, cutTime }: Pick<BackupPlan, 'metadata' | 'cutTime'>,
 ): Promise<void> => {
+  if (cutTime !== undefined) await writer.add(CUT_ENTRY_PATH, Buffer.from(`${JSON.stringify({ time: cutTime })}\n`))
   for (const { path, content } of buildMetadataEntries(metadata)) await writer.add(path, content)
 }
 
@@ -207,25 +231,62 @@ export const prepareBackup = async (context: BackupContext, supervisor?: BackupS
   return { name, plan, provisional: buildProvisionalManifest(name, options, startedAt, plan) }
 }
 
+/** A new cut soon repairs one that Kafka's deletions have broken. After this time, starting again costs too much. */
+const RESTART_WINDOW_MS = minutes(1)
+const MAX_BACKUP_ATTEMPTS = 5
+
+class CutLostError extends Error {}
+
 const writeBackup = async (
   context: BackupContext,
   { name, plan, provisional }: PreparedBackup,
   writer: ArchiveWriter,
-  supervisor: BackupSupervisor | undefined,
+  { supervisor, restartUntil }: { readonly supervisor: BackupSupervisor | undefined; readonly restartUntil: Millis },
 ): Promise<CreateBackupResult> => {
   const { topics, groups, metadata, incomplete, chosen } = plan
+  const { clock } = context.ports
+  const inconsistent: InconsistentApplication[] = []
+  const onCutLost = (application: InconsistentApplication): void => {
+    if (clock.monotonic() < restartUntil) throw new CutLostError(`${application.what}: ${application.why}`)
+    inconsistent.push(application)
+  }
   const counters = createPositionCounters(groups, chosen.plans)
   checkNewMetadata(name, metadata, buildGroupBackups(groups, counters))
-  await writeMetadataEntries(writer, metadata)
+  await writeMetadataEntries(writer, plan)
   const partitions = await readRecordsIntoArchive(
     context,
-    { topics, plans: chosen.plans, counters, incomplete },
+    { topics, plans: chosen.plans, counters, incomplete, onCutLost },
     writer,
   )
   await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
-  const manifest = buildFinalManifest(provisional, incomplete, partitions, context.ports.clock.now())
+  const manifest = buildFinalManifest(provisional, { incomplete, inconsistent }, partitions, clock.now())
   supervisor?.approveManifest(manifest)
   return buildBackupResult(manifest, await writer.finish(manifest), chosen.forcedFull)
+}
+
+const attemptBackup = async (
+  context: BackupContext,
+  supervisor: BackupSupervisor | undefined,
+  attempt: number,
+): Promise<CreateBackupResult> => {
+  const { options, ports, report, signal } = context
+  const { store, clock } = ports
+  const prepared = await prepareBackup(context, supervisor)
+  const { name, provisional } = prepared
+  const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption }, signal)
+  const restartUntil = attempt < MAX_BACKUP_ATTEMPTS ? clock.monotonic() + RESTART_WINDOW_MS : 0
+  try {
+    return await writeBackup(context, prepared, writer, { supervisor, restartUntil })
+  } catch (error) {
+    const outcome = await writer.abandon(error).then(
+      () => `and deleted its files from ${store.location}`,
+      (failed: unknown) =>
+        `but could not delete its files from ${store.location}: ${errorMessage(failed)}; delete them by hand`,
+    )
+    const restart = error instanceof CutLostError ? `; it starts again, because of ${error.message}` : ''
+    report({ type: 'note', text: `kdr stopped ${name} ${outcome}${restart}` })
+    throw error
+  }
 }
 
 /**
@@ -242,21 +303,7 @@ export const createBackup = (
 ) => {
   const { store } = ports
   const context = { options, ports, report, signal: createSharedSignal(signal) }
-  const create = async () => {
-    const prepared = await prepareBackup(context, supervisor)
-    const { name, provisional } = prepared
-    const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption }, context.signal)
-    try {
-      return await writeBackup(context, prepared, writer, supervisor)
-    } catch (error) {
-      const outcome = await writer.abandon(error).then(
-        () => `and deleted its files from ${store.location}`,
-        (failed: unknown) =>
-          `but could not delete its files from ${store.location}: ${errorMessage(failed)}; delete them by hand`,
-      )
-      report({ type: 'note', text: `kdr stopped ${name} ${outcome}` })
-      throw error
-    }
-  }
+  const schedule = { when: (error: unknown) => error instanceof CutLostError, every: 0, signal: context.signal }
+  const create = () => retry(ports.clock, (attempt) => attemptBackup(context, supervisor, attempt), schedule)
   return supervisor === undefined ? withStoreLock(store, { holder: options.holder }, context.signal, create) : create()
 }

@@ -1,6 +1,6 @@
-// Plans how far to read each partition: to its last stable offset at the beginning of the backup. So producers that
-// write meanwhile cannot delay the backup, and no half transaction gets into it. Also finds the open transactions that
-// hold this offset back.
+// Plans how far to read each partition: to its last stable offset at the beginning of the backup, so that producers
+// cannot delay the backup. Also finds the open transactions that hold this offset back. Where transactions are under
+// way, find-cut.ts moves these ends.
 import { inChunks } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, unknown } from '../../model/known.ts'
@@ -33,6 +33,13 @@ import {
 import { maxOffset } from '../offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
 
+/** Records of the cut that lie behind a transaction which is not in it. */
+export interface PartitionTail {
+  readonly end: bigint
+  /** The batches of these producers between these offsets are aborted, still open, or committed after the cut. */
+  readonly leftOut: readonly { readonly producerId: bigint; readonly from: bigint; readonly to: bigint }[]
+}
+
 export interface PartitionReadPlan extends TopicPartition {
   readonly topicId: string | null
   readonly leaderEpoch: number
@@ -44,6 +51,9 @@ export interface PartitionReadPlan extends TopicPartition {
   readonly since: Instant | null
   /** Why kdr can read nothing of the partition; start and end are then the same. */
   readonly problem: string | null
+  readonly tail: PartitionTail | null
+  /** An application with state that has not processed the records from this offset on. */
+  readonly neededBy: { readonly group: string; readonly from: bigint } | null
 }
 
 export const createReadPlanRows = (): PackedRows<PartitionReadPlan> =>
@@ -58,6 +68,8 @@ export const createReadPlanRows = (): PackedRows<PartitionReadPlan> =>
     highWatermark: bigintColumn,
     since: nullableNumberColumn,
     problem: createSparseColumn<string | null>(null),
+    tail: createSparseColumn<PartitionReadPlan['tail']>(null),
+    neededBy: createSparseColumn<PartitionReadPlan['neededBy']>(null),
   })
 
 type EndOffsetPorts = Pick<CreateBackupPorts, 'kafka' | 'clock'>
@@ -120,7 +132,7 @@ const buildReadPlan = (
   start = NO_ANSWER,
 ): PartitionReadPlan => {
   const end = stable?.offset ?? NO_ANSWER
-  const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null }
+  const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null, tail: null, neededBy: null }
   if (!end.known || !watermark.known || !start.known) {
     const why = [end, watermark, start].find((one) => !one.known)
     return {
@@ -236,11 +248,7 @@ const listOpenProducers = (
   return producers.value.filter(({ openSince }) => openSince !== null && openSince < plan.highWatermark)
 }
 
-/**
- * The open transactions that keep records out. Empty if they have all ended meanwhile; the records after them were
- * still not stable when the backup began.
- */
-export const findBlockingTransactions = async (
+const describeOpenTransactions = async (
   { kafka, clock }: EndOffsetPorts,
   plans: readonly PartitionReadPlan[],
   signal: AbortSignal,
@@ -264,6 +272,19 @@ export const findBlockingTransactions = async (
       ? []
       : listOpenProducers(answer, plan).map((producer) => toOpenTransaction(plan, producer, transactions, clock.now()))
   })
+}
+
+/**
+ * The open transactions that keep records out. Empty if they have all ended meanwhile. A transaction that ends between
+ * two requests seems to hang, so kdr looks twice.
+ */
+export const findBlockingTransactions = async (
+  ports: EndOffsetPorts,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+): Promise<readonly BlockingTransaction[]> => {
+  const open = await describeOpenTransactions(ports, plans, signal)
+  return open.some(({ hanging }) => hanging) ? describeOpenTransactions(ports, plans, signal) : open
 }
 
 /** Why a hanging transaction makes the backup incomplete. */

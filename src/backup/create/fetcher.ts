@@ -1,16 +1,16 @@
 // Fetches from one partition, within the memory limit and the rate limit that all partitions share. The next fetch runs
 // while kdr processes the last one. Retries for a while if the partition has no leader.
 import { inChunks } from '../../collections.ts'
-import { onKdrError } from '../../errors.ts'
+import { errorMessage, onKdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader, RawFetchResult } from '../../ports/kafka-backup.ts'
-import { poll, retry } from '../../ports/retry.ts'
+import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import { KIB, type Millis } from '../../units.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
-import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
+import { type BackupEventListener, type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 import type { FetchMemoryHold } from './segments.ts'
 
 // A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may
@@ -183,6 +183,7 @@ interface FetchPosition {
   readonly offset: bigint
   readonly wait?: Millis
   readonly rack?: null
+  readonly uncommitted?: true
 }
 
 export interface FetchedBatches extends FetchMemoryHold {
@@ -195,8 +196,12 @@ export interface FetchContext {
   readonly throttle: FetchRateLimiter
   readonly memory: FetchMemoryLimiter
   readonly sizeEstimator: FetchSizeEstimator
-  /** Shared by all partitions, so that a broker that stays down does not delay thousands of them one by one. */
-  readonly retryBudget: { left: Millis }
+  /**
+   * The time for retries. All partitions share it, so that a broker that stays down does not delay thousands of them
+   * one by one. `spentUntil`: time before it is counted, so partitions that wait together spend it once.
+   */
+  readonly retryBudget: { left: Millis; spentUntil?: Millis }
+  readonly report: BackupEventListener
   readonly rack: string | null
 }
 
@@ -239,16 +244,21 @@ const estimateFetchBytes = ({ sizeEstimator, throttle }: FetchContext, { at }: F
  * memory.
  */
 const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> => {
-  const { clock, memory, retryBudget } = context
+  const { clock, memory, retryBudget, report } = context
   const fetch = async (): Promise<FetchedBatches> => {
     const bytes = estimateFetchBytes(context, from)
     await memory.acquire(bytes, signal)
     return fetchOnce(context, from, bytes, signal)
   }
-  const when = onKdrError(signal, ({ code }) => code !== CORRUPT_BATCH_CODE && retryBudget.left > 0)
-  const onWait = (): void => {
-    retryBudget.left -= RETRY_DELAY_MS
-  }
+  const began = clock.monotonic()
+  const when = onKdrError(signal, ({ code }) => {
+    retryBudget.left -= clock.monotonic() - Math.max(began, retryBudget.spentUntil ?? began)
+    retryBudget.spentUntil = clock.monotonic()
+    return code !== CORRUPT_BATCH_CODE && retryBudget.left > 0
+  })
+  const onWait = firstTimeOnly((error: unknown) =>
+    report({ type: 'note', text: `kdr cannot read offset ${from.offset} and tries again: ${errorMessage(error)}` }),
+  )
   return retry(clock, fetch, { when, every: RETRY_DELAY_MS, signal, onWait })
 }
 

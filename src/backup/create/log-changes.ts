@@ -5,7 +5,12 @@ import { type Known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { poll } from '../../ports/retry.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { GAP_REASON_DELETED, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import {
+  GAP_REASON_DELETED,
+  type InconsistentApplication,
+  type OffsetGap,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import type { PartitionBackupRows } from '../format/packed-rows.ts'
 import type { GroupPositionCounters } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
@@ -124,6 +129,8 @@ export interface RecordReadJob {
   readonly counters: GroupPositionCounters
   /** Gets the reasons why the backup is incomplete, apart from its gaps. */
   readonly incomplete: string[]
+  /** Called if Kafka has deleted records that the cut needs. It may throw, to stop the backup. */
+  readonly onCutLost: (application: InconsistentApplication) => void
 }
 
 /** The current ids of topics that exist or may exist; null for an unknown id. */

@@ -11,6 +11,7 @@ import type {
   BackupChainLink,
   BackupStatus,
   BlockingTransaction,
+  InconsistentApplication,
   OffsetGap,
 } from '../format/manifest.ts'
 import type { CatalogCache } from '../read/catalog.ts'
@@ -102,5 +103,7 @@ export interface CreateBackupResult {
   readonly chain: BackupChainLink
   readonly parent: string | null
   readonly openTransactions: readonly BlockingTransaction[]
+  /** Applications for which kdr could not prove the cut; missing in the document of an older kdr in a pod. */
+  readonly inconsistent?: readonly InconsistentApplication[]
   readonly leftOut: ArchiveManifest['left_out']
 }

@@ -60,7 +60,7 @@ export class PartitionBackupState {
     return this.#gaps.at(-1)?.to === String(this.end)
   }
 
-  /** Moves the end: compaction may have replaced records before it by newer ones. */
+  /** Moves the end: to read the tail, or because compaction may have replaced records by newer ones. */
   extendEnd(end: bigint, leaderEpoch: number | null): void {
     this.#context.progress.addToTotal(end - this.end)
     this.end = end

@@ -35,6 +35,9 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   schemas: 'metadata/schemas.json',
 }
 
+/** When kdr had found the consistent cut. Archives of an older kdr lack this entry: it made no such cut. */
+export const CUT_ENTRY_PATH = 'metadata/cut.json'
+
 /** The archive's own identity, encrypted with a passphrase. */
 export const IDENTITY_ENTRY_PATH = 'metadata/identity.age'
 

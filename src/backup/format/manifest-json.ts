@@ -74,6 +74,12 @@ const chainLinkSchema = v.strictObject({
   parent: v.nullable(v.strictObject({ name: backupNameSchema, sha256: sha256Schema })),
 })
 
+export const inconsistentApplicationSchema = v.strictObject({
+  what: v.string(),
+  why: v.string(),
+  topics: v.array(v.string()),
+})
+
 /** The manifest without its partitions and entries, which are checked one by one. */
 export const archiveManifestSchema = v.strictObject({
   backup_date: dateSchema,
@@ -115,7 +121,7 @@ export const archiveManifestSchema = v.strictObject({
   overlaps: v.exactOptional(
     v.array(v.strictObject({ topic: topicNameSchema, partition: countSchema, from: offsetSchema })),
   ),
-  inconsistent: v.exactOptional(v.array(v.strictObject({ what: v.string(), why: v.string() }))),
+  inconsistent: v.exactOptional(v.array(inconsistentApplicationSchema)),
   partitions: v.array(v.unknown()),
   entries: v.array(v.unknown()),
 })

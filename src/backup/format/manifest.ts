@@ -44,7 +44,9 @@ export const isExpiredGap = ({ why }: Pick<OffsetGap, 'why'>): boolean => why.in
 export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean =>
   !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
 
-/** The beginning of the reason for a partition that did not answer. The next backup starts where this one should have. */
+/**
+ * The beginning of the reason for a partition that did not answer. The next backup starts where this one should have.
+ */
 export const GAP_REASON_UNREAD = 'kdr could not read its offsets'
 
 export const isUnreadGap = ({ from, to, why }: OffsetGap): boolean => from === to && why.startsWith(GAP_REASON_UNREAD)
@@ -194,6 +196,8 @@ export interface InconsistentApplication {
   /** `group billing`, `transactional id teller-1`, `topic orders` */
   readonly what: string
   readonly why: string
+  /** The topics that it reads or writes, as far as kdr has seen them. */
+  readonly topics: readonly string[]
 }
 
 /** A topic that begins again in this archive. The records that earlier archives have under its name do not count. */

@@ -10,7 +10,7 @@ import { readRecordsIntoArchive } from '../create/read-records.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { badKeyError } from '../format/encryption.ts'
 import { toPartFileName } from '../format/layout.ts'
-import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
+import type { ArchiveManifest, ArchivePartFile, InconsistentApplication } from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { hasObject } from '../small-objects.ts'
 import { readChecksummedLines, unreadableShardFileError, writeChecksummedLines } from '../write/marker-files.ts'
@@ -23,6 +23,8 @@ export interface BackupShardResult {
   readonly schema: 'kdr/shard/1'
   readonly parts: readonly ArchivePartFile[]
   readonly incomplete: readonly string[]
+  /** Missing in the files of an older kdr. */
+  readonly inconsistent?: readonly InconsistentApplication[]
   readonly partitions: number
   readonly records: number
   readonly bytes: number
@@ -103,6 +105,7 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
   try {
     const counters = createShardPositionCounters(committed, plans)
     const incomplete: string[] = []
+    const inconsistent: InconsistentApplication[] = []
     const reading = {
       ...options,
       rack: options.rack ?? head.rack ?? null,
@@ -113,7 +116,7 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
     const topics = head.topics.filter((topic) => own.has(topic))
     const rows = await readRecordsIntoArchive(
       { ...context, options: reading },
-      { topics, plans, counters, incomplete },
+      { topics, plans, counters, incomplete, onCutLost: (application) => inconsistent.push(application) },
       writer,
     )
     const written = await writer.finishParts()
@@ -125,6 +128,7 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
       schema: 'kdr/shard/1',
       parts: written.parts,
       incomplete,
+      inconsistent,
       partitions: rows.length,
       records,
       bytes,

@@ -20,7 +20,7 @@ import {
   formatArchiveProblem,
 } from '../format/errors.ts'
 import { METADATA_ENTRY_PATHS, toPartFileName } from '../format/layout.ts'
-import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
+import type { ArchiveManifest, ArchivePartFile, InconsistentApplication } from '../format/manifest.ts'
 import { ArchiveManifestParser } from '../format/manifest-json.ts'
 import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
@@ -88,6 +88,7 @@ const readShardManifest = async (
 class CollectedShards {
   readonly parts: ArchivePartFile[] = []
   readonly incomplete: string[] = []
+  readonly inconsistent: InconsistentApplication[] = []
   readonly entries = createEntryRows()
   readonly partitions = new PartitionBackupRows()
   readonly positions = new Map<string, ShardPositionRow['indexes']>()
@@ -134,6 +135,7 @@ class CollectedShards {
     this.checksummed &&= checksummed
     this.parts.push(...done.parts)
     this.incomplete.push(...done.incomplete)
+    this.inconsistent.push(...(done.inconsistent ?? []))
     const { partitions, entries, ...manifest } = await readShardManifest(store, rowsFile, done, signal)
     if (!isSameJson({ ...manifest, partitions: [], entries: [] }, this.plan.provisional))
       throw damagedShardsError(this.name, `${rowsFile} and ${toShardedPlanName(this.name)} describe different backups`)
@@ -305,7 +307,13 @@ const writeLastPart = async (
   })
   const counters = new Map([...collected.positions].map(([key, indexes]) => [key, counterOf(new Map(indexes))]))
   checkNewMetadata(name, seen.metadata, buildGroupBackups(groups, counters))
-  const manifest = buildFinalManifest(provisional, incomplete, collected.partitions.list(), clock.now())
+  const { inconsistent } = collected
+  const manifest = buildFinalManifest(
+    provisional,
+    { incomplete, inconsistent },
+    collected.partitions.list(),
+    clock.now(),
+  )
   throwOnProblem(name, findMetadataProblems(manifest, { ...seen.metadata, groups: [] }))
   const parts = { first: plan.parts + 1, count: null }
   // Removes what a killed seal left.
@@ -313,7 +321,7 @@ const writeLastPart = async (
   const before = { parts: collected.parts, entries: collected.entries.list() }
   const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption, parts, before }, signal)
   try {
-    await writeMetadataEntries(writer, seen.metadata)
+    await writeMetadataEntries(writer, seen)
     await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
     const publish = async (text: string): Promise<void> => {
       throwOnProblem(

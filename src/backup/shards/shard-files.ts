@@ -7,7 +7,8 @@ import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts
 import { days, hours, type Instant, type Millis } from '../../units.ts'
 import type { BackupEventListener, CreateBackupPorts } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
-import { archiveManifestSchema } from '../format/manifest-json.ts'
+import { rfc3339TimeSchema } from '../format/json.ts'
+import { archiveManifestSchema, inconsistentApplicationSchema } from '../format/manifest-json.ts'
 import { hasObject, listStoredNames, listStoredObjects, putSmallObject, removeIfPermitted } from '../small-objects.ts'
 import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
 import { withStoreLock } from '../write/store-lock.ts'
@@ -62,6 +63,7 @@ export const shardedBackupPlanSchema = {
       leftOut: v.array(v.object({ topic: v.string(), why: v.string() })),
       metadata: v.looseObject({ topics: v.array(v.looseObject({ name: v.string(), partitions: countSchema })) }),
       incomplete: stringsSchema,
+      cutTime: v.exactOptional(rfc3339TimeSchema),
       chosen: v.looseObject({ forcedFull: v.nullable(v.string()) }),
     }),
     parts: positiveSchema,
@@ -105,6 +107,13 @@ export const backupShardPlanSchema = {
       highWatermark: offsetSchema,
       since: v.nullable(v.number()),
       problem: v.nullable(v.string()),
+      tail: v.nullish(
+        v.object({
+          end: offsetSchema,
+          leftOut: v.array(v.object({ producerId: offsetSchema, from: offsetSchema, to: offsetSchema })),
+        }),
+      ),
+      neededBy: v.nullish(v.object({ group: v.string(), from: offsetSchema })),
     }),
     committed: v.array(offsetSchema),
   }),
@@ -116,6 +125,7 @@ export const backupShardResultSchema = {
     schema: buildVersionSchema('kdr/shard/1'),
     parts: v.array(v.object({ name: v.string(), bytes: countSchema })),
     incomplete: stringsSchema,
+    inconsistent: v.exactOptional(v.array(inconsistentApplicationSchema)),
     partitions: countSchema,
     records: countSchema,
     bytes: countSchema,

@@ -11,7 +11,7 @@ interface AbortedRange {
 
 const ABORT_MARKER_TYPE = 0
 
-const isAbortMarker = (marker: BatchView): boolean => {
+export const isAbortMarker = (marker: BatchView): boolean => {
   const key = decodeRecords(marker)[0]?.key
   return key != null && key.length >= 4 && key.readInt16BE(2) === ABORT_MARKER_TYPE
 }

@@ -140,14 +140,14 @@ public class Corpus {
     }
   }
 
-  /** Nothing after the open one can be read committed, whoever wrote it. */
+  /** A backup must not have the records of an open transaction. */
   static void leaveOpen() {
+    try (var plain = producer("none", null)) { for (int n = 0; n < 7; n++) send(plain, "open", 0, "a" + n, "plain " + n, null); }
     var producer = producer("none", "kdr-open");
     producer.initTransactions();
     producer.beginTransaction();
     for (int n = 0; n < 5; n++) send(producer, "open", 0, "o" + n, "open " + n, null);
     producer.flush();
-    try (var plain = producer("none", null)) { for (int n = 0; n < 7; n++) send(plain, "open", 0, "a" + n, "after " + n, null); }
   }
 
   static void compacted() throws Exception {

@@ -5,7 +5,12 @@ import { measureCompleteBatches } from '../../../model/batches/batch.ts'
 import { SlabPool } from '../../../model/memory.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
-import { MAX_FETCHED_BYTES, type RawFetchOptions, type RawFetchResult } from '../../../ports/kafka-backup.ts'
+import {
+  MAX_FETCHED_BYTES,
+  type RawFetchOptions,
+  type RawFetchResult,
+  UNREADABLE_OFFSET_CODE,
+} from '../../../ports/kafka-backup.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { Millis } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
@@ -41,14 +46,15 @@ const RETRY_INTERVAL_MS: Millis = 100
 const FOLLOWER_TTL_MS: Millis = 300_000
 const LEADER_ONLY_MS: Millis = 10_000
 
+/** Consumers retry this one, too: tiered storage returns it after a failed read. */
+const READ_FAILED_ERROR = 'UNKNOWN_SERVER_ERROR'
 /** Errors after which another broker, or the same one a moment later, may have a better answer. */
 const RETRIABLE_ERRORS = [
   'UNKNOWN_TOPIC_OR_PARTITION',
   'LEADER_NOT_AVAILABLE',
   'NOT_LEADER_OR_FOLLOWER',
   'REPLICA_NOT_AVAILABLE',
-  // Consumers also retry this one: tiered storage returns it after a failed read.
-  'UNKNOWN_SERVER_ERROR',
+  READ_FAILED_ERROR,
   'KAFKA_STORAGE_ERROR',
   'FENCED_LEADER_EPOCH',
   'UNKNOWN_LEADER_EPOCH',
@@ -68,8 +74,8 @@ const EMPTY_FETCH = {
 
 interface TransientFetchFailure {
   readonly why: string
-  /** Whether the partition does not exist, as far as the brokers know. */
-  readonly gone: boolean
+  /** Kafka's name of the error; null if no broker has answered. */
+  readonly error: string | null
 }
 
 /** `again`: there was no error, but also no data. */
@@ -77,7 +83,7 @@ type FetchAttempt = RawFetchResult | TransientFetchFailure | 'again'
 
 const transientFailure = (why: string, error: string | null = null): TransientFetchFailure => ({
   why,
-  gone: error === UNKNOWN_TOPIC_ERROR,
+  error,
 })
 
 interface PooledFetchResponse {
@@ -98,7 +104,7 @@ export class RawFetcher {
     this.#leaders = new RawLeaderCache(cluster)
   }
 
-  /** Errors: `no-leader`, with broker and partition. */
+  /** Errors: `no-leader` and `offset-unreadable`, with broker and partition. */
   async fetch(
     at: TopicPartition,
     offset: bigint,
@@ -112,12 +118,12 @@ export class RawFetcher {
       while (attempt === 'again') attempt = await this.#try(at, offset, options, signal)
       if (!('why' in attempt)) return attempt
       first ??= attempt.why
-      return attempt.gone && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS
+      return attempt.error === UNKNOWN_TOPIC_ERROR && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS
         ? { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR }
         : attempt
     }
     const last = await poll(systemClock, fetchOrFail, {
-      until: (each) => !('why' in each),
+      until: (each) => !('why' in each) || (options.once === true && each.error === READ_FAILED_ERROR),
       every: RETRY_INTERVAL_MS,
       timeout: FIND_LEADER_TIMEOUT_MS,
       signal,
@@ -125,7 +131,7 @@ export class RawFetcher {
     if (!('why' in last)) return last
     const text = first === last.why ? first : `${last.why}; before that, ${first}`
     throw new KdrError(`${formatPartition(at)}: ${text}`, {
-      code: 'no-leader',
+      code: last.error === READ_FAILED_ERROR ? UNREADABLE_OFFSET_CODE : 'no-leader',
       hint: 'Check its brokers: kdr diagnose',
     })
   }
@@ -149,7 +155,7 @@ export class RawFetcher {
   async #try(
     at: TopicPartition,
     offset: bigint,
-    { maxBytes, rack, wait = MAX_WAIT_MS }: RawFetchOptions,
+    { maxBytes, rack, wait = MAX_WAIT_MS, uncommitted = false }: RawFetchOptions,
     signal: AbortSignal,
   ): Promise<FetchAttempt> {
     const leader = await this.#leaders.find(at, signal)
@@ -166,6 +172,7 @@ export class RawFetcher {
         maxWait: wait,
         leaderEpoch: leader.leaderEpoch,
         rack: nearby === null ? rack : null,
+        uncommitted,
       }
       const response = await this.#send(endpoint, request, signal)
       const error = response.answer.error === 0 ? null : getKafkaErrorName(response.answer.error)
@@ -178,7 +185,7 @@ export class RawFetcher {
         return 'again'
       }
       if (error === null || (!follower && !RETRIABLE_ERRORS.includes(error)))
-        return this.#toAttempt(at, offset, response, error)
+        return this.#toAttempt(at, request, response, error)
       response.release()
       this.#forget(at, nearby !== null)
       return transientFailure(`${brokerLabel}, answers ${error}`, error)
@@ -205,7 +212,7 @@ export class RawFetcher {
 
   #toAttempt(
     at: TopicPartition,
-    offset: bigint,
+    { offset, uncommitted }: FetchRequest,
     { answer, release }: PooledFetchResponse,
     error: string | null,
   ): FetchAttempt {
@@ -224,7 +231,8 @@ export class RawFetcher {
       return 'again'
     }
     // Over its quota, kdr gets an empty answer, and asks again when the broker allows it.
-    if (error === null && answer.throttle > 0 && (lastStable < 0n || offset < lastStable)) return 'again'
+    const end = uncommitted === true ? highWatermark : lastStable
+    if (error === null && answer.throttle > 0 && (end < 0n || offset < end)) return 'again'
     return { ...EMPTY_FETCH, error, logStart, lastStable, highWatermark, aborted }
   }
 

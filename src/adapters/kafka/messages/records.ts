@@ -113,6 +113,7 @@ export interface FetchRequest extends TopicPartition {
   readonly leaderEpoch?: number
   /** With this rack, the leader can name a follower in it. */
   readonly rack?: string | null
+  readonly uncommitted?: boolean
 }
 
 export interface FetchResponse {
@@ -150,8 +151,9 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
   key: 1,
   version: 11,
   flexible: false,
-  encode: (writer, { topic, partition, offset, maxBytes, maxWait, leaderEpoch, rack }) => {
-    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1).i32(maxBytes).i8(READ_COMMITTED)
+  encode: (writer, { topic, partition, offset, maxBytes, maxWait, leaderEpoch, rack, uncommitted }) => {
+    writer.i32(CONSUMER_REPLICA_ID).i32(maxWait).i32(1).i32(maxBytes)
+    writer.i8(uncommitted === true ? READ_UNCOMMITTED : READ_COMMITTED)
     writer.i32(0).i32(-1) // no fetch session
     writer.oldArray([topic], (each, name) =>
       each.oldString(name).oldArray([partition], (list, index) =>

@@ -24,7 +24,7 @@ const PRODUCERS = structs({
   producerEpoch: i32,
   lastSequence: skipped(i32),
   lastTimestamp: i64.map(Number),
-  coordinatorEpoch: skipped(i32),
+  coordinatorEpoch: i32,
   openSince: i64.map((offset) => (offset < 0n ? null : offset)),
 })
 

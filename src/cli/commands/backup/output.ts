@@ -17,8 +17,8 @@ export interface BackupListRow {
   /** null if unknown. */
   readonly type: 'full' | 'incremental' | null
   /**
-   * `corrupt`: the listing or a verification shows damage. `lossy`: text of the old script, which cannot restore the original
-   * records.
+   * `corrupt`: the listing or a verification shows damage. `lossy`: text of the old script, which cannot restore the
+   * original records.
    */
   readonly status: BackupStatus | 'lossy' | 'corrupt'
   readonly date: string | null
@@ -128,16 +128,12 @@ export const formatOpenTransactionNote = ({
   topic,
   partition,
   from,
-  to,
   transactionalId,
   producerId,
 }: BlockingTransaction): string => {
   const owner = transactionalId ?? (producerId === null ? null : `producer ${producerId}`)
   const transaction = `an open transaction${owner === null ? '' : ` of ${owner}`}`
-  return (
-    `${topic}-${partition}: ${plural(Number(BigInt(to) - BigInt(from)), 'offset')} left out because of ` +
-    `${transaction}; the next backup will have them`
-  )
+  return `${topic}-${partition}: ${transaction} is left out from offset ${from} on; the next backup will have it`
 }
 
 const OFFSET_MODE_TEXTS = {

@@ -168,7 +168,7 @@ describe('a full backup', () => {
       },
     }
     await create({}, { backup, kafka })
-    expect(order).toEqual(['groups', 'last-stable', 'high-watermark', 'log-start', 'fetch'])
+    expect(order).toEqual(['last-stable', 'groups', 'last-stable', 'high-watermark', 'log-start', 'fetch'])
   })
 
   it('has only the topics that match the patterns, also for groups', async () => {
@@ -410,12 +410,12 @@ describe('an incomplete backup', () => {
     expect(result.status).toBe('incomplete')
     expect(result.incomplete).toEqual([
       'kdr may not see all topics: CLUSTER_AUTHORIZATION_FAILED',
-      'consumer groups or their offsets may be missing: lost did not answer',
-      'kdr could not read the offsets of group lost: lost did not answer',
       'kdr could not read the schemas: registry refused',
       'kdr could not read the settings of t: refused as well',
       'kdr could not read ACLs: refused',
       'kdr could not read quotas: broker 1 is silent',
+      'consumer groups or their offsets may be missing: lost did not answer',
+      'kdr could not read the offsets of group lost: lost did not answer',
     ])
     const { metadata } = await contentOf(result.name)
     expect(metadata.topics[0]?.configs).toBeNull()
@@ -600,11 +600,12 @@ describe('an open transaction', () => {
     return create()
   }
 
-  it('is listed with the offsets that it keeps out; a recent one does not make the backup incomplete', async () => {
+  it('is listed and left out, but not the records behind it; a recent one does not make the backup incomplete', async () => {
     const result = await open(60_000)
     expect(result).toMatchObject({
       status: 'complete',
-      records: 10,
+      records: 13,
+      inconsistent: [],
       openTransactions: [
         {
           topic: 't',
@@ -617,12 +618,18 @@ describe('an open transaction', () => {
         },
       ],
     })
-    expect((await contentOf(result.name)).kept).toEqual({ 't-0': range(0, 10) })
+    const { kept, archive } = await contentOf(result.name)
+    expect(kept).toEqual({ 't-0': [...range(0, 10), ...range(12, 15)] })
+    expect(archive.manifest).toMatchObject({ format: 'kdr-archive/2', overlaps: [{ topic: 't', from: '10' }] })
   })
 
-  it('makes the backup incomplete if it hangs', async () => {
+  it('makes the backup incomplete if it hangs, and names the application', async () => {
     const result = await open(3_600_000)
-    expect(result).toMatchObject({ status: 'incomplete', gaps: [] })
+    expect(result).toMatchObject({
+      status: 'incomplete',
+      gaps: [],
+      inconsistent: [{ what: 'transactional id payments', topics: ['t'] }],
+    })
     expect(result.incomplete).toEqual([
       expect.stringMatching(/t-0: a transaction of producer 7 \(payments\).* hangs and keeps offsets 10 to 15 out/),
     ])
@@ -655,6 +662,34 @@ describe('an open transaction', () => {
     const result = await create()
     expect(result).toMatchObject({ type: 'incremental', openTransactions: [] })
     expect((await contentOf(result.name)).kept).toEqual({ 't-0': range(10, 15) })
+  })
+})
+
+describe('records that Kafka Streams purges during a backup', () => {
+  const TOPIC = 'app-words-repartition'
+  /** The application processes 5 more records and purges them, right before each of the first `times` fetches. */
+  const purgeBeforeFetches = (times: number) => {
+    const partition = makeFakePartition(...range(0, 10).map((at) => makeBatch(at * 5, at * 5 + 5)))
+    cluster.topic(TOPIC, partition)
+    cluster.groups = [group('app', TOPIC, 0n)]
+    cluster.onFetch = (_, offset) => {
+      if (offset !== partition.logStart || offset >= 5 * times) return
+      partition.logStart += 5n
+      cluster.groups = [group('app', TOPIC, partition.logStart)]
+    }
+  }
+
+  it('make kdr start again, with a new cut', async () => {
+    purgeBeforeFetches(1)
+    const result = await create()
+    expect(result).toMatchObject({ records: 45, gaps: [], inconsistent: [] })
+    expect(notes).toEqual([expect.stringContaining('it starts again, because of group app')])
+    expect(files()).toHaveLength(2)
+  })
+
+  it('name the application if they go on', async () => {
+    purgeBeforeFetches(8)
+    expect(await create()).toMatchObject({ status: 'complete', inconsistent: [{ what: 'group app', topics: [TOPIC] }] })
   })
 })
 

@@ -67,6 +67,8 @@ const plan = (change: Partial<PartitionReadPlan> = {}): PartitionReadPlan => ({
   highWatermark: 150n,
   since: null,
   problem: null,
+  tail: null,
+  neededBy: null,
   ...change,
 })
 
@@ -157,7 +159,7 @@ describe('whyFull', () => {
       { plans: [plan({ topicId: null })] },
     ],
     ['the last backup does not have its id', /cannot tell whether t was deleted.*last backup/, { topicId: null }, {}],
-    ['its log ends earlier now', /truncated.*ends at 90/, {}, { plans: [plan({ end: 90n })] }],
+    ['its log ends earlier now', /truncated.*ends at 90/, {}, { plans: [plan({ end: 90n, highWatermark: 90n })] }],
     [
       'its leader epoch ends earlier, although the log is longer now',
       /leader epoch 3 ends at offset 90/,

@@ -10,13 +10,16 @@ import {
 import { GroupPositionCounter } from '../../../../src/backup/create/consumer-groups.ts'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
 import { createRateLimiter, FetchMemoryLimiter, FetchSizeEstimator } from '../../../../src/backup/create/fetcher.ts'
+import type { BackupEvent } from '../../../../src/backup/create/options.ts'
 import { createProgressTracker } from '../../../../src/backup/create/progress.ts'
-import { PartitionBackupReader } from '../../../../src/backup/create/read-records.ts'
+import { PartitionBackupReader } from '../../../../src/backup/create/read-partition.ts'
 import { SegmentSizePolicy } from '../../../../src/backup/create/segments.ts'
 import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
+import type { InconsistentApplication } from '../../../../src/backup/format/manifest.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
+import { UNREADABLE_OFFSET_CODE } from '../../../../src/ports/kafka-backup.ts'
 import {
   FakeCluster,
   type FakePartition,
@@ -63,14 +66,19 @@ const read = async (
     highWatermark: partition.highWatermark,
     since: null,
     problem: null,
+    tail: null,
+    neededBy: null,
     ...rest,
   }
   const stored: Buffer[] = []
+  const [notes, lost]: [string[], string[]] = [[], []]
   const context = {
     backup: cluster.backup,
     kafka: cluster.kafka,
     clock,
     rack,
+    report: (event: BackupEvent) => notes.push(event.type === 'note' ? event.text : ''),
+    onCutLost: ({ what }: InconsistentApplication) => lost.push(what),
     progress: createProgressTracker([plan], clock, () => {}),
     throttle: createRateLimiter(null, { fetchBytes: maxBytes, parallel: 1 }, clock),
     memory: new FetchMemoryLimiter(64 << 20),
@@ -91,7 +99,7 @@ const read = async (
   const backup = await new PartitionBackupReader(context, plan, counter, signal).read()
   const offsets = [...walkBatches(Buffer.concat(stored))].flatMap(decodeRecords).map(({ offset }) => Number(offset))
   expect(cluster.held).toBe(0)
-  return { backup, offsets, places: committed.map((offset) => counter.indexOf(offset)) }
+  return { backup, offsets, notes, lost, places: committed.map((offset) => counter.indexOf(offset)) }
 }
 
 const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, at) => from + at)
@@ -277,6 +285,33 @@ describe('a compacted log', () => {
   })
 })
 
+describe('a compacted log with transactions', () => {
+  const transactional = { producerId: 7n, attributes: TRANSACTIONAL_BIT }
+  /** The cut is at offset 21, and the log has grown since. */
+  const readGrownLog = (rolled: boolean) => {
+    const partition = makeFakePartition(
+      makeBatch(10, 20, transactional),
+      makeTransactionMarker(20, 7n, true),
+      makeBatch(21, 30, transactional),
+      makeTransactionMarker(30, 7n, true),
+    )
+    cluster.topic('t', partition).configs['cleanup.policy'] = 'compact'
+    const { fetchRaw } = cluster.backup
+    // A response ends where its segment does.
+    cluster.backup.fetchRaw = (at, offset, options) =>
+      fetchRaw(at, offset, rolled && offset <= 20n ? { ...options, maxBytes: 1 } : options)
+    return read(partition, { end: 21n, highWatermark: 21n })
+  }
+
+  it('ends at the cut while that is in the active segment', async () => {
+    expect(await readGrownLog(false)).toMatchObject({ offsets: range(10, 20), lost: [] })
+  })
+
+  it('is read on, and has lost the cut, if the cleaner may have passed it', async () => {
+    expect(await readGrownLog(true)).toMatchObject({ offsets: [...range(10, 20), ...range(21, 30)], lost: ['topic t'] })
+  })
+})
+
 describe('an unreadable part', () => {
   it('is a gap if the broker never returns records', async () => {
     const partition = makeFakePartition(makeBatch(0, 10))
@@ -330,12 +365,27 @@ describe('an unreadable part', () => {
     expect(backup.gaps).toEqual([{ from: '10', to: '20', why: 'undecodable: the checksum of the batch does not hold' }])
   })
 
-  it('reaches to the end if a length is damaged', async () => {
+  it('reaches to the next readable offset if a length is damaged', async () => {
     const bad = makeBatch(10, 20)
     bad.writeInt32BE(12, AT_LENGTH)
     const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10), bad, makeBatch(20, 30)))
-    expect(offsets).toEqual(range(0, 10))
-    expect(backup.gaps).toMatchObject([{ from: '10', to: '30' }])
+    expect(offsets).toEqual([...range(0, 10), ...range(20, 30)])
+    expect(backup.gaps).toMatchObject([{ from: '10', to: '20' }])
+  })
+
+  it('is only the segments that the leader cannot read, and kdr names the error at once', async () => {
+    cluster.onFetch = (_, offset) => {
+      if ([1, 3].includes(Number(offset / 1000n)))
+        throw new KdrError('t-0: the leader answers UNKNOWN_SERVER_ERROR', { code: UNREADABLE_OFFSET_CODE })
+    }
+    const batches = range(0, 50).map((at) => makeBatch(at * 100, at * 100 + 100))
+    const { backup, offsets, notes } = await read(makeFakePartition(...batches), { maxBytes: 1 })
+    expect(offsets).toEqual([...range(0, 1000), ...range(2000, 3000), ...range(4000, 5000)])
+    expect(backup.gaps).toMatchObject([
+      { from: '1000', to: '2000' },
+      { from: '3000', to: '4000' },
+    ])
+    expect(notes).toEqual([expect.stringContaining('UNKNOWN_SERVER_ERROR')])
   })
 
   it('is no gap if only the first answer was damaged', async () => {

@@ -126,7 +126,7 @@ export const toBackupResultJson = (result: CreateBackupResult, where: string, to
   sequence: result.chain.sequence,
   ...pick(result, ['parent', 'topics', 'partitions', 'records', 'groups', 'bytes', 'stored']),
   seconds: took / 1000,
-  ...pick(result, ['gaps', 'incomplete', 'forcedFull', 'openTransactions', 'leftOut']),
+  ...pick(result, ['gaps', 'incomplete', 'forcedFull', 'openTransactions', 'inconsistent', 'leftOut']),
 })
 
 export const getBackupExit = (result: Pick<CreateBackupResult, 'status'> | null): ExitName =>
@@ -180,6 +180,9 @@ export const formatBackupResult = (
     ...openTransactions
       .filter(({ hanging }) => !hanging)
       .flatMap((open) => wrapText(formatOpenTransactionNote(open), columns, '  - ', '    ')),
+    ...(result.inconsistent ?? []).flatMap(({ what, why }) =>
+      wrapText(`NOT CONSISTENT: ${what}: ${why}`, columns, '', '  '),
+    ),
     ...incomplete.flatMap((why) => wrapText(`INCOMPLETE: ${why}`, columns, '', '  ')),
   ]
 }

@@ -1,0 +1,117 @@
+// Chooses the transactions of a consistent cut, from what kdr has seen at the ends of the logs. Pure.
+//
+// Before Kafka 4, nothing in the logs says which batches of different partitions belong to one transaction. But a
+// producer has one transaction at a time, and Kafka writes all its markers before the next one can write. So kdr proves
+// the opposite: that a part was written after the markers of the chosen ones. A part without that proof is chosen, too.
+// Time is counted in rounds of requests, never by a clock. Two events are ordered only if a whole round lies between.
+import { groupBy } from '../../collections.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+
+/** An event happened after round `after` had begun, and before round `by` had ended. */
+export interface RoundInterval {
+  readonly after: number
+  readonly by: number
+}
+
+/** The records that one transaction wrote to one partition. */
+export interface TransactionPart extends TopicPartition {
+  readonly producerId: bigint
+  readonly producerEpoch: number
+  /** The offset of its first record, and the offset after its last one. */
+  readonly from: bigint
+  readonly to: bigint
+  readonly firstWrite: RoundInterval
+  readonly lastWrite: RoundInterval
+  /** null while the transaction is open. */
+  readonly marker: { readonly offset: bigint; readonly commit: boolean } | null
+  /** `by` is infinite while the transaction is open. */
+  readonly ended: RoundInterval
+  /** The offsets that a part in `__consumer_offsets` commits. */
+  readonly consumed: readonly (TopicPartition & { readonly offset: bigint })[]
+}
+
+export interface TransactionEvidence {
+  readonly parts: readonly TransactionPart[]
+  /** By producer id: rounds in which its coordinator was not writing markers. */
+  readonly idleRounds: ReadonlyMap<bigint, readonly number[]>
+  /** The last round that asked every partition. A transaction that ended before it has no part that kdr lacks. */
+  readonly lastFullRound: number
+}
+
+export interface TransactionCut {
+  readonly included: ReadonlySet<TransactionPart>
+  /** Parts that the cut needs, but whose transaction had not ended in time. Without any, the cut is proven. */
+  readonly pending: readonly TransactionPart[]
+}
+
+/** kdr has read the last stable offsets. Transactions before them may still have open parts elsewhere. */
+export const START_ROUND = 0
+/** kdr has read the groups and then the high watermarks. Every transaction with a marker by then is in the cut. */
+export const PLAN_ROUND = 1
+
+const findMin = (values: readonly number[]): number => values.reduce((a, b) => Math.min(a, b), Number.POSITIVE_INFINITY)
+const findMax = (values: readonly number[]): number => values.reduce((a, b) => Math.max(a, b), START_ROUND)
+
+/** Returns a test for parts of a later transaction than any of the same producer with a marker by `round`. */
+const createLaterTest = (parts: readonly TransactionPart[], idleRounds: readonly number[], round: number) => {
+  // From this round on, the earlier transactions have all their markers.
+  const settled = findMin([
+    ...parts.filter(({ lastWrite }) => lastWrite.after > round).map(({ firstWrite }) => firstWrite.by),
+    ...idleRounds.filter((idle) => idle > round),
+  ])
+  return ({ lastWrite, ended }: TransactionPart): boolean => lastWrite.after > round || ended.after > settled
+}
+
+/** The parts of one producer that may belong to an included transaction, or to an earlier one. */
+const listSameOrEarlier = (
+  parts: readonly TransactionPart[],
+  included: ReadonlySet<TransactionPart>,
+  idleRounds: readonly number[],
+): readonly TransactionPart[] => {
+  const own = parts.filter((part) => included.has(part))
+  const isAfterStart = createLaterTest(parts, idleRounds, START_ROUND)
+  const isAfterIncluded = createLaterTest(parts, idleRounds, findMax(own.map(({ ended }) => ended.by)))
+  // With transaction.version 2, every transaction has a new epoch.
+  const epoch = findMax(own.map(({ producerEpoch }) => producerEpoch))
+  return parts.filter((part) => !isAfterStart(part) || !(isAfterIncluded(part) || part.producerEpoch > epoch))
+}
+
+/** Parts that an included one depends on: it consumed their records, or was written after their marker. */
+const listCauses = (
+  parts: readonly TransactionPart[],
+  included: ReadonlySet<TransactionPart>,
+): readonly TransactionPart[] => {
+  const [written, consumed] = [new Map<string, bigint>(), new Map<string, bigint>()]
+  const raise = (offsets: Map<string, bigint>, at: TopicPartition, offset: bigint): void => {
+    if (offset > (offsets.get(formatPartition(at)) ?? 0n)) offsets.set(formatPartition(at), offset)
+  }
+  for (const part of included) {
+    raise(written, part, part.to)
+    for (const position of part.consumed) raise(consumed, position, position.offset)
+  }
+  return parts.filter((part) => {
+    const name = formatPartition(part)
+    return part.from < (consumed.get(name) ?? 0n) || (part.marker?.offset ?? Infinity) < (written.get(name) ?? 0n)
+  })
+}
+
+/** The smallest set of whole transactions that has all those of the plan round, and all that they depend on. */
+export const chooseTransactionCut = ({
+  parts: all,
+  idleRounds,
+  lastFullRound,
+}: TransactionEvidence): TransactionCut => {
+  const parts = all.filter(({ marker }) => marker?.commit !== false)
+  const byProducer = [...groupBy(parts, ({ producerId }) => producerId)]
+  const included = new Set(parts.filter(({ ended }) => ended.by <= PLAN_ROUND))
+  for (;;) {
+    const needed = [
+      ...byProducer.flatMap(([id, own]) => listSameOrEarlier(own, included, idleRounds.get(id) ?? [])),
+      ...listCauses(parts, included),
+    ].filter((part) => !included.has(part))
+    const ended = needed.filter((part) => part.ended.by < lastFullRound)
+    if (ended.length === 0) return { included, pending: [...new Set(needed)] }
+    for (const part of ended) included.add(part)
+  }
+}

@@ -1,0 +1,289 @@
+// Finds the consistent cut of a backup: every committed transaction is wholly in or wholly out, with the offsets that
+// it committed. Where kdr cannot prove that, it names the applications.
+// 1. Start round: read the last stable offset of every partition, also of `__consumer_offsets`.
+// 2. Read the groups. Then the plan round: read the high watermarks, so that every committed offset lies before them.
+// 3. Read what was written since the start round, open transactions included (watch-logs.ts).
+// 4. Choose the transactions (choose-cut.ts). While some have not ended, watch the logs for more rounds, and repeat 3.
+// 5. Apply the commits of the chosen transactions to the groups (offset-commits.ts).
+// 6. End each partition before its first transaction that is left out. Chosen records behind it are the partition's
+//    tail. The next backup reads the tail again, with what was left out: see `PartitionOverlap`.
+import { groupBy, unique } from '../../collections.ts'
+import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { GroupOffsets, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
+import { poll } from '../../ports/retry.ts'
+import { formatDuration, type Millis, seconds } from '../../units.ts'
+import type { BlockingTransaction, InconsistentApplication } from '../format/manifest.ts'
+import { maxOffset, minOffset } from '../offsets.ts'
+import { isRepartitionTopic } from '../topic-selection.ts'
+import { chooseTransactionCut, START_ROUND, type TransactionCut, type TransactionPart } from './choose-cut.ts'
+import { readGroupsForBackup } from './consumer-groups.ts'
+import {
+  createReadPlanRows,
+  findBlockingTransactions,
+  type PartitionReadPlan,
+  planPartitionReads,
+} from './end-offsets.ts'
+import { applyOffsetCommits } from './offset-commits.ts'
+import type { CreateBackupPorts } from './options.ts'
+import type { PartitionTransactionScan } from './scan-transactions.ts'
+import { isTransactionalProducer, LogEndWatcher } from './watch-logs.ts'
+
+export const TRANSACTION_STATE_TOPIC = '__transaction_state'
+
+const CUT_TIMEOUT_MS = seconds(10)
+/** Quick rounds between two readings of the logs. The more there are, the more transactions kdr can tell apart. */
+const ROUNDS_PER_PASS = 10
+const ROUND_PAUSE_MS: Millis = 5
+
+export interface BackupCut {
+  readonly plans: readonly PartitionReadPlan[]
+  readonly groups: readonly GroupOffsets[]
+  readonly open: readonly BlockingTransaction[]
+  readonly inconsistent: readonly InconsistentApplication[]
+  /** Whether transactions were under way. */
+  readonly transactional: boolean
+}
+
+interface CutContext {
+  readonly ports: CreateBackupPorts
+  readonly watcher: LogEndWatcher
+  readonly signal: AbortSignal
+}
+
+/** Whether the cluster has never had a transaction. A service that hides one internal topic may hide the other. */
+export const lacksTransactions = ({ topics, complete }: TopicListing): boolean =>
+  complete.known &&
+  topics.some(({ name }) => name === OFFSETS_TOPIC) &&
+  !topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC)
+
+/** Steps 3 and 4. */
+const watchUntilProven = async ({ ports: { clock }, watcher, signal }: CutContext): Promise<TransactionCut> => {
+  const runPass = async (pass: number): Promise<TransactionCut> => {
+    if (pass > 1) {
+      await watcher.askCoordinators()
+      const rounds = { until: () => false, attempts: ROUNDS_PER_PASS, every: ROUND_PAUSE_MS, signal }
+      await poll(clock, () => watcher.sampleTransactional(), rounds)
+    }
+    if (pass > 1 || !watcher.isQuiet) await watcher.sampleAll()
+    return chooseTransactionCut(await watcher.readLogs())
+  }
+  return poll(clock, runPass, {
+    until: ({ pending }) => pending.length === 0 && ![...watcher.listUnread()].some(({ transient }) => transient),
+    every: (pass) => (pass - 1) * ROUND_PAUSE_MS,
+    timeout: CUT_TIMEOUT_MS,
+    signal,
+  })
+}
+
+/** Step 5. A group that was not listed counts only if it has committed since: it may be hidden from kdr. */
+const applyIncludedCommits = (
+  groups: readonly GroupOffsets[],
+  scans: readonly PartitionTransactionScan[],
+  { included }: TransactionCut,
+) => {
+  const listed = new Set(groups.map(({ group }) => group))
+  const logged = scans.flatMap(({ commits }) => commits).filter(({ part }) => part === null || included.has(part))
+  const transactional = new Set(
+    logged
+      .filter(({ commit, part }) => part !== null && (listed.has(commit.group) || part.ended.by > START_ROUND))
+      .map(({ commit }) => commit.group),
+  )
+  const commits = logged.map(({ commit }) => commit).filter(({ group }) => transactional.has(group))
+  return { groups: applyOffsetCommits(groups, commits), transactional }
+}
+
+/** Step 6. `consumed`: an included transaction has read the partition up to this offset. */
+const planPartitionEnd = (
+  plan: PartitionReadPlan,
+  { parts, plainEnd }: PartitionTransactionScan,
+  included: TransactionCut['included'],
+  consumed: bigint,
+): PartitionReadPlan => {
+  const kept = parts.filter((part) => included.has(part))
+  const others = parts.filter((part) => !included.has(part))
+  const lastRecord = kept.reduce((end, { to }) => maxOffset(end, to), maxOffset(plainEnd, consumed))
+  const reach = kept.reduce(
+    (end, { marker }) => maxOffset(end, (marker?.offset ?? 0n) + 1n),
+    maxOffset(plan.highWatermark, lastRecord),
+  )
+  const firstLeftOut = others.reduce(
+    (end, part) => (part.marker?.commit === false ? end : minOffset(end, part.from)),
+    reach,
+  )
+  const end = maxOffset(firstLeftOut, plan.start)
+  const leftOut = others.map(({ producerId, from, to }) => ({ producerId, from, to }))
+  return { ...plan, end, highWatermark: reach, tail: lastRecord > end ? { end: lastRecord, leftOut } : null }
+}
+
+const planEnds = (
+  plans: readonly PartitionReadPlan[],
+  { scans }: LogEndWatcher,
+  { included }: TransactionCut,
+): readonly PartitionReadPlan[] => {
+  const consumed = new PartitionMap<bigint>()
+  for (const part of included)
+    for (const row of part.consumed) consumed.set(row, maxOffset(row.offset, consumed.get(row) ?? 0n))
+  const rows = createReadPlanRows()
+  for (const [index, plan] of plans.entries()) {
+    const scan = scans.get(index)
+    const read = scan !== undefined && scan.problem === null
+    rows.push(
+      read ? planPartitionEnd(plan, scan, included, minOffset(consumed.get(plan) ?? 0n, scan.highWatermark)) : plan,
+    )
+  }
+  return rows.list()
+}
+
+const isRunningGroup = ({ state }: Pick<GroupOffsets, 'state'>): boolean => state !== 'Empty' && state !== 'Dead'
+
+/** Notes from where applications with state still need records, which may be deleted before kdr has read them. */
+const markNeededRecords = (
+  plans: readonly PartitionReadPlan[],
+  groups: readonly GroupOffsets[],
+  transactional: ReadonlySet<string>,
+): readonly PartitionReadPlan[] => {
+  const needs = new PartitionMap<PartitionReadPlan['neededBy']>()
+  for (const { group, offsets } of groups)
+    for (const { offset, ...at } of offsets) {
+      const owner = isRepartitionTopic(at.topic) && at.topic.startsWith(`${group}-`)
+      if ((owner || transactional.has(group)) && offset < (needs.get(at)?.from ?? Number.POSITIVE_INFINITY))
+        needs.set(at, { group, from: offset })
+    }
+  if ([...needs].length === 0) return plans
+  const running = new Set(groups.filter(isRunningGroup).map(({ group }) => group))
+  const rows = createReadPlanRows()
+  for (const plan of plans) {
+    const need = needs.get(plan) ?? null
+    // Records that expired before the application had read them are lost at the source, too.
+    const expired =
+      need !== null && need.from < plan.logStart && !(isRepartitionTopic(plan.topic) && running.has(need.group))
+    rows.push({ ...plan, neededBy: expired ? null : need })
+  }
+  return rows.list()
+}
+
+// The applications for which the cut is not proven.
+
+const nameProducer = ({ transactionalIds }: LogEndWatcher, id: bigint): string =>
+  transactionalIds.has(id) ? `transactional id ${transactionalIds.get(id)}` : `producer ${id}`
+
+const listDataTopics = (parts: readonly TransactionPart[]): readonly string[] =>
+  unique(parts.flatMap((part) => (part.topic === OFFSETS_TOPIC ? part.consumed : [part]).map(({ topic }) => topic)))
+
+const namePendingProducers = (
+  { watcher }: CutContext,
+  parts: readonly TransactionPart[],
+  { pending }: TransactionCut,
+): readonly InconsistentApplication[] =>
+  unique(pending.map(({ producerId }) => producerId)).map((id) => ({
+    what: nameProducer(watcher, id),
+    why:
+      `kdr could not tell within ${formatDuration(CUT_TIMEOUT_MS)} where one of its transactions ends ` +
+      'and the next begins, so the backup may have half a transaction',
+    topics: listDataTopics(parts.filter(({ producerId }) => producerId === id)),
+  }))
+
+/** The transactional producers of logs whose end kdr has not read; the topic if its leader does not name them. */
+const nameProducersOfUnreadLogs = async (
+  { watcher }: CutContext,
+  parts: readonly TransactionPart[],
+): Promise<readonly InconsistentApplication[]> => {
+  const unread = [...watcher.listUnread()].filter(({ topic }) => topic !== OFFSETS_TOPIC)
+  if (unread.length === 0) return []
+  const [producers] = await Promise.all([watcher.readProducers(unread), watcher.askCoordinators()])
+  const anyTransaction = parts.length > 0 || watcher.transactionalIds.size > 0
+  const named = unread.flatMap((log): { log: typeof log; what: string; id: bigint | null }[] => {
+    const ids = producers
+      .get(formatPartition(log))
+      ?.filter(isTransactionalProducer)
+      .map(({ producerId }) => producerId)
+    if (ids === undefined) return anyTransaction ? [{ log, what: `topic ${log.topic}`, id: null }] : []
+    return ids.map((id) => ({ log, what: nameProducer(watcher, id), id }))
+  })
+  return [...groupBy(named, ({ what }) => what)].map(([what, rows]) => {
+    const [{ log, id }] = rows as [(typeof named)[number]]
+    const written = listDataTopics(parts.filter(({ producerId }) => producerId === id))
+    return {
+      what,
+      why:
+        'the backup may have half a transaction, ' +
+        `because kdr has not read the end of ${formatPartition(log)}: ${log.why}`,
+      topics: unique([...rows.map((row) => row.log.topic), ...written]),
+    }
+  })
+}
+
+/** Without their log, kdr cannot tell which commits belong to the transactions that it has included. */
+const nameUnmatchedGroups = async (
+  { ports, signal }: CutContext,
+  { plans, groups }: Pick<BackupCut, 'plans' | 'groups'>,
+  written: readonly string[],
+  why: string,
+): Promise<readonly InconsistentApplication[]> => {
+  const failures: string[] = []
+  const later = await readGroupsForBackup(ports, failures, signal)
+  const before = new Map(groups.map(({ group, offsets }) => [group, offsets]))
+  const ends = new PartitionMap(plans.map((plan) => [plan, plan.highWatermark]))
+  return (failures.length > 0 ? groups : later).flatMap(({ group, state, offsets }) => {
+    const earlier = new PartitionMap((before.get(group) ?? []).map((row) => [row, row.offset]))
+    const running = failures.length > 0 || isRunningGroup({ state })
+    const read = offsets.filter((row) => {
+      const end = ends.get(row)
+      return end !== undefined && (earlier.get(row) !== row.offset || (running && row.offset < end))
+    })
+    if (read.length === 0) return []
+    return {
+      what: `group ${group}`,
+      why:
+        'if it commits in transactions, its offsets may not match its results: ' +
+        `kdr could not read ${OFFSETS_TOPIC} (${why})`,
+      topics: unique([...read.map(({ topic }) => topic), ...written]),
+    }
+  })
+}
+
+const findUnreadOffsetsReason = (watcher: LogEndWatcher, listed: boolean): string | null => {
+  if (!listed) return 'the cluster does not show it'
+  return [...watcher.listUnread()].find(({ topic }) => topic === OFFSETS_TOPIC)?.why ?? null
+}
+
+/** `kept`: the topics of the backup. Adds to `incomplete` the groups that it could not read. */
+export const findBackupCut = async (
+  ports: CreateBackupPorts,
+  { cluster, kept }: { readonly cluster: TopicListing; readonly kept: readonly TopicMetadata[] },
+  incomplete: string[],
+  signal: AbortSignal,
+): Promise<BackupCut> => {
+  const offsetsTopic = cluster.topics.filter(({ name }) => name === OFFSETS_TOPIC)
+  const watcher = lacksTransactions(cluster) ? null : new LogEndWatcher(ports, [...kept, ...offsetsTopic], signal)
+  await watcher?.readStableOffsets()
+  const listed = await readGroupsForBackup(ports, incomplete, signal)
+  const planned = await planPartitionReads(ports, kept, signal)
+  const open = await findBlockingTransactions(ports, planned, signal)
+  if (watcher === null) {
+    const plans = markNeededRecords(planned, listed, new Set())
+    return { plans, groups: listed, open, inconsistent: [], transactional: false }
+  }
+  const context = { ports, watcher, signal }
+  const hanging = new Set(open.filter((one) => one.hanging).map(formatPartition))
+  await watcher.addPlans(
+    planned,
+    (plan) => (hanging.has(formatPartition(plan)) ? 'a transaction hangs there' : plan.problem),
+    cluster.topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC),
+  )
+  const cut = await watchUntilProven(context)
+  const scans = [...watcher.scans.values()]
+  const parts = scans.flatMap((scan) => scan.parts)
+  const { groups, transactional } = applyIncludedCommits(listed, scans, cut)
+  const plans = markNeededRecords(planEnds(planned, watcher, cut), groups, transactional)
+  const recent = parts.filter(({ ended }) => ended.by > START_ROUND)
+  const written = listDataTopics(recent.filter((part) => cut.included.has(part)))
+  const unreadOffsets = written.length === 0 ? null : findUnreadOffsetsReason(watcher, offsetsTopic.length > 0)
+  const inconsistent = [
+    ...namePendingProducers(context, parts, cut),
+    ...(await nameProducersOfUnreadLogs(context, parts)),
+    ...(unreadOffsets === null ? [] : await nameUnmatchedGroups(context, { plans, groups }, written, unreadOffsets)),
+  ]
+  return { plans, groups, open, inconsistent, transactional: recent.length > 0 }
+}

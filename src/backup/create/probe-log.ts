@@ -1,0 +1,71 @@
+// Finds out where the segments of a log end, by single fetches whose records kdr does not keep.
+import { onKdrError } from '../../errors.ts'
+import type { BatchView } from '../../model/batches/batch.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { KafkaBackupReader, RawFetchOptions } from '../../ports/kafka-backup.ts'
+import { MIB, type Millis } from '../../units.ts'
+import { minOffset } from '../offsets.ts'
+import { validateFetchedBatches } from './batches.ts'
+
+/** The broker may have to read from slow storage, and returns nothing if that takes too long (KIP-405, KIP-1018). */
+export const SLOW_FETCH_WAIT_MS: Millis = 5000
+
+interface LogProbe {
+  readonly backup: Pick<KafkaBackupReader, 'fetchRaw'>
+  readonly at: TopicPartition
+  readonly signal: AbortSignal
+}
+
+type BatchRange = Pick<BatchView, 'baseOffset' | 'lastOffset'>
+
+/** The valid batches from this offset on; none if the leader does not return any. */
+const fetchRanges = async (
+  { backup, at, signal }: LogProbe,
+  offset: bigint,
+  options: Omit<RawFetchOptions, 'rack'>,
+): Promise<{ readonly batches: readonly BatchRange[]; readonly highWatermark: bigint }> => {
+  const fetch = await backup
+    .fetchRaw(at, offset, { ...options, rack: null }, signal)
+    .catch(onKdrError(signal, () => null))
+  if (fetch === null) return { batches: [], highWatermark: -1n }
+  const { highWatermark } = fetch
+  const { valid } = validateFetchedBatches(fetch.batches, offset, highWatermark)
+  const batches = valid.map(({ baseOffset, lastOffset }) => ({ baseOffset, lastOffset }))
+  fetch.release()
+  return { batches, highWatermark }
+}
+
+export const isOffsetReadable = async (probe: LogProbe, offset: bigint): Promise<boolean> =>
+  (await fetchRanges(probe, offset, { maxBytes: 1, wait: SLOW_FETCH_WAIT_MS, once: true })).batches.length > 0
+
+/**
+ * The first readable offset after the unreadable offset `from`; `end` if the log is also unreadable right before that.
+ * The steps grow by half, so that none jumps over a whole segment that is as long as the unreadable one.
+ */
+export const findNextReadableOffset = async (probe: LogProbe, from: bigint, end: bigint): Promise<bigint> => {
+  let [bad, good] = [from, end - 1n]
+  if (good <= bad || !(await isOffsetReadable(probe, good))) return end
+  while (good - bad > 1n) {
+    const next = minOffset(bad + 1n + (bad - from) / 2n, (bad + good) / 2n)
+    if (await isOffsetReadable(probe, next)) good = next
+    else bad = next
+  }
+  return good
+}
+
+/**
+ * Whether this offset is in the active segment, which the log cleaner never reads. A response has batches of one
+ * segment only, so overlapping fetches reach the high watermark only within one segment.
+ */
+export const isInActiveSegment = async (probe: LogProbe, offset: bigint): Promise<boolean> => {
+  let end: bigint | undefined
+  for (let position = offset; ; ) {
+    const { batches, highWatermark } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })
+    end ??= highWatermark
+    const [first, last] = [batches[0], batches.at(-1)]
+    if (first === undefined || last === undefined || first.baseOffset > position) return false
+    if (last.lastOffset + 1n >= end) return true
+    if (last === first) return false
+    position = last.baseOffset
+  }
+}

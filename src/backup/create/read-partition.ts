@@ -1,0 +1,303 @@
+// Reads one partition into segments. A range that kdr cannot read after some retries becomes a gap with a reason.
+import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
+import type { BatchView } from '../../model/batches/batch.ts'
+import { selectCommittedBatches } from '../../model/batches/read-committed.ts'
+import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
+import type { Millis } from '../../units.ts'
+import {
+  GAP_REASON_DELETED,
+  GAP_REASON_EXPIRED,
+  GAP_REASON_UNDECODABLE,
+  GAP_REASON_UNREAD,
+  type PartitionBackup,
+} from '../format/manifest.ts'
+import { createSegmentRows } from '../format/packed-rows.ts'
+import { minOffset } from '../offsets.ts'
+import { validateFetchedBatches } from './batches.ts'
+import {
+  CompactionWatcher,
+  createLogQueries,
+  ELECTION_RETRY_DELAY_MS,
+  ELECTION_WAIT_ATTEMPTS,
+  type LogQueryPorts,
+  type PartitionLogQueries,
+} from './compaction.ts'
+import type { GroupPositionCounter } from './consumer-groups.ts'
+import type { PartitionReadPlan, PartitionTail } from './end-offsets.ts'
+import { CORRUPT_BATCH_CODE, createPrefetcher, type FetchContext, type FetchedBatches } from './fetcher.ts'
+import type { RecordReadJob } from './log-changes.ts'
+import { PartitionBackupState, type PartitionStateContext } from './partition-state.ts'
+import { findNextReadableOffset, isInActiveSegment, SLOW_FETCH_WAIT_MS } from './probe-log.ts'
+
+export interface PartitionReadContext
+  extends FetchContext,
+    LogQueryPorts,
+    PartitionStateContext,
+    Pick<RecordReadJob, 'onCutLost'> {}
+
+/** After this many responses without a batch, kdr concludes that there is none, or that the log was truncated. */
+const MAX_EMPTY_FETCHES = 5
+const EMPTY_RETRY_DELAY_MS: Millis = 200
+/** The same for an offset that must have a batch, which may be on slow storage. */
+const MAX_SLOW_FETCHES = 10
+const SLOW_RETRY_DELAY_MS: Millis = 1000
+
+const DAMAGED_LOG_ERRORS = new Set(['CORRUPT_MESSAGE', 'INVALID_RECORD'])
+const TOPIC_DELETED_ERRORS = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'UNKNOWN_TOPIC_ID', 'INCONSISTENT_TOPIC_ID'])
+
+const selectTailBatches = (batches: readonly BatchView[], { leftOut }: PartitionTail): readonly BatchView[] =>
+  batches.filter(
+    ({ transactional, producerId, baseOffset }) =>
+      !transactional ||
+      !leftOut.some((part) => part.producerId === producerId && part.from <= baseOffset && baseOffset < part.to),
+  )
+
+export class PartitionBackupReader {
+  readonly #context: PartitionReadContext
+  readonly #plan: PartitionReadPlan
+  readonly #signal: AbortSignal
+  readonly #state: PartitionBackupState
+  readonly #fetches: ReturnType<typeof createPrefetcher>
+  readonly #log: PartitionLogQueries
+  readonly #compaction: CompactionWatcher
+  /** The offset where kdr has seen damage once. The damage may have happened on the network. */
+  #damageSeenAt: bigint | null = null
+  /** Whether the log has transactions, so that reading beyond the cut would break it. */
+  #transactional = false
+  /** Set while kdr reads the tail. */
+  #tail: PartitionTail | null = null
+  #emptyFetches = 0
+  #wait: { readonly wait?: Millis } = {}
+
+  /** `segments` has the segments of the result. */
+  constructor(
+    context: PartitionReadContext,
+    plan: PartitionReadPlan,
+    counter: GroupPositionCounter,
+    signal: AbortSignal,
+    segments = createSegmentRows(),
+  ) {
+    this.#context = context
+    this.#plan = plan
+    this.#signal = signal
+    this.#state = new PartitionBackupState(context, plan, counter, segments)
+    this.#fetches = createPrefetcher(context, signal)
+    this.#log = createLogQueries(context, plan, signal)
+    this.#compaction = new CompactionWatcher(this.#log)
+  }
+
+  /** Throws the signal's reason and errors of the archive, never errors of Kafka. */
+  async read(): Promise<PartitionBackup> {
+    const { start, problem } = this.#plan
+    const since = this.#plan.since ?? this.#context.clock.now()
+    if (problem !== null) this.#state.addGap(start, start, `${GAP_REASON_UNREAD}: ${problem}`)
+    try {
+      if (this.#plan.since === null) this.#noteDeletedBefore(start)
+      await this.#readToEnd()
+      // The next backup replaces whole segments of the tail.
+      if (this.#plan.tail !== null) await this.#state.flush()
+      while (await this.#extendsEnd()) await this.#readToEnd()
+      await this.#readTail()
+      const missed = await this.#compaction.describeMissedDeletes(since, this.#context.clock.now())
+      if (missed !== null) this.#state.addGap(this.#state.end, this.#state.end, missed)
+      await this.#state.flush()
+    } catch (error) {
+      await this.#state.drop()
+      throw error
+    } finally {
+      await this.#fetches.drop()
+    }
+    this.#context.progress.partitionDone()
+    return this.#state.result()
+  }
+
+  async #readToEnd(): Promise<void> {
+    while (this.#state.position < this.#state.end) await this.#step()
+  }
+
+  async #readTail(): Promise<void> {
+    const { tail, end } = this.#plan
+    if (tail === null || this.#state.end !== end || tail.end <= end) return
+    this.#tail = tail
+    this.#state.extendEnd(tail.end, null)
+    await this.#readToEnd()
+  }
+
+  #noteDeletedBefore(logStart: bigint): void {
+    const { neededBy, topic, end } = this.#plan
+    if (neededBy === null || minOffset(logStart, this.#plan.tail?.end ?? end) <= neededBy.from) return
+    const why = `records of ${formatPartition(this.#plan)} that it had not processed were deleted before kdr read them`
+    this.#context.onCutLost({ what: `group ${neededBy.group}`, why, topics: [topic] })
+  }
+
+  #noteCompactedCut(): void {
+    const { topic } = this.#plan
+    const why =
+      `Kafka may have compacted ${formatPartition(this.#plan)} beyond the cut before kdr read it, ` +
+      'so its state may not match that of other topics'
+    this.#context.onCutLost({ what: `topic ${topic}`, why, topics: [topic] })
+  }
+
+  /** Whether there is more to read: see `CompactionWatcher`. */
+  async #extendsEnd(): Promise<boolean> {
+    const { gaveUp, end } = this.#state
+    const extension = gaveUp ? null : await this.#compaction.findNewEnd(end)
+    if (extension === null) return false
+    if ('why' in extension) {
+      this.#state.addGap(
+        end,
+        end,
+        `compaction may have deleted records meanwhile, and kdr could not read their newer ones: ${extension.why}`,
+      )
+      return false
+    }
+    if (this.#transactional && end === this.#plan.end) {
+      if (await isInActiveSegment(this.#probe, end - 1n)) return false
+      this.#noteCompactedCut()
+    }
+    this.#state.extendEnd(extension.end, extension.leaderEpoch)
+    return true
+  }
+
+  async #step(): Promise<void> {
+    const fetched = await this.#fetchNext().catch(onKdrError(this.#signal, (error) => error))
+    if (fetched instanceof KdrError) return this.#handleFailure(fetched)
+    let kept = false
+    try {
+      if (fetched.fetch.error !== null) await this.#handleError(fetched.fetch.error)
+      else if (fetched.bytes === 0) await this.#handleEmptyFetch(fetched)
+      else kept = await this.#keepBatches(fetched)
+    } finally {
+      if (!kept) fetched.release()
+    }
+  }
+
+  async #handleFailure(error: KdrError): Promise<void> {
+    const why = errorMessage(error)
+    if (error.code === CORRUPT_BATCH_CODE) return this.#handleDamage(null, `${GAP_REASON_UNDECODABLE}: ${why}`)
+    if (error.code === UNREADABLE_OFFSET_CODE) return this.#skipUnreadable(why)
+    this.#giveUp(why)
+  }
+
+  get #probe() {
+    return { backup: this.#context.backup, at: this.#plan, signal: this.#signal }
+  }
+
+  /** The tail lies behind the last stable offset, where only the leader is sure to be. */
+  get #isolation() {
+    return this.#tail === null ? {} : ({ uncommitted: true, rack: null } as const)
+  }
+
+  #fetchNext(): Promise<FetchedBatches> {
+    // Asks the leader after damage: perhaps only a follower has the damaged batch.
+    const from = {
+      at: this.#plan,
+      offset: this.#state.position,
+      ...this.#wait,
+      ...this.#isolation,
+      ...(this.#damageSeenAt === this.#state.position ? { rack: null } : {}),
+    }
+    return this.#fetches.next(from, () => this.#state.flush())
+  }
+
+  /** Keeps the batches of a fetch. Returns whether a segment now uses the memory. */
+  async #keepBatches(fetched: FetchedBatches): Promise<boolean> {
+    const { fetch } = fetched
+    const { valid, damage } = validateFetchedBatches(fetch.batches, this.#state.position, fetch.highWatermark)
+    const { batches, next, hasGaps, unreadable } = selectCommittedBatches(valid, fetch.aborted, this.#state.position)
+    const problem =
+      unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASON_UNDECODABLE}: ${unreadable.why}` }
+    if (next <= this.#state.position) {
+      await this.#handleDamage(
+        problem?.next ?? null,
+        problem?.why ?? `${GAP_REASON_UNDECODABLE}: the broker sent no complete batch`,
+      )
+      return false
+    }
+    this.#emptyFetches = 0
+    this.#wait = {}
+    this.#damageSeenAt = null
+    this.#transactional ||= valid.some(({ transactional }) => transactional)
+    if (hasGaps) this.#compaction.noteMissingOffsets()
+    if (hasGaps && this.#tail !== null) this.#noteCompactedCut()
+    if (next < this.#state.end && problem === null)
+      this.#fetches.begin({ at: this.#plan, offset: next, ...this.#isolation })
+    return this.#state.keep(this.#tail === null ? batches : selectTailBatches(batches, this.#tail), next, fetched)
+  }
+
+  async #handleError(error: string): Promise<void> {
+    if (error === 'OFFSET_OUT_OF_RANGE') return this.#handleOutOfRange()
+    if (DAMAGED_LOG_ERRORS.has(error)) return this.#skipUnreadable(`the leader answered ${error}`)
+    this.#giveUp(TOPIC_DELETED_ERRORS.has(error) ? `${GAP_REASON_DELETED} (${error})` : `the leader answered ${error}`)
+  }
+
+  /** Retention has deleted this offset, or the log was truncated. */
+  async #handleOutOfRange(): Promise<void> {
+    const start = valueOr(await this.#log.logStart(), null)
+    if (start === null || start <= this.#state.position)
+      return this.#retryOrGiveUp('offset out of range: the log was truncated while kdr read it')
+    this.#state.logStart = start
+    this.#noteDeletedBefore(start)
+    this.#giveUp(GAP_REASON_EXPIRED, minOffset(start, this.#state.end))
+  }
+
+  async #handleEmptyFetch({ fetch }: FetchedBatches): Promise<void> {
+    const lastStable = this.#tail === null ? fetch.lastStable : fetch.highWatermark
+    if (lastStable < this.#state.end) {
+      // The high watermark of a new leader lags until its followers have asked it (replica.lag.time.max.ms).
+      return this.#retryOrGiveUp(
+        `the log is stable only to offset ${lastStable}: it was truncated while kdr read it`,
+        ELECTION_WAIT_ATTEMPTS,
+        ELECTION_RETRY_DELAY_MS,
+      )
+    }
+    const compacted = await this.#log.compacted()
+    if (isKnownTrue(compacted)) {
+      // Compaction may leave no record before an open transaction. Compacted topics are always on the brokers' own
+      // disks, so no slow storage is involved.
+      if (this.#emptyFetches + 1 < MAX_EMPTY_FETCHES) return this.#retryOrGiveUp('')
+      this.#compaction.noteMissingOffsets()
+      return this.#skipTo(this.#state.end)
+    }
+    this.#wait = { wait: SLOW_FETCH_WAIT_MS }
+    const policy = compacted.known ? '' : `; kdr could not read whether the topic is compacted: ${compacted.why}`
+    const why = `the broker returned no records, although its log is stable to offset ${lastStable}${policy}`
+    if (this.#emptyFetches + 1 >= MAX_SLOW_FETCHES) return this.#skipUnreadable(why)
+    await this.#retryOrGiveUp(why, MAX_SLOW_FETCHES, SLOW_RETRY_DELAY_MS)
+  }
+
+  async #retryOrGiveUp(why: string, tries = MAX_EMPTY_FETCHES, pause = EMPTY_RETRY_DELAY_MS): Promise<void> {
+    this.#emptyFetches += 1
+    if (this.#emptyFetches >= tries) this.#giveUp(why)
+    else await this.#context.clock.sleep(pause, this.#signal)
+  }
+
+  /** Damage that kdr sees twice is on the broker's disk: it becomes a gap. `next`: the next batch, if it is known. */
+  async #handleDamage(next: bigint | null, why: string): Promise<void> {
+    if (this.#damageSeenAt !== this.#state.position) {
+      this.#damageSeenAt = this.#state.position
+      return this.#context.clock.sleep(EMPTY_RETRY_DELAY_MS, this.#signal)
+    }
+    if (next === null || next <= this.#state.position) return this.#skipUnreadable(why)
+    this.#giveUp(why, minOffset(next, this.#state.end))
+  }
+
+  /** Makes a gap up to the next offset that the leader can read. */
+  async #skipUnreadable(why: string): Promise<void> {
+    this.#giveUp(why, await findNextReadableOffset(this.#probe, this.#state.position, this.#state.end))
+  }
+
+  /** Makes a gap of the offsets up to `to`. */
+  #giveUp(why: string, to = this.#state.end): void {
+    this.#state.addGap(this.#state.position, to, why)
+    this.#skipTo(to)
+  }
+
+  #skipTo(offset: bigint): void {
+    this.#state.skipTo(offset)
+    this.#emptyFetches = 0
+    this.#wait = {}
+  }
+}

@@ -1,0 +1,158 @@
+// Follows the end of one log while kdr looks for a cut: its high watermark in each round, and the transactions and
+// offset commits that were written meanwhile. It keeps no records.
+import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
+import { BATCH_FIELD_OFFSET, type BatchView } from '../../model/batches/batch.ts'
+import { isAbortMarker } from '../../model/batches/read-committed.ts'
+import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
+import { formatBytes, MIB } from '../../units.ts'
+import { maxOffset } from '../offsets.ts'
+import { validateFetchedBatches } from './batches.ts'
+import { PLAN_ROUND, type RoundInterval, START_ROUND, type TransactionPart } from './choose-cut.ts'
+import { type OffsetCommitRecord, parseOffsetCommits } from './offset-commits.ts'
+
+/** For all partitions together. Only records behind a transaction that is open for minutes reach it. */
+export const MAX_SCAN_BYTES = 1024 * MIB
+const SCAN_FETCH_BYTES = MIB
+
+export interface TransactionScanContext {
+  readonly backup: Pick<KafkaBackupReader, 'fetchRaw'>
+  readonly budget: { bytes: number }
+  readonly signal: AbortSignal
+}
+
+type GrowingPart = { -readonly [Key in keyof TransactionPart]: TransactionPart[Key] } & {
+  consumed: TransactionPart['consumed'][number][]
+}
+
+export class PartitionTransactionScan implements TopicPartition {
+  readonly topic: string
+  readonly partition: number
+  readonly parts: GrowingPart[] = []
+  /** In the order of the log; `part` is null for a commit outside a transaction, which counts up to the plan round. */
+  readonly commits: { readonly commit: OffsetCommitRecord; readonly part: TransactionPart | null }[] = []
+  /** The offset after the last record outside a transaction that was there in the plan round. */
+  plainEnd = 0n
+  /** Why kdr could not read up to the last high watermark; null if it could. */
+  problem: string | null = null
+  #position: bigint
+  readonly #samples: { readonly round: number; readonly end: bigint }[]
+  readonly #open = new Map<bigint, GrowingPart>()
+
+  /** The log ended at `stable` from the start round until `quietRound`. kdr reads from `from` on. */
+  constructor({ topic, partition }: TopicPartition, stable: bigint, quietRound: number, from = stable) {
+    this.topic = topic
+    this.partition = partition
+    this.#position = from
+    this.#samples = [START_ROUND, quietRound].map((round) => ({ round, end: stable }))
+  }
+
+  get #last() {
+    return this.#samples.at(-1) as { readonly round: number; readonly end: bigint }
+  }
+
+  get highWatermark(): bigint {
+    return this.#last.end
+  }
+
+  /** The number of offsets that kdr has not read yet. */
+  get unread(): bigint {
+    return this.#last.end - this.#position
+  }
+
+  /** The high watermark of a new leader may be lower for a moment, although no record is lost. */
+  addSample(round: number, highWatermark: bigint): void {
+    if (highWatermark >= this.#last.end) this.#samples.push({ round, end: highWatermark })
+  }
+
+  /** For a log that is known to have no transactions. */
+  skipUnread(): void {
+    this.#position = this.#last.end
+    this.problem = null
+  }
+
+  /** Reads up to the last high watermark. Throws only the signal's reason. */
+  async read(context: TransactionScanContext): Promise<void> {
+    this.problem = null
+    try {
+      while (this.unread > 0n) await this.#fetch(context)
+    } catch (error) {
+      this.problem = onKdrError(context.signal, errorMessage)(error)
+      return
+    }
+    for (const part of this.#open.values()) part.ended = { after: this.#last.round, by: Number.POSITIVE_INFINITY }
+  }
+
+  async #fetch({ backup, budget, signal }: TransactionScanContext): Promise<void> {
+    const fail = (why: string): KdrError => new KdrError(why, { code: 'not-scanned' })
+    if (budget.bytes <= 0) throw fail(`more than ${formatBytes(MAX_SCAN_BYTES)} lie behind open transactions`)
+    const from = this.#position
+    const options = { maxBytes: SCAN_FETCH_BYTES, rack: null, uncommitted: true }
+    const fetch = await backup.fetchRaw(this, from, options, signal)
+    try {
+      if (fetch.error !== null) throw fail(`the leader answered ${fetch.error}`)
+      budget.bytes -= fetch.batches.length
+      const { valid, damage } = validateFetchedBatches(fetch.batches, from, fetch.highWatermark)
+      if (valid.length === 0) throw fail(damage?.why ?? 'the leader returned no records')
+      for (const batch of valid) if (batch.baseOffset < this.#last.end) this.#add(batch)
+      // Compaction may have left nothing before the high watermark.
+      if (this.#position === from) this.skipUnread()
+    } finally {
+      fetch.release()
+    }
+  }
+
+  #locate(offset: bigint): RoundInterval {
+    return {
+      after: this.#samples.findLast(({ end }) => end <= offset)?.round ?? START_ROUND,
+      by: this.#samples.find(({ end }) => end > offset)?.round ?? Number.POSITIVE_INFINITY,
+    }
+  }
+
+  #add(batch: BatchView): void {
+    const written = this.#locate(batch.baseOffset)
+    if (batch.control) this.#endPart(batch, written)
+    else if (batch.transactional || written.by <= PLAN_ROUND) {
+      const commits = this.topic === OFFSETS_TOPIC ? parseOffsetCommits(batch) : []
+      const part = batch.transactional ? this.#extendPart(batch, written) : null
+      if (part === null) this.plainEnd = maxOffset(this.plainEnd, batch.lastOffset + 1n)
+      for (const commit of commits) {
+        this.commits.push({ commit, part })
+        if (commit.value !== null) part?.consumed.push(commit.value)
+      }
+    }
+    this.#position = batch.lastOffset + 1n
+  }
+
+  #extendPart(batch: BatchView, written: RoundInterval): GrowingPart {
+    const { producerId, baseOffset: from } = batch
+    const latest = { to: batch.lastOffset + 1n, lastWrite: written }
+    const open = this.#open.get(producerId)
+    if (open !== undefined) return Object.assign(open, latest)
+    const part: GrowingPart = {
+      topic: this.topic,
+      partition: this.partition,
+      producerId,
+      producerEpoch: batch.bytes.readInt16BE(BATCH_FIELD_OFFSET.producerEpoch),
+      from,
+      firstWrite: written,
+      ...latest,
+      marker: null,
+      ended: { after: written.after, by: Number.POSITIVE_INFINITY },
+      consumed: [],
+    }
+    this.#open.set(producerId, part)
+    this.parts.push(part)
+    return part
+  }
+
+  /** A marker without a part is a repeated one, or ends records from before the start round. */
+  #endPart(marker: BatchView, written: RoundInterval): void {
+    const part = this.#open.get(marker.producerId)
+    if (part === undefined) return
+    part.marker = { offset: marker.baseOffset, commit: !isAbortMarker(marker) }
+    part.ended = written
+    this.#open.delete(marker.producerId)
+  }
+}

@@ -37,7 +37,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     aspects: ['contents', 'rights', 'clients'],
     topics: () => topics(),
     steps: (options) => {
-      const tracker = trackRestoreTopics(options, opening(options.name))
+      const tracker = trackRestoreTopics(options, opening(options))
       const { open } = tracker
       const from = {
         options,

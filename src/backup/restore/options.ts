@@ -56,14 +56,23 @@ export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 't
   groups: true,
 }
 
-/** One archive of a chain, as far as a restore needs it. */
-export type RestoreArchive = Omit<BackupArchive, 'entry'>
+/** One archive of a chain. */
+export type RestoreArchive = BackupArchive
 
 export interface RestoreChain {
   /** The full backup first, the requested one last. */
   readonly archives: readonly RestoreArchive[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
   readonly lossy: string | null
+  /** For `toTime`, these topics come from an earlier archive. `groups`: the groups do, too. */
+  readonly rewound?: {
+    readonly name: string
+    readonly date: string
+    readonly topics: readonly string[]
+    readonly groups: boolean
+  }
+  /** These topics would need an earlier archive for `toTime`, but the chain has none. */
+  readonly unrewound?: readonly string[]
 }
 
 /**
@@ -109,7 +118,7 @@ export interface RestoreReport {
   readonly what: RestoreOptions['what']
   /**
    * `incomplete`: the backup is incomplete, or records of an earlier restore were deleted since, or a running group has
-   * another offset. `empty`: there was no topic to restore.
+   * another offset, or an application may be in a state that it never had. `empty`: there was no topic to restore.
    */
   readonly status: BackupStatus
   readonly topics: number
@@ -121,6 +130,8 @@ export interface RestoreReport {
   /** When the backup began; missing in reports of an older kdr. */
   readonly backedUpAt: string
   readonly notRestored: readonly NotRestoredItem[]
+  /** The applications and topics that may be in a state that they never had; missing in reports of an older kdr. */
+  readonly inconsistent: readonly string[]
 }
 
 /** The step whose result has the report as its target. */

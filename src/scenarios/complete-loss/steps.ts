@@ -66,7 +66,7 @@ export const buildCompleteLossSteps = ({
     const declared = { gone, goneNodes: rebuild?.goneNodes ?? [] }
     const order = rebuild?.applications ?? []
     const health = new Map(order.map((each) => [each.name, each.health]))
-    const open = opening(options.name)
+    const open = opening(options)
     const lost = checkCompleteLoss(
       declared,
       rebuild?.backup ?? null,

@@ -3,6 +3,7 @@
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import type { ArchiveSource, RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { limitChainToTime } from '../../backup/restore/point-in-time.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listRestoreTargetNames } from '../../backup/topic-selection.ts'
@@ -41,10 +42,11 @@ export interface RestoreContext {
 }
 
 /** Opens a chain on the first call and reads every byte of it then. A failed attempt is not cached. */
-export const cacheChainOpener = (source: ArchiveSource): ((name: string) => RestoreContext['open']) => {
+export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
-  return (name) => (world, signal) => {
-    const before = opened.get(name)
+  return (options) => (world, signal) => {
+    const key = JSON.stringify([options.name, options.toTime, options.topics])
+    const before = opened.get(key)
     if (before !== undefined) return before
     const since = world.clock.monotonic()
     const progress = (done: number, total: number): void => {
@@ -54,11 +56,14 @@ export const cacheChainOpener = (source: ArchiveSource): ((name: string) => Rest
         measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
       })
     }
-    const opening = source.open(name, progress, signal).catch((error) => {
-      opened.delete(name)
-      throw error
-    })
-    opened.set(name, opening)
+    const opening = source
+      .open(options.name, progress, signal)
+      .then((chain) => limitChainToTime(chain, options, signal))
+      .catch((error) => {
+        opened.delete(key)
+        throw error
+      })
+    opened.set(key, opening)
     return opening
   }
 }

@@ -34,6 +34,7 @@ import { listPartitionRows, type Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, hours, minutes, plural, seconds } from '../../units.ts'
+import { judgeRestoreConsistency } from './consistency.ts'
 import {
   type ChosenBackup,
   computeCompareConcurrency,
@@ -329,7 +330,9 @@ export const resolveRestorePlan = async (
   })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
   const backedUpTopics = metadata.topics.map(({ name }) => name)
+  const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
   const notes = compact([
+    ...consistency.notRestored.map(({ what, why }) => `not restored: ${what}: ${why}`),
     ...listTopicOperatorWarnings(now, backedUpTopics),
     ...findRestartsInChain(chain.archives, listSources(selected)).map(
       ({ topic, why, archive }) =>

@@ -27,6 +27,7 @@ import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import { judgeRestoreConsistency } from './consistency.ts'
 import type { GroupRestorePlan } from './consumer-groups.ts'
 import {
   checkLoadProgress,
@@ -38,6 +39,7 @@ import {
   getStoredPartition,
   listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
+  openChosenChain,
   openStoredPartitions,
   type RestoreContext,
   readChosenMetadata,
@@ -335,7 +337,7 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
   compact([
     options.toTime !== null && {
       what: 'records younger than --to-time',
-      why: 'kdr compares the timestamps of the records; the topics may have been in another state at that time',
+      why: 'kdr compares the timestamps of the records, which their producers may have set',
     },
     chosen.value().lossy !== null && {
       what: 'records that the old script did not keep',
@@ -361,7 +363,9 @@ export const reportRestore = (
       const now = await world.survey(['partitions', 'contents', 'rights'])
       const signal = world.clock.deadline(minutes(10))
       const plan = restore.plan.value()
+      const consistency = await judgeRestoreConsistency(await openChosenChain(restore, world, signal), plan, signal)
       const lacks =
+        consistency.inconsistent.length > 0 ||
         restore.chosen.value().status === 'incomplete' ||
         countExpiredRecords(plan.partitions) > 0 ||
         groupPlan.value().behind.length > 0
@@ -376,7 +380,9 @@ export const reportRestore = (
         groups: groupPlan.value().groups.length,
         partitions: await listRestoredPartitions(restore, world, now, signal),
         backedUpAt: restore.chosen.value().date,
+        inconsistent: consistency.inconsistent,
         notRestored: [
+          ...consistency.notRestored,
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
           ...(restoresMetadata(restore)

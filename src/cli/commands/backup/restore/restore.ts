@@ -46,6 +46,7 @@ import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/
 import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
+import { chooseChainForTime } from './earlier-chain.ts'
 
 export const spec = defineCommand({
   arguments: {
@@ -60,7 +61,7 @@ export const spec = defineCommand({
     ...IN_CLUSTER_FLAGS,
     '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
     '--topic-prefix <prefix>': 'put this before the name of every restored topic',
-    '--to-time <time>': { help: 'only records up to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
+    '--to-time <time>': { help: 'go back to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
     '--existing <policy>': {
       help: 'what to do with topics that already hold records; recreate deletes them first',
       choices: ['refuse', 'recreate'],
@@ -189,6 +190,7 @@ const EMPTY_RESTORE_JSON = {
   groups: null,
   partitions: [],
   notRestored: [],
+  inconsistent: [],
 } as const
 
 export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name' | 'what'>, columns: number) => {
@@ -397,7 +399,17 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
     ...(shard === undefined || shard.of === 1 ? {} : { shards: shard.of }),
     ...(pods === null ? {} : { pods }),
   }
-  if (isCoordinator || shard === undefined) return startRestore(invocation, chosen, restore, options.dryRun === true)
+  if (isCoordinator || shard === undefined) {
+    const { toTime } = restore
+    const own =
+      given !== 'latest' || toTime === null
+        ? name
+        : await withStore(chosen, async (store) => {
+            const source = await createArchiveSource(chosen, store, { whole: false })
+            return chooseChainForTime(store, source, { ...restore, toTime }, interruption.signal)
+          })
+    return startRestore(invocation, chosen, { ...restore, name: own }, options.dryRun === true)
+  }
   return (await import('./shard.ts')).runRestoreShard(
     invocation,
     chosen,

@@ -1,0 +1,57 @@
+// Says for which applications a restore may not be one moment of the cluster.
+import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
+import type { RestorePlan } from '../../backup/restore/plan.ts'
+import { findTransactionalTopics, hasConsistentCut } from '../../backup/restore/point-in-time.ts'
+import { compact } from '../../collections.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+
+interface RestoreConsistency {
+  /** Each of them makes the restore incomplete. */
+  readonly inconsistent: readonly string[]
+  /** These applications, and warnings. */
+  readonly notRestored: readonly NotRestoredItem[]
+}
+
+const NO_EARLIER_BACKUP_REASON =
+  'it has transactions or state, and the chain has no backup of it from before --to-time: ' +
+  'filtered by timestamps, it may be in a state that the cluster never had; restore an earlier backup'
+
+const describeRewind = ({ name, date, topics, groups }: NonNullable<RestoreChain['rewound']>): NotRestoredItem => ({
+  what: `records of ${joinTruncated(topics)} after ${date}`,
+  why:
+    `timestamps cannot cut transactions or state, so these topics${groups ? ' and all groups' : ''} ` +
+    `come from ${name}, the last backup before --to-time`,
+})
+
+const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
+  what: `a consistent state of ${joinTruncated(topics)}`,
+  why:
+    'an older kdr made this backup: if transactions were under way, it may have half a transaction, ' +
+    'and an exactly-once application may process records twice',
+})
+
+export const judgeRestoreConsistency = async (
+  { archives, lossy, rewound, unrewound = [] }: RestoreChain,
+  plan: RestorePlan,
+  signal: AbortSignal,
+): Promise<RestoreConsistency> => {
+  const restored = new Set(plan.partitions.map(({ topic }) => topic))
+  const cut =
+    rewound?.groups === true ? archives.find(({ manifest }) => manifest.name === rewound.name) : archives.at(-1)
+  const unchecked =
+    cut === undefined || lossy !== null || hasConsistentCut(cut)
+      ? []
+      : [...(await findTransactionalTopics(archives, restored, signal))]
+  const applications = [
+    ...(archives.at(-1)?.manifest.inconsistent ?? []).filter(({ topics }) => topics.some((one) => restored.has(one))),
+    ...unrewound.map((topic) => ({ what: `topic ${topic}`, why: NO_EARLIER_BACKUP_REASON })),
+  ]
+  return {
+    inconsistent: applications.map(({ what }) => what),
+    notRestored: compact([
+      ...applications.map(({ what, why }) => ({ what: `a consistent state of ${what}`, why })),
+      rewound && describeRewind(rewound),
+      unchecked.length > 0 && describeOlderArchive(unchecked),
+    ]),
+  }
+}

@@ -1,0 +1,197 @@
+// What --to-time takes from a chain: topics with transactions or state, and then the groups, come from the last backup
+// before that time. Without such a backup, the restore names them.
+import { beforeEach, describe, expect, it } from 'vitest'
+import {
+  createSeededRandom,
+  createSimClock,
+  ProcessLife,
+  VirtualTime,
+} from '../../../../src/adapters/simulated/clock.ts'
+import { createBackup } from '../../../../src/backup/create/create-backup.ts'
+import { CUT_ENTRY_PATH } from '../../../../src/backup/format/layout.ts'
+import { openBackupChain } from '../../../../src/backup/read/chain.ts'
+import {
+  type ArchiveSource,
+  DEFAULT_RESTORE_OPTIONS,
+  type RestoreChain,
+} from '../../../../src/backup/restore/options.ts'
+import type { RestorePlan } from '../../../../src/backup/restore/plan.ts'
+import { limitChainToTime } from '../../../../src/backup/restore/point-in-time.ts'
+import { listStoredPartitions } from '../../../../src/backup/restore/stored-partitions.ts'
+import { chooseChainForTime } from '../../../../src/cli/commands/backup/restore/earlier-chain.ts'
+import { judgeRestoreConsistency } from '../../../../src/steps/restore/consistency.ts'
+import {
+  FakeCluster,
+  makeBatch,
+  makeFakePartition,
+  makeTransactionMarker,
+  TRANSACTIONAL_BIT,
+} from '../../../helpers/fake-cluster.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+
+const signal = new AbortController().signal
+let cluster: FakeCluster
+let store: ReturnType<typeof createMemoryStore>
+let clock: ReturnType<typeof createSimClock>
+
+beforeEach(() => {
+  cluster = new FakeCluster()
+  store = createMemoryStore()
+  clock = createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))
+})
+
+/** Appends 10 records with the present time. `hole`: compaction has removed the 5 before them. */
+const write = (topic: string, how: 'plain' | 'transaction' | 'hole' = 'plain'): void => {
+  const before = cluster.getPartition({ topic, partition: 0 })
+  const from = Number(before?.highWatermark ?? 0n) + (how === 'hole' ? 5 : 0)
+  const timestamp = clock.now()
+  const batches =
+    how === 'transaction'
+      ? [
+          makeBatch(from, from + 10, { timestamp, producerId: 7n, attributes: TRANSACTIONAL_BIT }),
+          makeTransactionMarker(from + 10, 7n, true),
+        ]
+      : [makeBatch(from, from + 10, { timestamp })]
+  cluster.topic(topic, makeFakePartition(...(before?.batches ?? []), ...batches))
+}
+
+const commit = (offset: bigint): void => {
+  const offsets = [{ topic: 'in', partition: 0, offset, leaderEpoch: -1, metadata: null }]
+  cluster.groups = [{ group: 'app', state: 'Empty', protocolType: 'consumer', offsets }]
+}
+
+/** Lets a minute pass, and returns the time in its middle. */
+const pause = async (): Promise<number> => {
+  await clock.sleep(60_000, signal)
+  return clock.now() - 30_000
+}
+
+const backUp = async (type: 'full' | 'auto' = 'auto'): Promise<string> => {
+  const options = {
+    type,
+    topics: [],
+    schemasTopic: '_schemas',
+    compression: 'none',
+    encryption: null,
+    bytesPerSecond: null,
+    rack: null,
+    parallel: 1,
+    kdrVersion: '0.1.0',
+    holder: 'a test',
+  } as const
+  const ports = { backup: cluster.backup, kafka: cluster.kafka, schemas: async () => null, store, clock }
+  return (await createBackup(options, ports, () => {}, signal)).name
+}
+
+const source: ArchiveSource = {
+  open: async (name) => ({ archives: await openBackupChain(store, name, null, signal), lossy: null }),
+}
+const optionsOf = (name: string, toTime: number) => ({
+  ...DEFAULT_RESTORE_OPTIONS,
+  store: '',
+  topics: [],
+  name,
+  toTime,
+})
+
+const judge = (chain: RestoreChain) => {
+  const partitions = [...cluster.topics.keys()].map((topic) => ({ topic }))
+  return judgeRestoreConsistency(chain, { partitions } as unknown as RestorePlan, signal)
+}
+
+/** The records of each topic before they are filtered by time, and the offset of the group. */
+const restore = async (name: string, toTime: number) => {
+  const chain = await limitChainToTime(await source.open(name, () => {}, signal), optionsOf(name, toTime), signal)
+  const stored = listStoredPartitions(chain.archives, [...cluster.topics.keys()])
+  const metadata = await chain.archives.at(-1)?.metadata(signal)
+  return {
+    records: Object.fromEntries(stored.map(({ topic, records }) => [topic, records])),
+    offset: metadata?.groups[0]?.offsets[0]?.offset,
+    ...(await judge(chain)),
+  }
+}
+
+/** Writes before and after a time, with a backup after each. */
+const backUpAround = async (writeAll: (round: number) => void, second: 'full' | 'auto' = 'auto') => {
+  writeAll(0)
+  commit(10n)
+  const first = await backUp()
+  const time = await pause()
+  writeAll(1)
+  commit(20n)
+  return { first, time, last: await backUp(second) }
+}
+
+describe('--to-time', () => {
+  it('only filters plain topics, and takes their groups from the end', async () => {
+    const { last, time } = await backUpAround(() => write('in'))
+    expect(await restore(last, time)).toEqual({ records: { in: 20 }, offset: '20', inconsistent: [], notRestored: [] })
+  })
+
+  it.each([
+    ['out', 'transaction'],
+    ['app-counts-changelog', 'plain'],
+  ] as const)('takes %s and the groups from the backup before that time', async (topic, how) => {
+    const { first, last, time } = await backUpAround(() => {
+      write('in')
+      write(topic, how)
+    })
+    expect(await restore(last, time)).toEqual({
+      records: { in: 20, [topic]: 10 },
+      offset: '10',
+      inconsistent: [],
+      notRestored: [{ what: expect.stringContaining(topic), why: expect.stringContaining(first) }],
+    })
+  })
+
+  it('leaves the topics of an application empty that began after that time', async () => {
+    const { last, time } = await backUpAround((round) => {
+      write('in')
+      if (round > 0) write('out', 'transaction')
+    })
+    expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 0 }, offset: '10', inconsistent: [] })
+  })
+
+  it('takes a topic that was compacted since from the earlier backup, but not the groups', async () => {
+    const { last, time } = await backUpAround((round) => {
+      write('in')
+      write('table', round === 0 ? 'plain' : 'hole')
+    })
+    expect(await restore(last, time)).toMatchObject({ records: { in: 20, table: 10 }, offset: '20', inconsistent: [] })
+  })
+
+  it('takes everything from the earlier backup if a topic was deleted since', async () => {
+    const { last, time } = await backUpAround((round) => {
+      write('in')
+      write('out', 'transaction')
+      if (round === 0) write('app-old-changelog')
+      else cluster.topics.delete('app-old-changelog')
+    })
+    expect(await restore(last, time)).toMatchObject({ records: { in: 10, out: 10 }, offset: '10', inconsistent: [] })
+  })
+
+  it('names the topics if the chain began later, and latest then means the earlier chain', async () => {
+    const { first, last, time } = await backUpAround(() => {
+      write('in')
+      write('out', 'transaction')
+    }, 'full')
+    expect(await restore(last, time)).toMatchObject({ inconsistent: ['topic out'] })
+    expect(await chooseChainForTime(store, source, optionsOf(last, time), signal)).toBe(first)
+  })
+})
+
+it('warns about transactions in an archive of an older kdr, which had no cut', async () => {
+  write('in', 'hole')
+  write('in', 'hole')
+  write('out', 'transaction')
+  const { archives } = await source.open(await backUp(), () => {}, signal)
+  const older = archives.map((archive) => {
+    const entries = archive.manifest.entries.filter(({ path }) => path !== CUT_ENTRY_PATH)
+    return { ...archive, manifest: { ...archive.manifest, entries } }
+  })
+  expect(await judge({ archives, lossy: null })).toEqual({ inconsistent: [], notRestored: [] })
+  expect(await judge({ archives: older, lossy: null })).toEqual({
+    inconsistent: [],
+    notRestored: [{ what: 'a consistent state of out', why: expect.stringContaining('an older kdr') }],
+  })
+})

@@ -110,8 +110,8 @@ export const projectRegistry = (survey: Survey, change: (view: RegistryView) => 
   projectPart(survey, 'registry', (view) => (view === null ? null : change(view)))
 
 const projectEnsemble = (view: ZooKeeperView, running: ReadonlySet<string>): ZooKeeperView => {
-  const hasQuorum = running.size > view.servers.length / 2
   const up = view.servers.filter(({ member: node }) => running.has(node))
+  const hasQuorum = up.length > view.servers.length / 2
   const leader = up.find(({ mode }) => isKnownAs(mode, 'leader')) ?? up[0]
   const getMode = (node: string) => {
     if (!hasQuorum || !running.has(node)) return 'not-serving'

@@ -10,6 +10,7 @@ import {
   projectBrokerDown,
   projectNode,
   projectPreferredLeaders,
+  projectQuorumNodeUp,
 } from '../../../src/survey/projection.ts'
 import {
   asKnown,
@@ -77,6 +78,13 @@ describe('projections', () => {
     expect(rows(projectBrokerBack(lone({ isr: [], elr: [], lastKnownElr: [3], leader: -1 }), 3))).toMatchObject([
       { leader: 3, isr: [3] },
     ])
+  })
+
+  it('give ZooKeeper a quorum by its own servers, however many brokers run', () => {
+    const stop = (survey: Survey, name: string) => projectNode(survey, name, { state: asKnown('stopped') })
+    const one = projectQuorumNodeUp(['zk1', 'zk2', 'zk3'].reduce(stop, makeHealthySurvey('zookeeper')), 'zk1')
+    expect(one.coordination).toMatchObject({ value: { quorum: { value: false } } })
+    expect(projectQuorumNodeUp(one, 'zk2').coordination).toMatchObject({ value: { quorum: { value: true } } })
   })
 
   it('take a broker out, and keep the last ISR member on record', () => {

@@ -110,7 +110,7 @@ const MIN_FOREIGN_FILE_BYTES = 256 * MIB
 /** null: the script was cut short. */
 export const parseDiskUsage = (stdout: string): BrokerDiskUsage | null => {
   const text = stdout.trimEnd()
-  if (!text.endsWith('end')) return null
+  if (text.slice(text.lastIndexOf('\n') + 1) !== 'end') return null
   const parts = text
     .split(/^@/m)
     .slice(1)

@@ -63,3 +63,9 @@ it('knows nothing if the script was cut short', async () => {
   const cut: DiskShell = async (argv) => ({ ...(await here(argv)), stdout: Buffer.from('@/mnt\n8\t/mnt/data') })
   await expect(measureDiskUsageByShell(cut, [root])).rejects.toMatchObject({ code: 'data-unreachable' })
 })
+
+it('refuses output that was cut after a path that ends like the last line', () => {
+  const text = '@/mnt\n/mnt/data\n8\t/mnt/backend\n'
+  expect(parseDiskUsage(text)).toBeNull()
+  expect(parseDiskUsage(`${text}end\n`)).not.toBeNull()
+})

@@ -80,6 +80,12 @@ export const startFakeApiServer = async (
     request.on('end', () => {
       headers.push(request.headers)
       if (!accepts(request.headers.authorization ?? '')) return send(response, 401, status(401))
+      // Every pod has a sidecar, so a request for a log must name the container.
+      if (url.pathname.endsWith('/log')) {
+        const container = url.searchParams.get('container')
+        if (container === null) return send(response, 400, status(400))
+        return response.writeHead(200, { 'content-type': 'text/plain' }).end(`log of ${container}`)
+      }
       if (url.pathname.endsWith('/statefulsets') && request.method === 'GET')
         return send(response, 200, { kind: 'StatefulSetList', metadata: {}, items: set === null ? [] : [set] })
       const method = request.method ?? ''

@@ -335,10 +335,10 @@ export const findPodStartFailure = async (
       code: 'image-missing',
       hint: `kubectl -n ${client.namespace} describe pod ${name}`,
     })
-  if ((status?.restartCount ?? 0) < MAX_STARTUP_RESTARTS) return null
-  const log = await requestPodLog(client, { name, previous: true, tailLines: FAILURE_LOG_LINES }, signal).catch(
-    errorMessage,
-  )
+  if (status === undefined || status.restartCount < MAX_STARTUP_RESTARTS) return null
+  // The API server refuses a request without a container if the pod has several.
+  const request = { name, container: status.name, previous: true, tailLines: FAILURE_LOG_LINES }
+  const log = await requestPodLog(client, request, signal).catch(errorMessage)
   return new KdrError(`${name} exits right after each start; the last lines of its log:\n${log}`, {
     code: 'start-failed',
   })

@@ -1,13 +1,16 @@
 // How a pod's status becomes a node's state, waiting reason, last exit and uid.
 import { describe, expect, it } from 'vitest'
+import { openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
 import { describeNotReady } from '../../../../../src/adapters/kubernetes/read/placement.ts'
 import {
+  findPodStartFailure,
   getPodIncarnation,
   getPodLastExit,
   getPodStartTime,
   getPodState,
   getPodWaitReason,
 } from '../../../../../src/adapters/kubernetes/read/pods.ts'
+import { startFakeApiServer } from '../../../../helpers/api-server.ts'
 import { makePod, STARTED_AT } from '../../../../helpers/kubernetes-objects.ts'
 
 const waiting = (reason: string, message?: string) => ({
@@ -179,4 +182,15 @@ describe('what a pod waits for', () => {
     })
     expect(getPodState(leaving, null)).toMatchObject({ value: 'running' })
   })
+})
+
+it('shows the log of the main container of a pod that keeps exiting', async () => {
+  const server = await startFakeApiServer({})
+  try {
+    const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    const pod = makePod({ status: { ...waiting('CrashLoopBackOff'), restartCount: 5 } })
+    expect((await findPodStartFailure(client, pod, AbortSignal.timeout(20_000)))?.message).toContain('log of kafka')
+  } finally {
+    await server.close()
+  }
 })

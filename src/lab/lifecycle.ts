@@ -1,7 +1,7 @@
 // Starts and removes labs. Labs of processes are handled here, labs in Docker in docker/. After any failure or
 // interruption of a start, kdr stops everything that it has started and removes the folder.
 import { randomUUID } from 'node:crypto'
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { hasKafkaRole } from '../adapters/nodes/environment.ts'
 import { runAllFailFast, startNodeProcess, waitForNodeServing } from '../adapters/process/control.ts'
@@ -33,11 +33,11 @@ import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBroke
 import { listLabPortOffsets } from './properties.ts'
 import { writeLabSampleData } from './sample-data.ts'
 import {
+  claimLabFolder,
   claimLabPorts,
   findCompleteLab,
   getOwnSetupOwner,
   type LabUpOptions,
-  labBusyError,
   labExistsError,
   releaseLabPorts,
   setUpOrRollBack,
@@ -113,11 +113,9 @@ export const takeLabDown = async (name: string, home: string): Promise<void> => 
 
 // Writes the files of a new lab and starts its nodes: the quorum first, then the brokers, then the services.
 
-/** Writes everything to another folder and renames that, so that only one of two kdr gets the name. */
-const writeLabFiles = (folder: string, plan: ProcessLabPlan): void => {
-  const temporary = join(dirname(folder), `.${basename(folder)}-${plan.state.id}`)
-  const toTemporaryPath = (path: string) => join(temporary, path.slice(folder.length))
-  try {
+const writeLabFiles = (folder: string, plan: ProcessLabPlan): void =>
+  claimLabFolder(folder, plan.state.cluster, (temporary) => {
+    const toTemporaryPath = (path: string) => join(temporary, path.slice(folder.length))
     for (const [path, content] of plan.files) {
       mkdirSync(dirname(toTemporaryPath(path)), { recursive: true, mode: 0o700 })
       writeFileSync(toTemporaryPath(path), content, { mode: dirname(path) === plan.state.tools ? 0o755 : 0o600 })
@@ -125,14 +123,7 @@ const writeLabFiles = (folder: string, plan: ProcessLabPlan): void => {
     for (const node of plan.state.nodes)
       for (const data of node.dataDirs) mkdirSync(toTemporaryPath(data), { recursive: true })
     writeProcessState(toTemporaryPath(getLabStateFile(folder)), plan.state)
-    renameSync(temporary, folder)
-  } catch (cause) {
-    rmSync(temporary, { recursive: true, force: true })
-    releaseLabPorts(folder)
-    if (!existsSync(folder)) throw cause
-    throw labBusyError(plan.state.cluster, null, cause)
-  }
-}
+  })
 
 type LabelNode = (node: ProcessNode) => string | null
 

@@ -1,7 +1,16 @@
 // What a kdr claims while it sets a lab up, on every platform: the lab itself, and a block of ports.
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir, userInfo } from 'node:os'
-import { join } from 'node:path'
+import { basename, dirname, join } from 'node:path'
 import { readProcessTable } from '../adapters/process/process-table.ts'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { LabProfile, LabService, LabVersion } from '../model/lab.ts'
@@ -43,7 +52,7 @@ export const getOwnSetupOwner = async (): Promise<LabSetupOwner> => {
 const isSetupOwnerAlive = async ({ pid, start }: LabSetupOwner): Promise<boolean> =>
   (await readProcessTable()).some((row) => row.pid === pid && row.start === start)
 
-export const labBusyError = (name: string, owner: LabSetupOwner | null, cause?: unknown): KdrError =>
+const labBusyError = (name: string, owner: LabSetupOwner | null, cause?: unknown): KdrError =>
   new KdrError(`lab ${name} is being set up by another kdr${owner === null ? '' : ` (process ${owner.pid})`}`, {
     code: 'lab-busy',
     exit: 'locked',
@@ -81,6 +90,24 @@ export const findCompleteLab = async <State extends { readonly settingUp: LabSet
   if (state !== null) progress(`${name}: its setup was interrupted; removing the rest of the lab`)
   await remove(folder)
   return null
+}
+
+/**
+ * Lets `write` fill another folder and renames that, so that only one of two kdr gets the name. Throws `lab-busy` for
+ * the other one.
+ */
+export const claimLabFolder = (folder: string, name: string, write: (temporary: string) => void): void => {
+  const temporary = mkdtempSync(join(dirname(folder), `.${basename(folder)}-`))
+  try {
+    write(temporary)
+    renameSync(temporary, folder)
+  } catch (cause) {
+    rmSync(temporary, { recursive: true, force: true })
+    // Ports are claimed by folder: if another kdr has the folder now, releasing them would release that kdr's ports.
+    if (existsSync(folder)) throw labBusyError(name, null, cause)
+    releaseLabPorts(folder)
+    throw cause
+  }
 }
 
 /** After a failure, removes what was started. If that fails, too, the error names both failures. */

@@ -1,8 +1,8 @@
 // Starts a lab in Docker: the shipped deployment, made small, as a compose project of its own. The quorum starts first,
 // then the brokers, then the services. After any failure or interruption, kdr removes the containers, networks and
 // volumes of that project.
-import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { buildComposeEnv, findComposeCommand } from '../../adapters/docker/compose.ts'
 import { waitForComposeServices } from '../../adapters/docker/control.ts'
 import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
@@ -17,13 +17,12 @@ import { getLabStateFile, resolveLabFolder } from '../labs.ts'
 import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBrokerIds } from '../probe.ts'
 import { writeLabSampleData } from '../sample-data.ts'
 import {
+  claimLabFolder,
   claimLabPorts,
   findCompleteLab,
   getOwnSetupOwner,
   type LabUpOptions,
-  labBusyError,
   labExistsError,
-  releaseLabPorts,
   setUpOrRollBack,
 } from '../setup-claims.ts'
 import { KAFKA_RELEASES } from '../versions.ts'
@@ -208,7 +207,7 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
       ...(application === null ? {} : { application }),
       settingUp: await getOwnSetupOwner(),
     }
-    claimLabFolder(folder, lab)
+    claimLabFolder(folder, name, (temporary) => writeDockerLab(getLabStateFile(temporary), lab))
     await setUpOrRollBack(folder, name, removeDockerLab, async () => {
       const startup: DockerLabStartup = { lab, plan, compose, engine, task: options }
       await writeComposeFile(startup, folder)
@@ -218,20 +217,5 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     })
   } finally {
     engine.close()
-  }
-}
-
-/** Creates the folder under another name and renames it, so that only one of two kdr gets the name. */
-const claimLabFolder = (folder: string, lab: Omit<DockerLabFile, 'schema'>): void => {
-  const temporary = mkdtempSync(join(dirname(folder), `.${basename(folder)}-`))
-  try {
-    writeDockerLab(getLabStateFile(temporary), lab)
-    renameSync(temporary, folder)
-  } catch (cause) {
-    rmSync(temporary, { recursive: true, force: true })
-    // Ports are claimed by folder: if another kdr has the folder now, releasing them would release that kdr's ports.
-    if (existsSync(folder)) throw labBusyError(lab.name, null, cause)
-    releaseLabPorts(folder)
-    throw cause
   }
 }

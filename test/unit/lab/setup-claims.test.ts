@@ -1,9 +1,9 @@
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { claimLabPorts, releaseLabPorts } from '../../../src/lab/setup-claims.ts'
+import { claimLabFolder, claimLabPorts, releaseLabPorts } from '../../../src/lab/setup-claims.ts'
 
 let temporary: string
 const before = process.env.TMPDIR
@@ -43,4 +43,14 @@ it('skips a block with a port in use', async () => {
   } finally {
     await new Promise((resolve) => server.close(resolve))
   }
+})
+
+it('keeps the ports of the kdr that got the folder of a lab first', async () => {
+  const folder = join(temporary, 'raced')
+  const write = (own: string) => writeFileSync(join(own, 'lab.json'), '{}')
+  const winner = await claimLabPorts(folder, [1])
+  await claimLabPorts(folder, [1])
+  claimLabFolder(folder, 'raced', write)
+  expect(() => claimLabFolder(folder, 'raced', write)).toThrow('lab raced is being set up by another kdr')
+  expect(await claimLabPorts(lab('next'), [1])).not.toBe(winner)
 })

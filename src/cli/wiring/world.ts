@@ -43,6 +43,10 @@ export const openLocalState = async (env: Invocation['env']): Promise<LocalState
 export const loadLocalProcesses = async () =>
   (await import('../../adapters/system/process-mark.ts')).openSystemProcesses()
 
+/** Whether a process of this machine has this id. */
+export const isProcessRunning = async (pid: number): Promise<boolean> =>
+  (await import('../../adapters/system/actor.ts')).readProcessStart(pid) !== null
+
 export const openLabLookup = async (env: Invocation['env']): Promise<LabLookup> => {
   const { findLab, listLabs } = await import('../../lab/labs.ts')
   const home = getLabsFolder(env)

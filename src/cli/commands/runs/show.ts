@@ -1,9 +1,8 @@
 // kdr runs show [run]: prints the timeline of a run from its journal.
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
-import { type ExitName, usageError } from '../../../errors.ts'
+import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
-import type { Clock } from '../../../ports/clock.ts'
 import { poll } from '../../../ports/retry.ts'
 import {
   describeDrillScore,
@@ -27,11 +26,11 @@ import {
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { type RunSummary, readRunSummary, resolveRunId } from '../../run/history.ts'
 import type { Terminal } from '../../terminal.ts'
-import { openLocalState } from '../../wiring/world.ts'
+import { isProcessRunning, type LocalState, openLocalState } from '../../wiring/world.ts'
 import { toRunListJson } from './list.ts'
 
 export const spec = defineCommand({
-  flags: { '-f, --follow': 'print new lines until the run has ended' },
+  flags: { '-f, --follow': 'print new lines until the run has ended or crashed' },
   examples: ['kdr runs show', 'kdr runs show d990a4 --follow', 'kdr runs show <run> --output json'],
   formats: STREAMING_FORMATS,
 })
@@ -144,31 +143,38 @@ const printRun = (terminal: Terminal, style: TextStyle, summary: RunSummary, fol
 
 const POLL_INTERVAL_MS = 500
 
-/** Prints new lines of the journal until the run has ended. */
-const followJournal = (
-  readSummary: () => RunSummary,
+/** The process that last worked on the run is gone. On another host, kdr cannot tell. */
+const hasCrashed = async ({ lines }: RunSummary, { actor: own }: LocalState): Promise<boolean> => {
+  const actor = lines
+    .flatMap((line) => (line.type === 'run.started' || line.type === 'run.resumed' ? line.actor : []))
+    .at(-1)
+  return actor?.host === own.host && !(await isProcessRunning(actor.pid))
+}
+
+/** Prints new lines of the journal until the run has ended or crashed. */
+const followJournal = async (
   from: RunSummary,
   { terminal, interruption }: Invocation,
-  clock: Clock,
+  state: LocalState,
 ): Promise<RunSummary> => {
-  let printed = from.lines.length
-  const printNewLines = (): RunSummary => {
-    const summary = readSummary()
+  let summary = from
+  const printNewLines = async (): Promise<boolean> => {
+    // Checked before the journal is read: a run writes its last line and then exits.
+    const crashed = await hasCrashed(summary, state)
+    const printed = summary.lines.length
+    summary = readRunSummary(state.store, from.run)
     if (terminal.format === 'ndjson') for (const line of summary.lines.slice(printed)) terminal.json(line)
     else printTimeline(terminal, summary.lines, printed)
-    printed = summary.lines.length
-    return summary
+    return summary.state !== 'unfinished' || (crashed && summary.lines.length === printed)
   }
-  return poll(clock, printNewLines, {
-    until: ({ state }) => state !== 'unfinished',
-    every: POLL_INTERVAL_MS,
-    signal: interruption.signal,
-  })
+  await poll(state.clock, printNewLines, { until: Boolean, every: POLL_INTERVAL_MS, signal: interruption.signal })
+  return summary
 }
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { args, env, terminal } = invocation
-  const { store, clock } = await openLocalState(env)
+  const state = await openLocalState(env)
+  const { store } = state
   const following = invocation.options.follow === true
   if (following && terminal.format === 'json')
     throw usageError(
@@ -190,7 +196,13 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     })
   else printRun(terminal, await loadTextStyle(terminal), summary, following)
   if (following && summary.state === 'unfinished') {
-    const ended = await followJournal(() => readRunSummary(store, chosen), summary, invocation, clock)
+    const ended = await followJournal(summary, invocation, state)
+    if (ended.state === 'unfinished' && ended.started !== null)
+      throw new KdrError(`the process of run ${chosen} has ended, but the run is unfinished`, {
+        code: 'run-crashed',
+        exit: 'stopped',
+        hint: formatResumeCommand(ended.started),
+      })
     if (terminal.format === 'text') printLines(terminal, formatRunSummary(ended))
     return ended.broken === null ? 'ok' : 'corrupt'
   }

@@ -1,5 +1,7 @@
 // kdr runs: names that are cut short, and a run that somebody else watches.
+import { spawnSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
+import { hostname } from 'node:os'
 import path from 'node:path'
 import { afterEach, expect, it } from 'vitest'
 import { systemClock } from '../../../../../src/adapters/system/clock.ts'
@@ -11,12 +13,11 @@ import { makeRecoveredOutcome } from '../../../../helpers/runs.ts'
 const kdr = createKdrRunner()
 afterEach(() => kdr.remove())
 
-const begun = (run: string) => {
+const begun = (run: string, actor = { user: 'ops', host: hostname(), pid: process.pid }) => {
   const root = path.join(kdr.home, 'state', 'kdr')
   mkdirSync(root, { recursive: true })
   const folder = createFileRunStore(root).create(run)
   const journal = new Journal(folder, { clock: systemClock, events: () => {}, redact: (text) => text, check: () => {} })
-  const actor = { user: 'ops', host: 'desk', pid: 1 }
   journal.record({
     ...{
       type: 'run.started',
@@ -68,4 +69,13 @@ it('a run is named by the end of its id, and followed until it ends', async () =
   const { code, out } = await followed
   expect(code).toBe(0)
   expect(out).toMatch(/written while somebody watches[\s\S]*RECOVERED/)
+})
+
+it('a run whose process is gone is not followed forever', async () => {
+  const { pid } = spawnSync('true')
+  begun('20261224-000417-single-broker-d990a4', { user: 'ops', host: hostname(), pid }).close()
+  expect(await kdr(['runs', 'show', '--follow'])).toMatchObject({
+    code: 6,
+    err: expect.stringMatching(/the run is unfinished[\s\S]*kdr runs resume/),
+  })
 })

@@ -479,3 +479,11 @@ describe('schema-registry on a platform that restarts every stopped node', () =>
     expect(kdr(simulation, 'start', 'stop', 'append')).toEqual([])
   })
 })
+
+it('says why it does not restart a registry whose topic is gone', async () => {
+  const simulation = await openWithSchemas()
+  await simulation.faults.inject('kill-registry', {}, never)
+  await simulation.write.restore.deleteTopics(['_schemas'], never)
+  await simulation.clock.sleep(5000)
+  expect((await startRun(deps(simulation))).why).toContain('create an empty one: do not restart the registry')
+})

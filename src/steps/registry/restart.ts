@@ -59,8 +59,8 @@ export const checkRegistryDependencies = (): Step =>
       if (problem === null) return { target: { topic } }
       const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), topic)
       if (problem.lacksData) return { unknown: problem.because, hint }
-      const repairFirst = problem.instead === undefined ? 'repair Kafka first, and' : ''
-      return { blocked: `${problem.because}: ${repairFirst} do not restart the registry`, hint }
+      const repairFirst = problem.instead === undefined ? 'repair Kafka first, and ' : ''
+      return { blocked: `${problem.because}: ${repairFirst}do not restart the registry`, hint }
     },
     preview: ({ topic }, commands) => ({
       sentence: `${topic}: ${REGISTRY_DEPENDENCIES}`,

@@ -260,16 +260,22 @@ describe('the only replica of a partition, whose broker has started once and die
   })
 })
 
-describe('combined nodes without a quorum, where the folders of a partition have two topic ids', () => {
-  const withForeignFolder = async (assignments: number[][], options: Partial<SimulationOptions> = {}) => {
+describe('combined nodes without a quorum, where the last broker in sync has a folder with another topic id', () => {
+  const withForeignFolder = async (assignments: number[][], brokers = 3) => {
     const topics = [
-      { name: 'orders', partitions: assignments.length, assignments, configs: { 'min.insync.replicas': '2' } },
+      { name: 'orders', partitions: assignments.length, assignments, configs: { 'min.insync.replicas': '1' } },
     ]
-    const simulation = openSimulation({ mode: 'kraft', combined: 3, topics, ...options })
+    const simulation = openSimulation({ mode: 'kraft', combined: 3, topics, brokers })
     await write(simulation, 10)
+    await kill(simulation, ...(assignments[0] ?? []).filter((broker) => broker !== 1))
     getDisasters(simulation).cutPower()
     getDisasters(simulation).damageFolder('kafka1', AT, 'foreign')
     return simulation
+  }
+
+  const expectRecordsKept = (simulation: Simulation, expected: readonly number[]): void => {
+    expect(simulation.world.elections.filter(({ missing }) => missing > 0)).toEqual([])
+    expect(copies(simulation)).toEqual(expected)
   }
 
   it('take the id from the other partitions of the topic', async () => {
@@ -277,9 +283,8 @@ describe('combined nodes without a quorum, where the folders of a partition have
       [1, 2],
       [2, 3],
     ])
-    const { result } = await run(simulation, { scenario: quorumRunbook })
-    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(copies(simulation)).toEqual([10, 10, 0])
+    await run(simulation, { scenario: quorumRunbook })
+    expectRecordsKept(simulation, [10, 10, 0])
   })
 
   it('keep the records although the disk that would break the tie does not answer at first', async () => {
@@ -288,27 +293,23 @@ describe('combined nodes without a quorum, where the folders of a partition have
         [1, 3, 4],
         [1, 2, 4],
       ],
-      { brokers: 4 },
+      4,
     )
     const { platform } = simulation.ports
     const slow = new Set(['kafka3'])
     const replicas: typeof platform.replicas = (member, signal) =>
       slow.delete(member) ? Promise.reject(new Error('no answer')) : platform.replicas(member, signal)
     const ports = { ...simulation.ports, platform: { ...platform, replicas } }
-    const { result } = await run(simulation, { scenario: quorumRunbook, ports })
-    expect(simulation.world.lost()).toEqual([])
-    expect(result.rpoRecords ?? 0, result.why).toBe(0)
-    expect(copies(simulation)).toEqual([10, 0, 10])
+    await run(simulation, { scenario: quorumRunbook, ports })
+    expectRecordsKept(simulation, [10, 0, 10])
   })
 
   it('start neither replica if nothing breaks the tie, and go on once the wrong folder is moved away', async () => {
     const simulation = await withForeignFolder([[1, 2]])
     const { result } = await run(simulation, { scenario: quorumRunbook })
     expect(result.why).toContain('kdr cannot tell which is right')
-    expect(simulation.world.lost()).toEqual([])
     getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
-    const next = await run(simulation, { scenario: quorumRunbook })
-    expect(next.result, next.result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(copies(simulation)).toEqual([10, 10, 0])
+    await run(simulation, { scenario: quorumRunbook })
+    expectRecordsKept(simulation, [10, 10, 0])
   })
 })

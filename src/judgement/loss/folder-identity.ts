@@ -46,7 +46,7 @@ interface ComparedFolders<Copy> {
   readonly copies: readonly Copy[]
 }
 
-/** Copies that may belong to another topic than a copy with records, where kdr cannot tell which id is the right one. */
+/** Copies that may belong to another topic than a copy with records, where kdr cannot tell which id is right. */
 export const listContestedCopies = <Copy extends ReplicaOnDisk>({
   topicId,
   copies,

@@ -267,7 +267,7 @@ const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionL
   doubt: a.doubt ?? b.doubt,
 })
 
-/** Without a partition to examine, only a cluster that had none has lost nothing. Topics may be hidden: disks must agree. */
+/** Without a partition to examine, 0 needs a cluster that had no topic. Topics may be hidden: disks must agree. */
 const judgeUnexaminedLoss = (now: Survey, before: IsrBaseline, isOwnTopic: LossFacts['isOwnTopic']): Known<number> => {
   const doubt = (why: string) => unknown<number>(`kdr could examine no partition: ${why}`, 'survey')
   if (before.topics.some(({ name }) => !isOwnTopic(name))) return doubt('none has had a leader since before the run')

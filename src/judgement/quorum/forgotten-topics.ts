@@ -1,6 +1,6 @@
-// Signs of a quorum that forgot its cluster, after the brokers have restarted into it. Brokers and quorum then agree, and
-// applications may have created topics again. Only the disks and earlier records know better. Deleted topics can leave
-// the same traces, so these signs are a doubt, and no guard refuses because of them.
+// Signs of a quorum that forgot its cluster, after the brokers have restarted into it. Brokers and quorum then agree,
+// and applications may have created topics again. Only the disks and earlier records know better. Deleted topics can
+// leave the same traces, so these signs are a doubt, and no guard refuses because of them.
 import { compact, unique } from '../../collections.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { isKnownAs } from '../../model/known.ts'
@@ -74,8 +74,8 @@ export const findVanishedTopics = (
     })
     if (!hasSurvivor && gone.length > 0 && gone.length * 2 >= topics.length)
       return (
-        `${source} has ${plural(topics.length, 'topic')}, such as ${gone[0]}, and kdr sees none of them with its old id. ` +
-        'Count the loss with kdr assess --against and that name'
+        `${source} has ${plural(topics.length, 'topic')}, such as ${gone[0]}. ` +
+        'kdr sees none of them with its old id. Count the loss with kdr assess --against and that name'
       )
   }
   return null

@@ -136,9 +136,9 @@ export const describeBackups = (kafka: LabVersion) =>
       await backups.write('recreate', source, '35')
       const created = await backups.create(source, '--incremental')
       expect(created).toMatchObject({
-        type: 'full',
+        type: 'incremental',
         status: 'complete',
-        forcedFull: expect.stringContaining('corpus.recreated'),
+        records: 35,
       })
       forced = created.name
     })

@@ -226,6 +226,8 @@ export const prepareBackup = async (context: BackupContext, supervisor?: BackupS
   const { type, forcedFull, passedOver, chain } = plan.chosen
   const name = await (supervisor?.approvePlan(plan) ?? chooseBackupName(type, ports, signal))
   if (forcedFull !== null) report({ type: 'note', text: `kdr makes a full backup: ${forcedFull}` })
+  for (const { topic, why } of plan.chosen.link.restarts ?? [])
+    report({ type: 'note', text: `${topic} begins again in this backup, and the other topics go on: ${why}` })
   if (passedOver !== null)
     report({ type: 'note', text: `this backup continues ${chain.parent?.name}, not a newer backup: ${passedOver}` })
   return { name, plan, provisional: buildProvisionalManifest(name, options, startedAt, plan) }

@@ -1,6 +1,6 @@
 // Decides between a full and an incremental backup, from the store and the brokers, before kdr writes anything.
-// `findFullBackupReason` is pure: it takes facts about the topics and says why an incremental backup would be wrong.
-// An unknown fact is also a reason.
+// `judgeIncrement` is pure: it takes facts about the topics and says which ones an incremental backup cannot continue.
+// An unknown fact is also a reason. Such a topic begins again inside the chain, and the others go on.
 import { inChunks } from '../../collections.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
@@ -38,14 +38,16 @@ export interface IncrementalFacts {
   readonly epochEnds: ReadonlyMap<string, Known<bigint>>
   /** The compaction settings of topics with records after the parent, by topic. */
   readonly compactionConfigs: ReadonlyMap<string, Known<CompactionConfig>>
-  /** For topics that exist now but not in the parent, the last backup of the chain with a topic of that name. */
-  readonly former: Known<ReadonlyMap<string, string>>
   readonly now: Instant
 }
 
-/** A full backup can still read these records. */
-const isRecoverableGap = ({ to, why }: OffsetGap, logStart: bigint): boolean =>
-  BigInt(to) > logStart && !why.startsWith(GAP_REASON_UNDECODABLE)
+/** kdr can still read these records if it begins the topic again. */
+const isRecoverableGap = (gap: OffsetGap, logStart: bigint): boolean =>
+  BigInt(gap.to) > logStart && !gap.why.startsWith(GAP_REASON_UNDECODABLE) && !isPostponedGap(gap)
+
+/** The date of the last backup that read this partition. */
+const getLastReadDate = (parent: ArchiveManifest, { gaps }: PartitionBackup): string =>
+  gaps.findLast(isPostponedGap)?.why.split(GAP_REASON_POSTPONED)[1] ?? parent.backup_date
 
 const describeMissingTopicId = ({ topic, topicId }: PartitionReadPlan): string => {
   const cause =
@@ -54,6 +56,9 @@ const describeMissingTopicId = ({ topic, topicId }: PartitionReadPlan): string =
       : 'the last backup does not have the topic id'
   return `kdr cannot tell whether ${topic} was deleted and recreated since then: ${cause}`
 }
+
+const describeRecoverableGap = (at: TopicPartition, { from, to }: OffsetGap): string =>
+  `the last backup lacks offsets ${from} to ${to} of ${formatPartition(at)}, which the cluster still has`
 
 /** Why an incremental backup cannot continue this partition; null if it can. */
 const findPartitionBreak = (
@@ -73,9 +78,8 @@ const findPartitionBreak = (
       `the last backup ends at offset ${end}, the log now ends at ${plan.highWatermark}`
     )
   const gap = before.gaps.find((one) => isRecoverableGap(one, plan.logStart))
-  if (gap !== undefined)
-    return `the last backup lacks offsets ${gap.from} to ${gap.to} of ${label}, which the cluster still has`
-  // Expired records are gone from the topic as well, so they are no reason for a full backup.
+  if (gap !== undefined) return describeRecoverableGap(plan, gap)
+  // Expired records are gone from the topic as well, so they are no reason to begin it again.
   if (end === 0n || plan.logStart > end) return null
   if (epochEnd === undefined || !epochEnd.known)
     return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
@@ -88,14 +92,14 @@ const findPartitionBreak = (
 }
 
 const findTombstoneRisk = (
-  parent: ArchiveManifest,
+  lastRead: string,
   topic: string,
   cleaning: Known<CompactionConfig> | undefined,
   now: Instant,
 ): string | null => {
   if (cleaning === undefined) return null
   if (!cleaning.known) return `kdr cannot tell whether ${topic} is compacted: ${cleaning.why}`
-  const age = now - parseInstant(parent.backup_date)
+  const age = now - parseInstant(lastRead)
   if (!cleaning.value.compacted || age < cleaning.value.deleteRetention) return null
   return (
     `${topic} is compacted and the last backup is ${formatDuration(age)} old: ` +
@@ -103,60 +107,98 @@ const findTombstoneRisk = (
   )
 }
 
-const countPartitionsByTopic = (rows: readonly { readonly topic: string }[]): ReadonlyMap<string, number> => {
-  const topics = new Map<string, number>()
-  for (const { topic } of rows) topics.set(topic, (topics.get(topic) ?? 0) + 1)
-  return topics
+/** The topics that cannot go on, each with its first reason. New topics and new partitions simply begin. */
+const findTopicRestarts = (
+  parent: ArchiveManifest,
+  { plans, epochEnds, compactionConfigs, now }: IncrementalFacts,
+): ReadonlyMap<string, string> => {
+  const findInParent = createPartitionFinder(parent.partitions)
+  const planned = buildPartitionIndex(plans)
+  const restarts = new Map<string, string>()
+  for (const plan of plans) {
+    const { topic } = plan
+    const before = restarts.has(topic) ? undefined : findInParent(plan)
+    if (before === undefined) continue
+    const why =
+      findPartitionBreak(before, plan, epochEnds.get(formatPartition(plan))) ??
+      findTombstoneRisk(getLastReadDate(parent, before), topic, compactionConfigs.get(topic), now)
+    if (why !== null) restarts.set(topic, why)
+  }
+  for (const { topic, partition } of parent.partitions)
+    if (!restarts.has(topic) && planned.indexOf({ topic, partition }) < 0 && planned.indexOf({ topic, partition: 0 }) >= 0)
+      restarts.set(topic, `${topic} has fewer partitions than in the last backup`)
+  return restarts
 }
 
 /**
- * Why the backup after `parent` has to be full; null if an incremental one is right. Deleted and new topics are no
- * reason.
+ * A partition that the parent could not read, and for which it has no position: earlier backups of the chain may lack
+ * records, too. Only a full backup makes the chain complete again.
  */
-export const findFullBackupReason = (
-  parent: ArchiveManifest,
-  { present, plans, epochEnds, compactionConfigs, former, now }: IncrementalFacts,
-): string | null => {
-  if (!former.known) return `kdr cannot tell whether the chain had a new topic before: ${former.why}`
-  for (const [topic, name] of former.value)
-    return `${topic} is in ${name}, was then deleted, and exists again: a chain can have only one topic of each name`
-  const [before, current] = [countPartitionsByTopic(parent.partitions), countPartitionsByTopic(plans)]
-  for (const topic of before.keys())
-    if (!current.has(topic) && present.has(topic)) return `${topic} is in the last backup, but this one leaves it out`
+const findLostPosition = (parent: ArchiveManifest, plans: readonly PartitionReadPlan[]): string | null => {
   const findInParent = createPartitionFinder(parent.partitions)
-  for (const plan of plans) {
-    const previous = findInParent(plan)
-    const why = previous === undefined ? null : findPartitionBreak(previous, plan, epochEnds.get(formatPartition(plan)))
-    if (why !== null) return why
-  }
-  for (const [topic, count] of before) {
-    const planned = current.get(topic)
-    if (planned === undefined) continue
-    if (planned !== count) return `${topic} has ${planned} partitions now and had ${count}`
-    const risk = findTombstoneRisk(parent, topic, compactionConfigs.get(topic), now)
-    if (risk !== null) return risk
+  for (const plan of parent.status === 'complete' ? [] : plans) {
+    const gap = findInParent(plan)?.gaps.find((one) => one.why.startsWith(GAP_REASON_UNREAD))
+    if (plan.problem === null && gap !== undefined && isRecoverableGap(gap, plan.logStart))
+      return describeRecoverableGap(plan, gap)
   }
   return null
 }
 
-/** The plans of an incremental backup: each partition begins where the parent ended. */
+export interface IncrementVerdict {
+  /** Why the backup has to be full; null if an incremental one is right. */
+  readonly full: string | null
+  readonly restarts: readonly TopicRestart[]
+  /** What the parent lacks: nothing, only metadata, records that this backup reads, or records that stay lost. */
+  readonly parentLacks: 'nothing' | 'metadata' | 'readable records' | 'lost records'
+}
+
+/** Deleted and new topics are no reason for a full backup. It takes one if no topic of the parent can go on. */
+export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts): IncrementVerdict => {
+  const planned = new Set(facts.plans.map(({ topic }) => topic))
+  const restarts = findTopicRestarts(parent, facts)
+  const goesOn = (topic: string): boolean => planned.has(topic) && !restarts.has(topic)
+  const leftOut = parent.topics.find((topic) => !planned.has(topic) && facts.present.has(topic))
+  const [firstRestart = null] = restarts.values()
+  const full =
+    leftOut === undefined
+      ? ((parent.topics.some(goesOn) ? null : firstRestart) ?? findLostPosition(parent, facts.plans))
+      : `${leftOut} is in the last backup, but this one leaves it out`
+  let parentLacks: IncrementVerdict['parentLacks'] = parent.status === 'complete' ? 'nothing' : 'metadata'
+  for (const { topic, gaps } of parentLacks === 'nothing' ? [] : parent.partitions)
+    for (const gap of gaps.filter(isGapBackupFault))
+      if (goesOn(topic) && !isPostponedGap(gap)) parentLacks = 'lost records'
+      else if (parentLacks === 'metadata') parentLacks = 'readable records'
+  return { full, restarts: Array.from(restarts, ([topic, why]) => ({ topic, why })), parentLacks }
+}
+
+/** The plan of a partition that did not answer. The next backup can read on from it, unless the parent has a gap there. */
+const postponeRead = (parent: ArchiveManifest, before: PartitionBackup, plan: PartitionReadPlan, start: bigint) => {
+  const hasGap = before.gaps.some((gap) => isGapBackupFault(gap) && isRecoverableGap(gap, -1n))
+  const problem = hasGap ? plan.problem : `${plan.problem}${GAP_REASON_POSTPONED}${getLastReadDate(parent, before)}`
+  const { leaderEpoch } = before
+  return { ...plan, problem, leaderEpoch, logStart: start, start, end: start, highWatermark: start }
+}
+
+/** The plans of an incremental backup: each partition begins where the parent ended, unless its topic begins again. */
 export const planIncrementalReads = (
   parent: ArchiveManifest,
   plans: readonly PartitionReadPlan[],
+  restarts: readonly TopicRestart[] = [],
 ): readonly PartitionReadPlan[] => {
   const findInParent = createPartitionFinder(parent.partitions)
   const findNextStart = createNextStartFinder(parent)
+  const restarted = new Set(restarts.map(({ topic }) => topic))
   const since = parseInstant(parent.backup_date)
   const next = createReadPlanRows()
   for (const plan of plans) {
-    const before = findInParent(plan)
+    const before = restarted.has(plan.topic) ? undefined : findInParent(plan)
     if (before === undefined) next.push(plan)
     else {
       const start = BigInt(findNextStart(before))
       next.push(
         plan.problem === null
           ? { ...plan, start, end: maxOffset(plan.end, start), since }
-          : { ...plan, logStart: start, start, end: start, highWatermark: start },
+          : postponeRead(parent, before, plan, start),
       )
     }
   }
@@ -171,6 +213,8 @@ export interface BackupTypeChoice {
   readonly forcedFull: string | null
   /** For an incremental backup, why it does not continue the newest one. */
   readonly passedOver: string | null
+  /** What the manifest says about the link to the parent. */
+  readonly link: Pick<ArchiveManifest, 'restarts' | 'mends_parent'>
 }
 
 interface BackupSourceState {
@@ -191,8 +235,8 @@ function* listParentEpochs({
 }: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
   const findInParent = createPartitionFinder(parent.partitions)
   for (const { topic, partition, problem } of plans) {
-    const epoch = findInParent({ topic, partition })?.leaderEpoch
-    if (epoch !== undefined && problem === null) yield { topic, partition, epoch }
+    const before = findInParent({ topic, partition })
+    if (before !== undefined && before.end !== '0' && problem === null) yield { topic, partition, epoch: before.leaderEpoch }
   }
 }
 
@@ -221,50 +265,36 @@ const readCompactionConfigs = async (
   return found
 }
 
-/**
- * For each planned topic that the parent lacks, the last earlier backup of the chain with a topic of that name. Reads
- * only as many manifests as needed.
- */
-const findFormerTopics = async (
-  { store }: CreateBackupPorts,
-  { parent, plans }: ParentComparison,
-  signal: AbortSignal,
-) => {
-  const before = new Set(parent.partitions.map(({ topic }) => topic))
-  const fresh = new Set(plans.map(({ topic }) => topic).filter((topic) => !before.has(topic)))
-  const found = new Map<string, string>()
-  for (let link = parent.chain.parent; link !== null && fresh.size > found.size; ) {
-    const { manifest } = await openArchive(store, link.name, null, signal)
-    for (const { topic } of manifest.partitions)
-      if (fresh.has(topic) && !found.has(topic)) found.set(topic, manifest.name)
-    link = manifest.chain.parent
-  }
-  return known(found, store.location)
-}
-
 const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
   id: backupManifest.chain.id,
   sequence: backupManifest.chain.sequence + 1,
   parent: getOriginal(backupManifest),
 })
 
-/** Why an incremental backup cannot continue `parent`; null if it can. */
+/** A broker that restarts answers again within this time. */
+const MAX_DOUBT_MS = minutes(1)
+
+/** Throws `parent-unknown` if a process that makes many backups should rather try again than read a topic again. */
 const checkParent = async (
   ports: CreateBackupPorts,
   { manifest: parent }: ParentBackup,
   { topics, plans }: BackupSourceState,
   signal: AbortSignal,
-) =>
-  findFullBackupReason(parent, {
-    present: new Set(topics.map(({ name }) => name)),
-    plans,
-    epochEnds: await readParentEpochEnds(ports, { parent, plans }, signal),
-    compactionConfigs: await readCompactionConfigs(ports, { parent, plans }, signal),
-    former: await findFormerTopics(ports, { parent, plans }, signal).catch(
-      onKdrError(signal, (error) => unknown(errorMessage(error), ports.store.location)),
-    ),
-    now: ports.clock.now(),
-  })
+): Promise<IncrementVerdict> => {
+  const epochEnds = await readParentEpochEnds(ports, { parent, plans }, signal)
+  const compactionConfigs = await readCompactionConfigs(ports, { parent, plans }, signal)
+  const [present, now] = [new Set(topics.map(({ name }) => name)), ports.clock.now()]
+  const verdict = judgeIncrement(parent, { present, plans, epochEnds, compactionConfigs, now })
+  const [restart] = verdict.restarts
+  const mayWait = ports.cache !== undefined && now - parseInstant(parent.backup_date) < MAX_DOUBT_MS
+  if (restart !== undefined && mayWait && [...epochEnds.values(), ...compactionConfigs.values()].some((one) => !one.known))
+    throw new KdrError(`kdr cannot continue ${parent.name} yet: ${restart.why}`, {
+      code: 'parent-unknown',
+      exit: 'unknown',
+      hint: `kdr tries again, and reads ${restart.topic} from its beginning after ${formatDuration(MAX_DOUBT_MS)}`,
+    })
+  return verdict
+}
 
 /**
  * Finds the backup to continue: the one with most of the requested topics, and the newest of several. `why` says why
@@ -277,7 +307,7 @@ const findParent = async (
   signal: AbortSignal,
 ) => {
   const requested = new Set(source.plans.map(({ topic }) => topic))
-  let best: { readonly parent: ParentBackup; readonly covered: number } | null = null
+  let best: { readonly parent: ParentBackup; readonly verdict: IncrementVerdict; readonly covered: number } | null = null
   let why: string | null = null
   for await (const parent of listParentCandidates(ports.store, clusterId, signal, ports.cache)) {
     if (typeof parent === 'string') {
@@ -286,12 +316,12 @@ const findParent = async (
     }
     const covered = parent.manifest.topics.filter((topic) => requested.has(topic)).length
     if (requested.size > 0 && covered <= (best?.covered ?? 0)) continue
-    const objection = await checkParent(ports, parent, source, signal)
-    if (objection === null) best = { parent, covered }
-    else why ??= `${parent.backupManifest.name}: ${objection}`
+    const verdict = await checkParent(ports, parent, source, signal)
+    if (verdict.full === null) best = { parent, verdict, covered }
+    else why ??= `${parent.backupManifest.name}: ${verdict.full}`
     if (best !== null && best.covered === requested.size) break
   }
-  return { parent: best?.parent ?? null, why }
+  return { best, why }
 }
 
 /**
@@ -307,22 +337,26 @@ export const chooseBackupType = async (
   const { clusterId, plans } = source
   const full = (forcedFull: string | null): BackupTypeChoice => {
     const chain = { id: ports.clock.randomHex(8), sequence: 0, parent: null }
-    return { type: 'full', plans, chain, since: null, forcedFull, passedOver: null }
+    return { type: 'full', plans, chain, since: null, forcedFull, passedOver: null, link: {} }
   }
   if (options.type === 'full') return full(null)
   if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
-  const { parent, why } = await findParent(ports, clusterId, source, signal)
-  if (parent === null)
+  const { best, why } = await findParent(ports, clusterId, source, signal)
+  if (best === null)
     return full(
       why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'),
     )
-  const incremental = planIncrementalReads(parent.manifest, plans)
+  const { parent, verdict } = best
+  const { restarts, parentLacks } = verdict
+  // Only a process that goes on for months says so for metadata: the field shuts an older kdr out.
+  const mends = parentLacks === 'readable records' || (parentLacks === 'metadata' && ports.cache !== undefined)
   return {
     type: 'incremental',
-    plans: incremental,
+    plans: planIncrementalReads(parent.manifest, plans, restarts),
     chain: buildNextLink(parent),
     since: parent.manifest.backup_date,
     forcedFull: null,
     passedOver: why,
+    link: omitUndefined({ restarts: restarts.length === 0 ? undefined : restarts, mends_parent: mends || undefined }),
   }
 }

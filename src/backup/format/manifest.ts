@@ -44,12 +44,15 @@ export const isExpiredGap = ({ why }: Pick<OffsetGap, 'why'>): boolean => why.in
 export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean =>
   !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
 
-/**
- * The beginning of the reason for a partition that did not answer. The next backup starts where this one should have.
- */
+/** The beginning of the reason for a partition that did not answer. */
 export const GAP_REASON_UNREAD = 'kdr could not read its offsets'
 
-export const isUnreadGap = ({ from, to, why }: OffsetGap): boolean => from === to && why.startsWith(GAP_REASON_UNREAD)
+/** Ends that reason, before a date, if the archive has kept the parent's position and leader epoch for the next one. */
+export const GAP_REASON_POSTPONED = '; the next backup reads what came after '
+
+/** The next backup can read on from here. At offset 0, there is no position to keep. */
+export const isPostponedGap = ({ from, to, why }: OffsetGap): boolean =>
+  from === to && why.startsWith(GAP_REASON_UNREAD) && (to === '0' || why.includes(GAP_REASON_POSTPONED))
 
 export const formatOffsetGap = ({ from, to, why }: OffsetGap): string =>
   from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`

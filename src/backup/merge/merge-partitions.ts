@@ -10,7 +10,7 @@ import {
   createNextStartFinder,
   formatOffsetGap,
   isGapBackupFault,
-  isUnreadGap,
+  isPostponedGap,
   type OffsetGap,
   type PartitionBackup,
 } from '../format/manifest.ts'
@@ -138,7 +138,7 @@ const mergePartition = async (
   const segments = await writeSegments(merge, all.slice(expired.length), nextStart)
   const earlierGaps = parts.slice(0, -1).flatMap(({ archive }, at) => {
     const mended = isMendedBy(archive.manifest, parts[at + 1]?.archive.manifest)
-    const counts = (gap: OffsetGap): boolean => !(mended && isUnreadGap(gap)) && BigInt(gap.to) >= start
+    const counts = (gap: OffsetGap): boolean => !(mended && isPostponedGap(gap)) && BigInt(gap.to) >= start
     return rows[at]?.gaps.filter(counts) ?? []
   })
   const totals = sumUp(segments)

@@ -3,7 +3,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import {
   type ArchiveSegment,
   isExpiredGap,
-  isUnreadGap,
+  isPostponedGap,
   type OffsetGap,
   type PartitionBackup,
   type TopicRestart,
@@ -143,7 +143,7 @@ class ChainPartition implements StoredPartition {
       this.end = BigInt(row.end)
       if (row.gaps.length === 0) continue
       const mended = isMendedBy(archive.manifest, parts[index + 1]?.archive.manifest)
-      const gaps = row.gaps.filter((gap) => !(mended && isUnreadGap(gap)))
+      const gaps = row.gaps.filter((gap) => !(mended && isPostponedGap(gap)))
       this.gaps = [...this.gaps, ...gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
     }
     let [first, last]: [bigint | null, bigint] = [null, -1n]

@@ -344,19 +344,15 @@ describe('an incremental backup', () => {
     expect(notes).toEqual([expect.stringMatching(`continues ${older.name}.*${newer.name}.*100 bytes`)])
   })
 
-  it('becomes a full one if a topic was missing in between', async () => {
+  it('begins a topic again that was missing in between', async () => {
     cluster.topic('kept', makeFakePartition(makeBatch(0, 10)))
     cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
-    const first = await create()
+    await create()
     cluster.topics.delete('t')
     expect(await create()).toMatchObject({ type: 'incremental', topics: 1 })
     expect(await create()).toMatchObject({ type: 'incremental', topics: 1 })
     cluster.topic('t', makeFakePartition(makeBatch(0, 4))).id = 'another'
-    expect(await create()).toMatchObject({
-      type: 'full',
-      forcedFull: expect.stringContaining(`t is in ${first.name}, was then deleted`),
-      records: 14,
-    })
+    expect(await create()).toMatchObject({ type: 'incremental', records: 4 })
   })
 
   it('becomes a full one if a backup of the chain is missing', async () => {

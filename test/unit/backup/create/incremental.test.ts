@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
 import {
-  findFullBackupReason,
+  judgeIncrement,
   type IncrementalFacts,
   planIncrementalReads,
 } from '../../../../src/backup/create/incremental.ts'
@@ -77,10 +77,11 @@ const facts = (change: Partial<IncrementalFacts> = {}): IncrementalFacts => ({
   plans: [plan()],
   epochEnds: new Map([['t-0', known(150n, 'test')]]),
   compactionConfigs: new Map([['t', known({ compacted: false, deleteRetention: 86_400_000 }, 'test')]]),
-  former: known(new Map(), 'test'),
   now: parseInstant('2026-01-15T02:00:00.000Z'),
   ...change,
 })
+
+const findFullBackupReason = (parent: ArchiveManifest, seen: IncrementalFacts) => judgeIncrement(parent, seen).full
 
 const compacted = new Map([['t', known({ compacted: true, deleteRetention: 86_400_000 }, 'test')]])
 
@@ -91,6 +92,7 @@ describe('whyFull', () => {
 
   it.each<[string, Partial<PartitionBackup>, Partial<IncrementalFacts>]>([
     ['there are only new records', {}, {}],
+    ['it has more partitions', {}, { plans: [plan(), plan({ partition: 1 })] }],
     ['there are no changes', {}, { plans: [plan({ end: 100n })], epochEnds: new Map([['t-0', known(100n, 'test')]]) }],
     ['the topic was deleted', {}, { plans: [], present: new Set() }],
     [
@@ -138,21 +140,6 @@ describe('whyFull', () => {
   it.each<[string, RegExp, Partial<PartitionBackup>, Partial<IncrementalFacts>]>([
     ['it was recreated', /recreated/, {}, { plans: [plan({ topicId: 'two' })] }],
     [
-      'an older backup of the chain has a topic of the same name',
-      /new is in full_backup_20260101_000000, was then deleted/,
-      {},
-      {
-        plans: [plan(), plan({ topic: 'new', topicId: 'two' })],
-        former: known(new Map([['new', 'full_backup_20260101_000000']]), 'test'),
-      },
-    ],
-    [
-      'kdr cannot read an older backup of the chain',
-      /had a new topic before: damaged/,
-      {},
-      { former: unknown('damaged', 'test') },
-    ],
-    [
       'the cluster gives topics no ids',
       /cannot tell whether t was deleted.*no ids/,
       {},
@@ -173,7 +160,6 @@ describe('whyFull', () => {
       { epochEnds: new Map([['t-0', unknown('no leader', 'test')]]) },
     ],
     ['the leader did not answer about the epoch', /cannot tell whether t-0/, {}, { epochEnds: new Map() }],
-    ['it has more partitions', /2 partitions now and had 1/, {}, { plans: [plan(), plan({ partition: 1 })] }],
     ['this backup leaves it out', /this one leaves it out/, {}, { plans: [] }],
     [
       'the last backup lacks records that the cluster still has',
@@ -207,6 +193,6 @@ describe('goOn', () => {
     ])
     expect(known).toMatchObject({ start: 100n, end: 150n })
     expect(fresh).toMatchObject({ start: 20n, end: 150n })
-    expect(away).toMatchObject({ start: 100n, end: 100n, problem: 'no leader' })
+    expect(away).toMatchObject({ start: 100n, end: 100n, problem: expect.stringMatching(/^no leader; the next/) })
   })
 })

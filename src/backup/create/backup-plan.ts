@@ -126,6 +126,7 @@ export const buildProvisionalManifest = (
     tail === null ? [] : [{ topic, partition, from: String(end) }],
   )
   const version2 = omitUndefined({
+    ...chosen.link,
     overlaps: overlaps.length === 0 ? undefined : overlaps,
     inconsistent: plan.inconsistent.length === 0 ? undefined : plan.inconsistent,
   })

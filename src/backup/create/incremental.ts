@@ -1,26 +1,30 @@
 // Decides between a full and an incremental backup, from the store and the brokers, before kdr writes anything.
 // `judgeIncrement` is pure: it takes facts about the topics and says which ones an incremental backup cannot continue.
 // An unknown fact is also a reason. Such a topic begins again inside the chain, and the others go on.
-import { inChunks } from '../../collections.ts'
-import { errorMessage, onKdrError } from '../../errors.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
+import { inChunks, omitUndefined } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import type { Known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
-import { formatDuration, type Instant, parseInstant } from '../../units.ts'
+import { formatDuration, type Instant, minutes, parseInstant } from '../../units.ts'
 import {
   type ArchiveManifest,
   type BackupChainLink,
   createNextStartFinder,
+  GAP_REASON_POSTPONED,
   GAP_REASON_UNDECODABLE,
+  GAP_REASON_UNREAD,
+  isGapBackupFault,
+  isPostponedGap,
   type OffsetGap,
   type PartitionBackup,
+  type TopicRestart,
 } from '../format/manifest.ts'
-import { createPartitionFinder } from '../format/manifest-index.ts'
+import { buildPartitionIndex, createPartitionFinder } from '../format/manifest-index.ts'
 import { maxOffset } from '../offsets.ts'
 import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
 import { getOriginal } from '../read/links.ts'
-import { openArchive } from '../read/read-archive.ts'
 import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
 import {
@@ -125,7 +129,11 @@ const findTopicRestarts = (
     if (why !== null) restarts.set(topic, why)
   }
   for (const { topic, partition } of parent.partitions)
-    if (!restarts.has(topic) && planned.indexOf({ topic, partition }) < 0 && planned.indexOf({ topic, partition: 0 }) >= 0)
+    if (
+      !restarts.has(topic) &&
+      planned.indexOf({ topic, partition }) < 0 &&
+      planned.indexOf({ topic, partition: 0 }) >= 0
+    )
       restarts.set(topic, `${topic} has fewer partitions than in the last backup`)
   return restarts
 }
@@ -236,7 +244,8 @@ function* listParentEpochs({
   const findInParent = createPartitionFinder(parent.partitions)
   for (const { topic, partition, problem } of plans) {
     const before = findInParent({ topic, partition })
-    if (before !== undefined && before.end !== '0' && problem === null) yield { topic, partition, epoch: before.leaderEpoch }
+    if (before !== undefined && before.end !== '0' && problem === null)
+      yield { topic, partition, epoch: before.leaderEpoch }
   }
 }
 
@@ -287,7 +296,11 @@ const checkParent = async (
   const verdict = judgeIncrement(parent, { present, plans, epochEnds, compactionConfigs, now })
   const [restart] = verdict.restarts
   const mayWait = ports.cache !== undefined && now - parseInstant(parent.backup_date) < MAX_DOUBT_MS
-  if (restart !== undefined && mayWait && [...epochEnds.values(), ...compactionConfigs.values()].some((one) => !one.known))
+  if (
+    restart !== undefined &&
+    mayWait &&
+    [...epochEnds.values(), ...compactionConfigs.values()].some((one) => !one.known)
+  )
     throw new KdrError(`kdr cannot continue ${parent.name} yet: ${restart.why}`, {
       code: 'parent-unknown',
       exit: 'unknown',
@@ -307,7 +320,8 @@ const findParent = async (
   signal: AbortSignal,
 ) => {
   const requested = new Set(source.plans.map(({ topic }) => topic))
-  let best: { readonly parent: ParentBackup; readonly verdict: IncrementVerdict; readonly covered: number } | null = null
+  let best: { readonly parent: ParentBackup; readonly verdict: IncrementVerdict; readonly covered: number } | null =
+    null
   let why: string | null = null
   for await (const parent of listParentCandidates(ports.store, clusterId, signal, ports.cache)) {
     if (typeof parent === 'string') {

@@ -97,7 +97,7 @@ const listLiveChains = (backups: readonly MergeCandidate[], children: ChildrenBy
   const byName = new Map<string | null, MergeCandidate>(backups.map((one) => [one.backupManifest.name, one]))
   const byFirst = new Map<MergeCandidate | undefined, readonly MergeCandidate[]>()
   for (const last of backups.toSorted((one, other) => getTime(one) - getTime(other))) {
-    if (children.has(last.backupManifest.name) || getTime(last) <= now - FULL_AGE_MS) continue
+    if (children.has(last.backupManifest.name) || getTime(last) < now - FULL_AGE_MS) continue
     const chain: MergeCandidate[] = []
     for (let link: MergeCandidate | undefined = last; link !== undefined; link = byName.get(link.parent))
       chain.push(link)

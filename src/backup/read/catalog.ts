@@ -312,6 +312,30 @@ export interface StoreListing extends BackupListing {
 }
 
 /**
+ * What a verification has found in this backup or its chain, and what to take instead; null if there is no such
+ * finding, or kdr may not list the findings.
+ */
+export const describeKnownDamage = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const corrupt = findCorruptBackups(await listVerifications(store, signal).catch(onCode([], 'store-denied')))
+  if (corrupt.size === 0) return null
+  const listing = await scanBackupStore(store, signal)
+  const links = linkBackups(listing)
+  const backup = listing.backups.find((one) => one.name === name)
+  const damaged = backup && listChain(backup, links).find((one) => corrupt.has(one.name))
+  if (damaged === undefined) return null
+  const other = listing.backups.findLast((one) => one.cluster_id === damaged.cluster_id && links.isUsable(one.name))
+  const instead =
+    other === undefined
+      ? 'this cluster has no undamaged backup'
+      : `the newest backup without known damage is ${other.name}`
+  return `kdr backup verify has found damage in ${damaged.name}; ${instead}`
+}
+
+/**
  * The complete backups of one cluster whose chain is intact, oldest first. Backups that do not name their cluster count
  * for none.
  */

@@ -6,6 +6,7 @@ import {
   getBackupStatus,
   type PartitionBackup,
 } from '../../../backup/format/manifest.ts'
+import { describeKnownDamage } from '../../../backup/read/catalog.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
 import { compact, groupBy, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError } from '../../../errors.ts'
@@ -56,7 +57,7 @@ interface BackupDetailsView {
   readonly where: string
   /** The names of the chain's backups up to this one, the full backup first. */
   readonly links: readonly string[]
-  readonly status: BackupStatus
+  readonly status: BackupStatus | 'corrupt'
   /** What it lacks, also an earlier backup that a restore needs. */
   readonly incomplete: readonly string[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
@@ -76,6 +77,10 @@ const formatEncryption = ({ encryption }: ArchiveManifest): string => {
   return `${encryption.scheme}, for ${recipients.join(', ')}`
 }
 
+/** A chain of kdr protect has a hundred archives. */
+const formatChain = (links: readonly string[]): string =>
+  (links.length <= 10 ? links : [links[0], `${links.length - 2} more`, links.at(-1)]).join(' + ')
+
 const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly string[] => {
   const { manifest, backupManifest, where, links, status, incomplete, lossy, expires } = view
   const { partitions } = manifest
@@ -88,7 +93,7 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
       `${formatUtcTime(manifest.backup_date)} from cluster ${manifest.cluster_id ?? 'without an id'}, ` +
         `by kdr ${manifest.kdr_version}`,
     ],
-    ['chain', links.join(' + ')],
+    ['chain', formatChain(links)],
     [
       'holds',
       `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${records}, ` +
@@ -102,6 +107,10 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     ['groups', manifest.consumer_groups_count === 0 ? 'none in this backup' : joinWithLimit(manifest.consumer_groups)],
     ['encrypted', formatEncryption(manifest)],
   ]
+  const { merged, restarts, chain } = manifest
+  if (merged !== undefined)
+    facts.push(['merged', `${chain.sequence - merged.first_sequence + 1} backups up to ${merged.stands_for.name}`])
+  if (restarts !== undefined) facts.push(['begun again', joinWithLimit(restarts.map(({ why }) => why))])
   if (manifest.left_out.length > 0)
     facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
   const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) => {
@@ -192,6 +201,8 @@ const toBackupDetailsJson = ({
   gaps: listBackupGaps(manifest.partitions),
   groups: manifest.consumer_groups,
   leftOut: manifest.left_out,
+  standsFor: manifest.merged?.stands_for.name ?? null,
+  restarts: manifest.restarts ?? [],
 })
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
@@ -207,13 +218,15 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const links = chain.map((link) => (link.problem === null ? link.name : `${link.name} (${link.problem.what})`))
     const broken = chain.flatMap(({ problem }) => (problem === null ? [] : [`${problem.where}: ${problem.what}`]))
     const { backupManifest } = archive
+    const damage = await describeKnownDamage(store, name, signal)
+    const status = broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete'
     const view: BackupDetailsView = {
       manifest: archive.manifest,
       backupManifest,
       where: store.location,
       links,
-      status: broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete',
-      incomplete: [...archive.manifest.incomplete, ...broken],
+      status: damage === null ? status : 'corrupt',
+      incomplete: compact([...archive.manifest.incomplete, ...broken, damage]),
       lossy: legacy?.lossy ?? null,
       expires: await findExpiringTopics(archive, Date.now(), signal),
     }

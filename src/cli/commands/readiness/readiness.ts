@@ -2,6 +2,7 @@
 // JSON, or metrics for Prometheus. The checks judge one survey, the platform's precautions, settings, certificates,
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
+import { findMergedInto } from '../../../backup/read/links.ts'
 import { listVerifications } from '../../../backup/verify/results.ts'
 import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
@@ -84,7 +85,9 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
     const [listing, checks] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
     const last = listRestorableBackups(listing, clusterId.value).at(-1)
     const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))
-    const [newest] = checks.filter(({ backup }) => own.has(backup)).sort((a, b) => b.at - a.at)
+    // A merge may have replaced the verified backup since.
+    const isOwn = (name: string): boolean => own.has(name) || own.has(findMergedInto(name, listing.backups)?.name ?? '')
+    const [newest] = checks.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
     return {
       last: last === undefined ? null : { name: last.name, at: parseInstant(last.date) },
       ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),

@@ -2,8 +2,8 @@
 import { describe, expect, it } from 'vitest'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
 import {
-  judgeIncrement,
   type IncrementalFacts,
+  judgeIncrement,
   planIncrementalReads,
 } from '../../../../src/backup/create/incremental.ts'
 import { ARCHIVE_FORMAT, type ArchiveManifest, type PartitionBackup } from '../../../../src/backup/format/manifest.ts'

@@ -5,7 +5,7 @@
 // a run id or --take-over. kdr does not touch the lock of any other run.
 import { isDeepStrictEqual } from 'node:util'
 import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
-import { findBackup } from '../../../../backup/read/catalog.ts'
+import { describeKnownDamage, findBackup } from '../../../../backup/read/catalog.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../../../backup/restore/options.ts'
 import type { EventSink } from '../../../../engine/events.ts'
 import type { RunResult } from '../../../../engine/interaction.ts'
@@ -30,6 +30,7 @@ import {
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { CoordinatorLock } from '../../../jobs/follow-job.ts'
 import { IN_CLUSTER_FLAGS, isInClusterRequested, parseWorkersFlag, readJobWorker } from '../../../jobs/job-spec.ts'
+import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../../run/history.ts'
 import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
@@ -383,6 +384,8 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const name = await withStore(chosen, async (store) =>
     isCoordinator || given !== 'latest' ? resolveExistingBackup(store, given, interruption.signal) : given,
   )
+  const damage = await withStore(chosen, (store) => describeKnownDamage(store, name, interruption.signal))
+  if (damage !== null) printWrapped(invocation.terminal, `note: ${damage}`)
   const restore: RestoreOptions = {
     store: chosen.where,
     name,

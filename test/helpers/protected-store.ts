@@ -1,0 +1,113 @@
+// A cluster and a store in memory, on a clock that the test moves: backups, merges and deletions as kdr protect runs them.
+import { createHash } from 'node:crypto'
+import { systemClock } from '../../src/adapters/system/clock.ts'
+import { createBackup } from '../../src/backup/create/create-backup.ts'
+import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
+import { type MergeOptions, mergeArchives } from '../../src/backup/merge/merge-archives.ts'
+import { planMerges } from '../../src/backup/merge/plan-merges.ts'
+import { listMergeCandidates, listReplacedArchives } from '../../src/backup/merge/replaced-archives.ts'
+import { removeBackups } from '../../src/backup/prune/remove.ts'
+import type { BackupInUse } from '../../src/backup/prune/retention-rules.ts'
+import { createCatalogCache, scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { openBackupChain } from '../../src/backup/read/chain.ts'
+import { withBorrowedBuffer } from '../../src/backup/read/read-entries.ts'
+import { translateGroupOffset } from '../../src/backup/restore/group-offsets.ts'
+import type { PartitionRestorePlan } from '../../src/backup/restore/plan.ts'
+import { listStoredPartitions, readStoredSegment } from '../../src/backup/restore/stored-partitions.ts'
+import { formatPartition } from '../../src/model/partitions.ts'
+import type { BackupStore } from '../../src/ports/backup-store.ts'
+import { FakeCluster, type FakePartition, makeBatch } from './fake-cluster.ts'
+
+const { signal } = new AbortController()
+const NO_JOURNAL = { recordIntent: () => {}, recordRemoved: () => {}, recordKept: () => {} }
+
+export const digestBatches = (batches: readonly Buffer[]): string =>
+  createHash('sha256').update(Buffer.concat(batches)).digest('hex')
+
+/** Appends a batch. `skip` offsets before it have no record, as after compaction. */
+export const appendBatch = (partition: FakePartition, count: number, skip = 0, timestamp = 1000): void => {
+  const from = Number(partition.highWatermark) + skip
+  partition.batches.push(makeBatch(from, from + count, { timestamp }))
+  partition.highWatermark = BigInt(from + count)
+  partition.lastStable = partition.highWatermark
+  partition.epochEnds.set(partition.epoch, partition.highWatermark)
+}
+
+export class ProtectedStore {
+  readonly cluster = new FakeCluster()
+  now = Date.parse('2026-11-23T00:00:00Z')
+  readonly clock = { ...systemClock, now: () => this.now }
+  store: BackupStore
+  cache = createCatalogCache()
+  encryption: ArchiveEncrypter | null = null
+  keyring: ArchiveKeyring | null = null
+
+  constructor(store: BackupStore) {
+    this.store = store
+  }
+
+  backUp(type: 'auto' | 'full' = 'auto') {
+    const { cluster, store, clock, cache, encryption } = this
+    const options = { type, topics: [], schemasTopic: '_schemas', bytesPerSecond: null, rack: null, parallel: 3 }
+    return createBackup(
+      { ...options, compression: 'auto', encryption, kdrVersion: '0', holder: 'a test' },
+      { backup: cluster.backup, kafka: cluster.kafka, schemas: async () => null, store, clock, cache },
+      () => {},
+      signal,
+    )
+  }
+
+  /** Runs every merge that is due. Returns the new archives. */
+  async merge(change: Partial<MergeOptions> = {}) {
+    const { store, clock, cache, encryption, keyring } = this
+    const options = { encryption, keyring, kdrVersion: '0', holder: 'a test', dropExpiredBefore: null, ...change }
+    const written = []
+    for (;;) {
+      const candidates = await listMergeCandidates(store, { clusterId: this.cluster.clusterId ?? '', cache }, signal)
+      const plans = planMerges(candidates, this.now)
+      if (plans.length === 0) return written.filter((one) => one !== null)
+      for (const plan of plans)
+        written.push(
+          await mergeArchives(
+            plan,
+            { compression: 'auto', ...options },
+            { store, clock, cache, report: () => {} },
+            signal,
+          ),
+        )
+    }
+  }
+
+  async deleteReplaced(inUse: readonly BackupInUse[] = []) {
+    const removals = await listReplacedArchives(this.store, { now: this.now, inUse, cache: this.cache }, signal)
+    return (await removeBackups(this.store, removals, NO_JOURNAL, signal)).removed.map(({ name }) => name)
+  }
+
+  async list() {
+    return (await scanBackupStore(this.store, signal)).backups
+  }
+
+  /** What a restore gets: the batches of each partition, and for each group the number of records that it has read. */
+  async restore(name: string, keyring = this.keyring) {
+    const chain = await openBackupChain(this.store, name, keyring, signal)
+    const last = chain.at(-1)!
+    const metadata = await last.metadata(signal)
+    const [records, groups]: [Record<string, string>, Record<string, bigint>] = [{}, {}]
+    const gaps: string[] = []
+    for (const stored of listStoredPartitions(chain, last.manifest.topics)) {
+      const batches: Buffer[] = []
+      for (const segment of stored.segments)
+        batches.push(await withBorrowedBuffer(readStoredSegment(segment, signal), (bytes) => Buffer.from(bytes)))
+      records[formatPartition(stored)] = digestBatches(batches)
+      gaps.push(...stored.gaps.map(({ from, to }) => `${formatPartition(stored)} ${from} ${to}`))
+      const plan = { how: 'mapped', base: 0n, records: stored.records, gone: 0 } as PartitionRestorePlan
+      for (const { group, offsets } of metadata.groups)
+        for (const row of offsets.filter((one) => formatPartition(one) === formatPartition(stored)))
+          groups[`${group} ${formatPartition(row)}`] = (
+            await translateGroupOffset(plan, stored, last, row, null, signal)
+          ).offset
+    }
+    const complete = chain.every(({ manifest }) => manifest.status === 'complete')
+    return { records, groups, gaps, complete, topics: metadata.topics, date: last.manifest.backup_date }
+  }
+}

@@ -6,7 +6,12 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { corruptArchiveError } from '../format/errors.ts'
-import { type BackupManifest, createNextStartFinder, type PartitionBackup } from '../format/manifest.ts'
+import {
+  type ArchiveReference,
+  type BackupManifest,
+  createNextStartFinder,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
 import { scanIfMerged } from './catalog.ts'
@@ -76,16 +81,22 @@ export interface ChainRoute {
   findParent(backup: Pick<BackupManifest, 'name' | 'chain'>): string | undefined
 }
 
-/** Without merged archives, each backup names the one before it. Throws the store's errors. */
+/**
+ * Without merged archives, each backup names the one before it. `chosen` is an earlier result: it stays the route while
+ * the store has all of it. Throws the store's errors.
+ */
 export const findChainRoute = async (
   store: BackupStoreReader,
   name: string,
   signal: AbortSignal,
+  chosen: readonly ArchiveReference[] = [],
 ): Promise<ChainRoute> => {
   const listing = await scanIfMerged(store, signal)
   const last = listing === null ? undefined : findArchiveOrStandIn(name, listing, linkBackups(listing))
   const chain = listing === null || last === undefined ? [] : chooseChainToRestore(last, listing)
-  const parents = new Map(chain.map((link, at) => [link.name, chain[at - 1]?.name]))
+  const listed = new Set(listing?.backups.map(({ manifest }) => manifest.sha256))
+  const route = chosen.at(-1)?.name === name && chosen.every(({ sha256 }) => listed.has(sha256)) ? chosen : chain
+  const parents = new Map(route.map((link, at) => [link.name, route[at - 1]?.name]))
   return { last: last?.name ?? name, findParent: (backup) => parents.get(backup.name) ?? backup.chain.parent?.name }
 }
 

@@ -1,7 +1,7 @@
 // The options, the source and the report of a restore. The journal has the options, so they contain no secrets, and a
 // resumed run must find everything in them again.
 import type { Instant } from '../../units.ts'
-import type { BackupStatus } from '../format/manifest.ts'
+import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
@@ -80,7 +80,13 @@ export interface RestoreChain {
  * `no-such-backup`, `wrong-key`.
  */
 export interface ArchiveSource {
-  open(name: string, progress: VerifyProgressListener, signal: AbortSignal): Promise<RestoreChain>
+  /** `chosen`: the archives that the run began with. They count before merged ones, if the store still has them. */
+  open(
+    name: string,
+    progress: VerifyProgressListener,
+    signal: AbortSignal,
+    chosen?: readonly ArchiveReference[],
+  ): Promise<RestoreChain>
 }
 
 export interface NotRestoredItem {

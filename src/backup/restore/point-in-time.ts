@@ -96,7 +96,10 @@ const findArchiveBefore = async (
       manifest.partitions.some(({ topic, maxTimestamp }) => maxTimestamp > time && topics.has(topic)),
   )
   let at = (firstLate < 0 ? archives.length : firstLate) - 1
-  while (at >= 0 && (await readCutTime(archives[at] as RestoreArchive, signal)) > time) at -= 1
+  // An archive that is complete only with the next one is no moment of the cluster.
+  const isMoment = async (archive: RestoreArchive): Promise<boolean> =>
+    archive.manifest.status === archive.backupManifest.status && (await readCutTime(archive, signal)) <= time
+  while (at >= 0 && !(await isMoment(archives[at] as RestoreArchive))) at -= 1
   return at
 }
 

@@ -180,14 +180,20 @@ export const createArchiveSource = async (
   { whole = true, dryRun = false } = {},
 ): Promise<ArchiveSource> => {
   const opener = await loadDecryptionKeys(chosen)
-  const { openBackupChain, verifyChainBytes } = await import('../../backup/read/chain.ts')
+  const { findChainRoute, openBackupChain, verifyChainBytes } = await import('../../backup/read/chain.ts')
   const { openIfLegacyArchive } = await import('./legacy-archives.ts')
   const lease = (await import('../../backup/read/read-leases.ts')).createReadLease(store, systemClock)
   return {
-    open: async (name, progress, signal) => {
+    open: async (name, progress, signal, before) => {
       const legacy = await openIfLegacyArchive(store, name, signal)
       if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
-      const archives = await openBackupChain(lease.store, name, opener, signal)
+      const archives = await openBackupChain(
+        lease.store,
+        name,
+        opener,
+        signal,
+        await findChainRoute(store, name, signal, before),
+      )
       if (!dryRun)
         await lease.hold(
           archives.map(({ manifest }) => manifest.name),
@@ -219,13 +225,13 @@ export const createLazyArchiveSource = (
     }
   }
   return {
-    open: async (name, progress, signal) => {
+    open: async (...given) => {
       opening ??= openSource()
       const { source } = await opening.catch((error: unknown) => {
         opening = null
         throw error
       })
-      return source.open(name, progress, signal)
+      return source.open(...given)
     },
     close: async () => {
       const opened = await opening?.catch(() => null)

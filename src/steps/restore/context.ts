@@ -34,7 +34,7 @@ type ProgressWorld = Pick<ReadWorld, 'clock' | 'reportProgress'>
 
 export interface RestoreContext {
   readonly options: RestoreOptions
-  readonly open: (world: ProgressWorld, signal: AbortSignal) => Promise<RestoreChain>
+  readonly open: (world: ProgressWorld, signal: AbortSignal, chosen?: ChosenBackup['archives']) => Promise<RestoreChain>
   readonly chosen: Decision<ChosenBackup>
   readonly plan: Decision<RestorePlan>
   /** Missing where the restore cannot be sharded, as on a cluster that is rebuilt. */
@@ -44,7 +44,7 @@ export interface RestoreContext {
 /** Opens a chain on the first call and reads every byte of it then. A failed attempt is not cached. */
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
-  return (options) => (world, signal) => {
+  return (options) => (world, signal, chosen) => {
     const key = JSON.stringify([options.name, options.toTime, options.topics])
     const before = opened.get(key)
     if (before !== undefined) return before
@@ -57,7 +57,7 @@ export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptio
       })
     }
     const opening = source
-      .open(options.name, progress, signal)
+      .open(options.name, progress, signal, chosen)
       .then((chain) => limitChainToTime(chain, options, signal))
       .catch((error) => {
         opened.delete(key)
@@ -89,13 +89,19 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
 }
 
 /**
- * Whether the chain restores the same records as `archives`. After a merge it has other archives: then it must end at
- * the same backup, and must not have lost expired records.
+ * Whether the chain restores the same records as `archives`. If a merge has replaced them, it must end at the same
+ * backup, and must not have lost expired records. Where it goes back to a moment, that may be another one now.
  */
-export const hasSameArchives = (chain: Pick<RestoreChain, 'archives'>, archives: ChosenBackup['archives']): boolean => {
+export const hasSameArchives = (
+  chain: Pick<RestoreChain, 'archives' | 'rewound' | 'unrewound'>,
+  archives: ChosenBackup['archives'],
+): boolean => {
   const manifests = chain.archives.map(({ backupManifest }) => backupManifest)
   const [first, last] = [manifests[0], manifests.at(-1)]
-  if (first === undefined || last === undefined) return archives.length === 0
+  const isEqual =
+    manifests.length === archives.length && manifests.every((one, at) => one.manifest.sha256 === archives[at]?.sha256)
+  if (isEqual || first === undefined || last === undefined || (chain.rewound ?? chain.unrewound) !== undefined)
+    return isEqual
   const ends = compact([last.manifest, last.merged?.stands_for, last.merged?.replaces.at(-1)])
   return (
     ends.some(({ sha256 }) => sha256 === archives.at(-1)?.sha256) &&
@@ -109,7 +115,7 @@ export const openChosenChain = async (
   world: ProgressWorld,
   signal: AbortSignal,
 ): Promise<RestoreChain> => {
-  const chain = await open(world, signal)
+  const chain = await open(world, signal, chosen.value().archives)
   if (hasSameArchives(chain, chosen.value().archives)) return chain
   throw new KdrError(`${chosen.value().name} has changed since this run began`, {
     code: 'archive-changed',

@@ -47,7 +47,7 @@ export interface RestoreWorkerOptions {
   readonly explainDifference: (plan: ShardedLoadPlan) => string | null
   /** A world whose surveys read only these topics. */
   readonly createWorld: (topics: readonly string[]) => LoadWorld
-  readonly open: (backup: string, signal: AbortSignal) => Promise<RestoreChain>
+  readonly open: (backup: string, signal: AbortSignal, chosen: ShardedLoadPlan['archives']) => Promise<RestoreChain>
   readonly report: (text: string) => void
 }
 
@@ -164,7 +164,7 @@ const loadShard = async (
   const { ports, shard, of, run, report } = options
   const { name, toTime } = plan.options
   const world = options.createWorld(unique(partitions.map(({ target }) => target)))
-  const chain = await limitChainToTime(await options.open(name, signal), plan.options, signal)
+  const chain = await limitChainToTime(await options.open(name, signal, plan.archives), plan.options, signal)
   if (!hasSameArchives(chain, plan.archives))
     throw new KdrError(`${name} is not the backup that run ${plan.run} restores`, {
       code: 'archive-changed',

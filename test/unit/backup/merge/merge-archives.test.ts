@@ -6,7 +6,7 @@ import type { ArchiveManifest, BackupChainLink } from '../../../../src/backup/fo
 import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../src/backup/prune/plan.ts'
 import { createCatalogCache, findStandInName, scanBackupStore } from '../../../../src/backup/read/catalog.ts'
-import { openBackupChain } from '../../../../src/backup/read/chain.ts'
+import { findChainRoute, openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { createReadLease } from '../../../../src/backup/read/read-leases.ts'
 import { recordVerification } from '../../../../src/backup/verify/results.ts'
@@ -88,7 +88,8 @@ describe('a merged archive', () => {
       const { sidecar } = await writeSampleArchive({ store, name, chain, date, start: BigInt(at * 10), change, batch })
       chain = { id: 'chain', sequence: at + 1, parent: { name, sha256: sidecar.manifest.sha256 } }
     }
-    const before = [await world.restore(names[2]!), await world.restore(names[3]!)]
+    const restoreBoth = () => Promise.all(names.slice(2).map(async (name) => (await world.restore(name)).records))
+    const before = await restoreBoth()
     const [merged] = await world.merge()
     world.now += minutes(2)
     expect(await world.deleteReplaced()).toEqual([names[2], names[1]])
@@ -97,7 +98,7 @@ describe('a merged archive', () => {
       ['10', 20],
       ['30', 10],
     ])
-    expect([await world.restore(names[2]!), await world.restore(names[3]!)]).toEqual(before)
+    expect(await restoreBoth()).toEqual(before)
   })
 
   it.each([
@@ -163,6 +164,8 @@ describe('replaced archives', () => {
     const chosen = (await world.list()).map(({ name, manifest }) => ({ name, sha256: manifest.sha256 }))
     world.now += minutes(3)
     await world.merge()
+    const route = await findChainRoute(store, names[5]!, NO_ABORT, chosen)
+    expect(await openBackupChain(store, names[5]!, null, NO_ABORT, route)).toHaveLength(6)
     world.now += minutes(2)
     await world.deleteReplaced()
     const archives = await openBackupChain(store, names[5]!, null, NO_ABORT)

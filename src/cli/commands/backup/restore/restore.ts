@@ -408,7 +408,7 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
       given !== 'latest' || toTime === null
         ? name
         : await withStore(chosen, async (store) => {
-            const source = await createArchiveSource(chosen, store, { whole: false })
+            const source = await createArchiveSource(chosen, store, { whole: false, dryRun: true })
             return chooseChainForTime(store, source, { ...restore, toTime }, interruption.signal)
           })
     return startRestore(invocation, chosen, { ...restore, name: own }, options.dryRun === true)

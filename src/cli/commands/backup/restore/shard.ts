@@ -159,7 +159,7 @@ export const runRestoreShard = async (
         explainDifference: ({ options: coordinated }: ShardedLoadPlan) =>
           describeRestoreMismatch(requested, coordinated),
         createWorld: (topics) => buildShardLoadWorld(world, topics, interruption.signal, onProgress),
-        open: (name, signal) => source.open(name, () => {}, signal),
+        open: (name, signal, chosen) => source.open(name, () => {}, signal, chosen),
         report: (text) => line.note(text),
       },
       interruption.signal,

@@ -18,6 +18,7 @@ import { memory } from './parts/memory.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
 import { start } from './parts/start.mjs'
+import { week } from './parts/week.mjs'
 import { workers } from './parts/workers.mjs'
 import { exitOf, print } from './table.mjs'
 
@@ -32,6 +33,7 @@ const PARTS = {
   workers,
   memory: () => memory,
   manifest,
+  week: () => week,
 }
 const CODECS = ['none', 'lz4', 'zstd']
 

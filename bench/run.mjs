@@ -15,6 +15,7 @@ import { growth } from './parts/growth.mjs'
 import { limits } from './parts/limits.mjs'
 import { manifest } from './parts/manifest.mjs'
 import { memory } from './parts/memory.mjs'
+import { protect } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
 import { start } from './parts/start.mjs'
@@ -31,6 +32,7 @@ const PARTS = {
   backup,
   limits,
   workers,
+  protect,
   memory: () => memory,
   manifest,
   week: () => week,
@@ -39,7 +41,7 @@ const CODECS = ['none', 'lz4', 'zstd']
 
 const usage = (words) => {
   console.error(
-    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100]`,
+    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100] [--minutes 60]`,
   )
   process.exit(2)
 }
@@ -49,6 +51,7 @@ const read = () => {
     partitions: { type: 'string', default: '24,1000' },
     codecs: { type: 'string', default: 'lz4' },
     terabytes: { type: 'string', default: '2' },
+    minutes: { type: 'string', default: '3' },
   }
   const { values, positionals } = parseArgs({ options, allowPositionals: true })
   const parts = positionals.length > 0 ? positionals : Object.keys(PARTS)
@@ -61,7 +64,9 @@ const read = () => {
   const terabytes = Number(values.terabytes)
   if (!(terabytes > 0 && terabytes <= 100))
     throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)
-  return { sizes, rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes })) }
+  const minutes = Number(values.minutes)
+  if (!(minutes >= 1)) throw new Error(`--minutes ${values.minutes}: write a number, at least 1`)
+  return { sizes, rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes, minutes })) }
 }
 
 const measureRows = async (machine, { sizes, rows }) => {

@@ -3,7 +3,12 @@
 
 const short = (value) => String(Number(value.toPrecision(3)))
 const seconds = (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`)
-const WORDS = { s: seconds, objects: String, MiB: (value) => `${Math.round(value)} MiB` }
+const WORDS = {
+  s: seconds,
+  objects: String,
+  '%': (value) => `${short(value)} %`,
+  MiB: (value) => `${Math.round(value)} MiB`,
+}
 
 /** A row with a unit has a target for the figure itself, one without has it for the ratio. */
 const figureOf = ({ ours, theirs, unit }) => (unit === undefined ? ours / theirs : ours)

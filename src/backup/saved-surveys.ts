@@ -17,7 +17,7 @@ import {
   serializeSavedSurvey,
 } from '../model/saved-survey.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
-import { days, formatInstant, hours, type Instant, parseInstant, plural } from '../units.ts'
+import { days, formatInstant, hours, type Instant, type Millis, minutes, parseInstant, plural } from '../units.ts'
 import {
   chooseInvalidFileHint,
   computeMaxJsonBytes,
@@ -248,6 +248,29 @@ export const pruneSavedSurveys = async (
   const names = unique([...findExpiredSurveys(mine, now), ...shared]).map(({ name }) => toSurveyObjectName(name))
   if (names.length > 0) await store.remove(names, signal)
   return names.length
+}
+
+/** kdr protect also has a backup of every few seconds. So from this age on, it keeps one survey of each slot. */
+const THIN_AFTER_MS = hours(2)
+const THIN_SLOT_MS = minutes(15)
+
+/**
+ * The files that kdr protect deletes, which saves a survey at the interval `every`. The last survey before a pause or
+ * before a partial one stays: it may be the last one before a failure. Throws the store's errors.
+ */
+export const listThinnedSurveyFiles = async (
+  store: BackupStoreReader,
+  { cluster, now, every }: { readonly cluster: string; readonly now: Instant; readonly every: Millis },
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const mine = (await listSavedSurveys(store, signal)).filter((survey) => survey.cluster === toClusterSlug(cluster))
+  const toSlot = ({ takenAt }: SavedSurveyFile): number => Math.floor(takenAt / THIN_SLOT_MS)
+  const thinned = mine.filter((survey, at) => {
+    const next = mine[at + 1]
+    if (next === undefined || now - survey.takenAt <= THIN_AFTER_MS || (survey.whole && !next.whole)) return false
+    return toSlot(next) === toSlot(survey) && next.takenAt - survey.takenAt < 2 * every
+  })
+  return unique([...findExpiredSurveys(mine, now), ...thinned]).map(({ name }) => toSurveyObjectName(name))
 }
 
 /** The parts of the cluster that the backup lacks: they may have lost records. */

@@ -148,4 +148,4 @@ export type CommonOptions = OptionsOf<typeof STORE_FLAG & typeof CLUSTER_FLAGS>
 export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS>
 
 /** The parts of kdr readiness install. The table of commands names them, too. */
-export const INSTALL_PARTS = ['schedule', 'alerts', 'dashboard', 'workers'] as const
+export const INSTALL_PARTS = ['schedule', 'alerts', 'dashboard', 'workers', 'protect'] as const

@@ -154,6 +154,11 @@ const COMMANDS: readonly CommandRow[] = [
     'call people now: the first role of kdr contacts, or the one that you name',
     () => import('./commands/escalate.ts'),
   ],
+  [
+    'protect',
+    'back up every 10 s until it is stopped; also merges, verifies, prunes and serves metrics',
+    () => import('./commands/protect/protect.ts'),
+  ],
   ['backup', 'create, verify, restore and prune backups', null, BACKUP],
   ['schemas', 'export the schemas of the Schema Registry', null, SCHEMAS],
   [

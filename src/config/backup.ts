@@ -3,6 +3,7 @@ import { type KdrError, usageError } from '../errors.ts'
 import { type ConfigRequest, findClusterSection, getConfigBaseDir, type LoadedConfig } from './load.ts'
 import { createReferenceResolver, resolveConfigPath } from './references.ts'
 import type { BackupSection } from './section-schemas.ts'
+import type { ListenAddress } from './value-schemas.ts'
 
 const S3_URL_PATTERN = /^s3:\/\/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:\/(.*))?$/
 
@@ -56,6 +57,8 @@ export const resolveStoreLocation = (location: string, base: string, home: strin
   throw badStoreError(`kdr cannot store backups in ${quoted}: it supports only folders and s3://`, hint)
 }
 
+export const DEFAULT_PROTECT_ADDRESS: ListenAddress = { host: '127.0.0.1', port: 9465 }
+
 export interface BackupSettings {
   readonly s3: {
     readonly endpoint: string | null
@@ -68,6 +71,7 @@ export interface BackupSettings {
   /** Public keys of age for the encryption; empty if kdr does not encrypt with keys. */
   readonly recipients: readonly string[]
   readonly keep: { readonly days: number | null; readonly full: number | null }
+  readonly protect: NonNullable<BackupSection['protect']>
 }
 
 /** The keys for encrypted backups; null if not configured. */
@@ -92,7 +96,7 @@ export const resolveConfiguredStore = (config: LoadedConfig, cluster: string | n
 }
 
 export const resolveBackupSettings = (config: LoadedConfig, cluster: string | null): BackupSettings => {
-  const { s3 = {}, encryption = {}, keep = {} } = mergeBackupSections(config, cluster)
+  const { s3 = {}, encryption = {}, keep = {}, protect = {} } = mergeBackupSections(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
   return {
     s3: {
@@ -105,6 +109,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     },
     recipients: encryption.recipients ?? [],
     keep: { days: keep.days ?? null, full: keep.full ?? null },
+    protect,
   }
 }
 

@@ -7,6 +7,7 @@ import {
   commaListSchema,
   durationSchema,
   endpointUrlSchema,
+  listenAddressSchema,
   listOrSingleSchema,
   minIntegerSchema,
   pathSchema,
@@ -113,6 +114,16 @@ const encryptionSchema = strictObjectSchema({
   passphrase: v.optional(secretReferenceSchema),
 })
 
+const intervalSchema = v.optional(v.pipe(durationSchema, v.minValue(1000, 'expected at least 1s')))
+
+const protectSchema = strictObjectSchema({
+  every: intervalSchema,
+  maxAge: intervalSchema,
+  survey: intervalSchema,
+  verify: intervalSchema,
+  listen: v.optional(listenAddressSchema),
+})
+
 export const backupSectionSchema = strictObjectSchema({
   store: v.optional(pathSchema('a folder or s3://bucket/prefix')),
   s3: v.optional(s3Schema),
@@ -120,6 +131,7 @@ export const backupSectionSchema = strictObjectSchema({
   keep: v.optional(
     strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),
   ),
+  protect: v.optional(protectSchema),
 })
 export type BackupSection = v.InferOutput<typeof backupSectionSchema>
 

@@ -31,6 +31,8 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #     # passphrase: { env: KDR_BACKUP_PASSPHRASE }
 #   # What kdr backup prune keeps. Its flags override this.
 #   keep: { days: 30, full: 4 }
+#   # How often kdr protect backs up, saves a survey and reads each archive again, and where it serves its metrics.
+#   protect: { every: 10s, survey: 1m, verify: 7d, maxAge: 30s, listen: 9465 }
 
 # Whom to call during an incident: kdr contacts shows them, kdr escalate --test tries them. A cluster can have its own.
 # escalation:

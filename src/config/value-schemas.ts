@@ -120,6 +120,26 @@ export const durationSchema = v.pipe(
   v.transform((text): Millis => parseLenientDuration(text) ?? 0),
 )
 
+export interface ListenAddress {
+  /** `*`: every address of the machine. */
+  readonly host: string
+  readonly port: number
+}
+
+export const LISTEN_ADDRESS_HINT = 'a port, or host:port as 0.0.0.0:9465 or [::1]:9465'
+
+/** A port alone is on loopback. null: the text is no address. */
+export const parseListenAddress = (text: string): ListenAddress | null => {
+  const [, v6, name, port] = /^(?:(?:\[([\da-fA-F:.]+)\]|([\w.-]+|\*)):)?(\d{1,5})$/.exec(text.trim()) ?? []
+  return port === undefined || Number(port) > 65_535 ? null : { host: v6 ?? name ?? '127.0.0.1', port: Number(port) }
+}
+
+export const listenAddressSchema = v.pipe(
+  v.union([v.string(), v.number()], `expected ${LISTEN_ADDRESS_HINT}`),
+  v.transform(String),
+  v.check((text) => parseListenAddress(text) !== null, `expected ${LISTEN_ADDRESS_HINT}`),
+)
+
 const numericSchema = preprocessText((text) => (/^\d+(?:\.\d+)?$/.test(text.trim()) ? Number(text) : text))
 
 const RATIO_MESSAGE = 'expected a number from 0 to 1'

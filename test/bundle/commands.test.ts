@@ -100,6 +100,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`verify ${CONFIG}`, 1, 'kafka1 is stopped'],
   [`assess ${CONFIG}`, 7, 'no broker answered'],
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
+  ['drill complete-loss --simulated --protect', 0, 'kdr protect lost the records of'],
   ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],
   [
     `drill single-broker --platform kubernetes ${CONFIG} --cluster pods --fault hang-broker`,
@@ -107,6 +108,8 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
     'is not possible on pods',
   ],
   [`readiness ${CONFIG}`, 1, 'CRITICAL'],
+  [`protect ${CONFIG} --allow delete`, 4, '--confirm'],
+  [`readiness install protect ${CONFIG} --for systemd`, 0, 'Restart=always'],
   ['runs list', 0, `kdr runs resume ${KILLED}`],
   [`runs show ${KILLED}`, 0, 'Single broker failure on rel'],
   [`runs report ${KILLED}`, 0, 'Lessons learned'],

@@ -2,11 +2,13 @@
 // brokers' names.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { systemClock } from '../../src/adapters/system/clock.ts'
+import { shellQuote } from '../../src/model/escaping.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { createKdrRunner } from '../helpers/kdr.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
+import { waitUntil } from '../real/waiting.ts'
 import { KAFKA_HOSTS, removeKafkaFromHosts, runOnHost, startKafkaOnHosts } from './kafka-hosts.ts'
 
 const kdr = createKdrRunner()
@@ -70,6 +72,35 @@ describe('a cluster under systemd', () => {
     expect((await runOnHost('kafka-3', 'systemctl show kafka -p TimeoutStopUSec; ls /run/systemd/system')).trim()).toBe(
       'TimeoutStopUSec=10s',
     )
+  })
+
+  it('runs the printed service of kdr protect, also after a kill', async () => {
+    const node = (...args: readonly string[]) => [process.execPath, ...args].map(shellQuote).join(' ')
+    const install = 'readiness install protect --for systemd --bootstrap kafka-1:9092 --store /var/kafka-backups'
+    const printed = await runOnHost(
+      'kafka-1',
+      node(path.join(import.meta.dirname, '..', '..', 'bin', 'kdr.js'), ...install.split(' ')),
+    )
+    onTestFinished(async () => {
+      await runOnHost(
+        'kafka-1',
+        'systemctl disable --now kdr-protect kdr-metrics.timer; rm -f /etc/systemd/system/kdr-*',
+      )
+    })
+    await runOnHost('kafka-1', `set -e\n${printed}`)
+    const ask = node(
+      '-e',
+      "fetch('http://127.0.0.1:9465/metrics').then(async (answer) => console.log(await answer.text()))",
+    )
+    const hasBackedUp = async () => /^kdr_protect_backups_total\{.*\} [1-9]/m.test(await runOnHost('kafka-1', ask))
+    await waitUntil('the service has made a backup', hasBackedUp)
+    await runOnHost('kafka-1', 'systemctl kill -s KILL kdr-protect')
+    await waitUntil('the next process has made a backup', hasBackedUp)
+    const ended = await runOnHost(
+      'kafka-1',
+      'systemctl show kdr-protect -p NRestarts; systemctl stop kdr-protect; systemctl show kdr-protect -p Result',
+    )
+    expect(ended.trim().split('\n')).toEqual(['NRestarts=1', 'Result=success'])
   })
 
   it('can be backed up through ssh', async () => {

@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { expectExit } from '../real/kdr-run.ts'
-import { waitForValue } from '../real/waiting.ts'
+import { waitForValue, waitUntil } from '../real/waiting.ts'
 import { type KafkaDeployment, KUBECONFIG, kubectl, openKafkaDeployment } from './harness.ts'
 import { makeClaimWritable } from './volume-claims.ts'
 
@@ -150,6 +150,54 @@ describe('the printed jobs', () => {
     for (const id of [1, 2, 3]) expect(metrics).toMatch(new RegExp(`^kdr_broker_up\\{.*broker="${id}".*\\} 1$`, 'm'))
     // The volume with the backups stays with the jobs.
     expect(metrics.match(/^kdr_unseen.*$/gm)).toEqual([expect.stringContaining('what="backups"')])
+  })
+
+  it('are replaced by the printed Deployment of kdr protect, which goes on in a new pod', async () => {
+    const { sandbox, cluster } = deployment
+    const printed = await sandbox.kdr([
+      'readiness',
+      'install',
+      'protect',
+      ...cluster,
+      '--store',
+      '/backups',
+      '--image',
+      IMAGE,
+    ])
+    expect(expectExit(printed, 0).out).not.toContain('kind: CronJob')
+    const file = join(sandbox.home, 'protect.yaml')
+    writeFileSync(file, printed.out)
+    kubectl('apply', '-f', file)
+    const selector = 'app.kubernetes.io/component=protect'
+    const ask = "fetch('http://localhost:9465/healthz').then(async (answer) => console.log(await answer.text()))"
+    /** The name of a pod other than `former`, once it has closed a backup of its own. */
+    const waitForProtection = (former: string | null): Promise<string> =>
+      waitUntil(
+        'a pod of kdr protect is healthy',
+        () => {
+          const pods = deployment.kubectl('get', 'pods', '-l', selector, '-o', 'jsonpath={.items[*].metadata.name}')
+          const pod = pods
+            .trim()
+            .split(' ')
+            .find((name) => name !== '' && name !== former)
+          if (pod === undefined) return null
+          const health = JSON.parse(deployment.kubectl('exec', pod, '--', 'node', '-e', ask))
+          if (
+            health.status === 'healthy' &&
+            health.state === 'active' &&
+            /^incremental_backup_\d{8}_\d{9}$/.test(health.backup)
+          )
+            return pod
+          throw new Error(`${JSON.stringify(health)}\n${deployment.kubectl('logs', pod)}`)
+        },
+        120_000,
+      )
+    const first = await waitForProtection(null)
+    deployment.kubectl('delete', 'pod', first, '--force', '--grace-period=0')
+    const second = await waitForProtection(first)
+    expect(deployment.kubectl('logs', second)).not.toMatch(/making a full backup|deletes nothing/)
+    deployment.kubectl('wait', '--for=condition=Ready', `pod/${second}`, '--timeout=60s')
+    deployment.kubectl('delete', 'deployment', 'kdr-protect', '--cascade=foreground')
   })
 
   it('is what kdr verify finds healthy', async () => {

@@ -98,6 +98,42 @@ const CASES: readonly Case[] = [
     ...{ fires: 75, quiet: 95, summary: 'The last complete backup of Kafka is 1h 15m 0s old' },
   },
   {
+    alert: 'KafkaUnprotected',
+    source: 'kdr',
+    series: {
+      [`kdr_protect_healthy{${OWN}}`]: '1x4 0x14 1x20',
+      [`kdr_protect_restorable_timestamp_seconds{${OWN}}`]: '0+60x4 240x14 1200+60x20',
+    },
+    ...{ fires: 15, quiet: 25, summary: 'The last restorable moment of Kafka is 11m 0s old' },
+  },
+  {
+    alert: 'KafkaBackupInconsistent',
+    source: 'kdr',
+    series: { [`kdr_protect_inconsistent{${OWN},application="group billing"}`]: '_x5 1x9 stale' },
+    ...{ fires: 10, quiet: 18, labels: { application: 'group billing' } },
+    summary: 'The backups of kdr protect are no restorable moment for group billing',
+  },
+  {
+    alert: 'KdrProtectDown',
+    source: 'kdr',
+    series: { [`kdr_protect_healthy{${OWN}}`]: '1x4 stale _x9 1x20' },
+    ...{ fires: 10, quiet: 18, summary: 'kdr protect no longer runs, or Prometheus cannot reach it' },
+  },
+  {
+    alert: 'KdrProtectFailing',
+    source: 'kdr',
+    series: { [`kdr_protect_failing{${OWN},task="merge"}`]: '0x4 1x39 0x20' },
+    ...{ fires: 40, quiet: 50, labels: { task: 'merge' }, summary: 'The task merge of kdr protect keeps failing' },
+  },
+  {
+    // No CronJob makes backups where kdr protect does.
+    alert: 'KafkaBackupOld',
+    source: 'kdr',
+    cluster: 'folder',
+    series: { 'kdr_protect_restorable_timestamp_seconds{cluster="folder"}': '0x90 5400x30' },
+    ...{ fires: 75, quiet: 95, summary: 'The last complete backup of Kafka is 1h 15m 0s old' },
+  },
+  {
     alert: 'KdrSilent',
     source: 'kdr',
     series: { [`kdr_look_timestamp_seconds{${OWN}}`]: '0x30 1800x5' },

@@ -154,7 +154,7 @@ export const listVerifications = async (
 ): Promise<readonly VerificationRecord[]> =>
   compact((await listStoredNames(store, VERIFIED_FOLDER, signal)).map(parseRecordName))
 
-const toRecordName = ({ backup, at, outcome }: VerificationRecord): string =>
+export const toVerificationFileName = ({ backup, at, outcome }: VerificationRecord): string =>
   `${VERIFIED_FOLDER}${backup}.${formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '')}Z-${outcome}.json`
 
 /** The backups whose last verification has found damage. */
@@ -190,13 +190,13 @@ export const recordVerification = async (
       : links.filter((name) => wasCorrupt.has(name))
   const backups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))
   const about = new Set([...others.filter((name) => backups.has(name)), record.backup])
-  const written = Array.from(about, (backup) => toRecordName({ ...record, backup }))
+  const written = Array.from(about, (backup) => toVerificationFileName({ ...record, backup }))
   // Another worker may have had the same result within the same second.
   for (const name of written) await putIfAbsent(store, name, `${JSON.stringify(result, null, 2)}\n`, signal)
   const old = before.filter(({ backup, at }) => (about.has(backup) ? at <= record.at : !backups.has(backup)))
   await removeIfPermitted(
     store,
-    old.map(toRecordName).filter((name) => !written.includes(name)),
+    old.map(toVerificationFileName).filter((name) => !written.includes(name)),
     signal,
   )
 }

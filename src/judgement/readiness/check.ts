@@ -41,6 +41,8 @@ export const DEFAULT_READINESS_LIMITS: ReadinessLimits = {
 export interface BackupFacts {
   /** The newest complete backup of this cluster, and when it began; null: none. */
   readonly last: { readonly name: string; readonly at: Instant } | null
+  /** When kdr protect last closed a backup, if no other kdr has made one since. */
+  readonly protectedAt?: Instant
   /** The store also has backups with another cluster id. */
   readonly ofOthers?: boolean
   /** The newest verification of one of its backups; null: none. */

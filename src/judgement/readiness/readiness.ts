@@ -49,6 +49,20 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits, kdr }: Rea
   return failReadiness(evidence, 'back up more often', [kdr('backup', 'create', '--incremental'), install], 'high')
 }
 
+/** On an idle cluster, kdr protect writes a backup every 10 min. It may also run with an --every of minutes. */
+const PROTECT_SILENCE_MS = minutes(15)
+
+/** Left out where jobs make the backups. */
+const checkProtection = ({ backups, survey: { takenAt: now }, kdr }: ReadinessFacts): ReadinessAnswer => {
+  const at = backups.known ? backups.value.protectedAt : undefined
+  if (at === undefined) return null
+  const text = `the last complete backup of kdr protect is ${describeAge(now, at)}`
+  if (now - at <= PROTECT_SILENCE_MS) return passReadiness(toEvidence(1, 'backup'), text)
+  return failReadiness(`${text}: it has stopped, or it fails`, 'read its log, or install it again', [
+    kdr('readiness', 'install', 'protect'),
+  ])
+}
+
 const checkLastVerification = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
   // Without a store, the check of the backup says so.
   if (!backups.known || (backups.value.last === null && backups.value.verified === null)) return null
@@ -113,6 +127,7 @@ const READINESS_CHECKS: readonly ReadinessCheck[] = [
   ...TOPIC_READINESS_CHECKS,
   ...PLATFORM_READINESS_CHECKS,
   { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
+  { id: 'protect', title: 'kdr protect', severity: 'medium', evaluate: checkProtection },
   { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
   { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },
 ]

@@ -1,6 +1,7 @@
 // Flags that several backup commands share.
 import { InvalidArgumentError } from 'commander'
 import { KIB } from '../../../units.ts'
+import { createIntegerParser } from '../../flags.ts'
 import { parseWorkersFlag } from '../../jobs/job-spec.ts'
 
 /** Decimal units, as for disks; binary units with an `i`. */
@@ -36,5 +37,27 @@ export const WORKERS_FLAG = {
   '--workers <n>': {
     help: 'with --in-cluster: number of pods that share the work (default: 1)',
     parse: parseWorkersFlag,
+  },
+} as const
+
+export const READ_RECORDS_FLAGS = {
+  '--compression <how>': {
+    help: 'compression of records that the producers did not compress',
+    choices: ['auto', 'none', 'gzip', 'zstd'],
+    default: 'auto',
+  },
+  '--rate <bytes>': { help: 'read at most this much a second, as 50MB', parse: parseRateFlag },
+  '--parallel <n>': { help: 'number of partitions to read at once', parse: createIntegerParser(1, 64) },
+  '--no-schemas': 'do not back up the Schema Registry',
+} as const
+
+export const KEEP_FLAGS = {
+  '--keep-days <n>': {
+    help: 'keep backups that are at most N days older than the newest (else backup.keep.days)',
+    parse: createIntegerParser(0, 36_500),
+  },
+  '--keep-full <n>': {
+    help: 'keep the newest N backup chains of every topic (else backup.keep.full)',
+    parse: createIntegerParser(1, 10_000),
   },
 } as const

@@ -54,8 +54,8 @@ export const formatPrometheusText = (metrics: readonly GaugeMetric[]): readonly 
       ? []
       : [
           `# HELP ${name} ${help}`,
-          `# TYPE ${name} gauge`,
-          ...Array.from(lines, ([series, value]) => `${series} ${value}`),
+          `# TYPE ${name} ${name.endsWith('_total') ? 'counter' : 'gauge'}`,
+          ...Array.from(lines, ([series, value]) => `${series} ${value === Number.POSITIVE_INFINITY ? '+Inf' : value}`),
         ]
   })
 

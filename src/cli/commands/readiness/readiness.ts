@@ -4,6 +4,7 @@
 import { X509Certificate } from 'node:crypto'
 import { findMergedInto } from '../../../backup/read/links.ts'
 import { listVerifications } from '../../../backup/verify/results.ts'
+import { PROTECT_NAME_PATTERN } from '../../../backup/write/store-lock.ts'
 import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
@@ -90,6 +91,7 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
     const [newest] = checks.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
     return {
       last: last === undefined ? null : { name: last.name, at: parseInstant(last.date) },
+      ...(last !== undefined && PROTECT_NAME_PATTERN.test(last.name) && { protectedAt: parseInstant(last.date) }),
       ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),
       verified: newest === undefined ? null : { name: newest.backup, at: newest.at, outcome: newest.outcome },
     }

@@ -1,11 +1,11 @@
 // kdr backup create: reads the cluster and writes one archive. It changes nothing in the cluster, so it needs no gate.
 // An incomplete backup lists what is missing and exits 20.
 import { type ExitName, usageError } from '../../../../errors.ts'
-import { CLUSTER_FLAGS, collectRepeated, createIntegerParser, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
+import { CLUSTER_FLAGS, collectRepeated, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { FOLLOW_JOB_FLAG, IN_CLUSTER_FLAGS, isInClusterRequested } from '../../../jobs/job-spec.ts'
 import { printLines } from '../../../output/text.ts'
-import { parseRateFlag, parseShardFlag, WORKERS_FLAG } from '../flags.ts'
+import { parseShardFlag, READ_RECORDS_FLAGS, WORKERS_FLAG } from '../flags.ts'
 import { formatBackupResult, getBackupExit, noteNewStore, toBackupResultJson, withBackupSetup } from './setup.ts'
 
 export const spec = defineCommand({
@@ -17,17 +17,10 @@ export const spec = defineCommand({
     '--full': { help: 'a full backup (the default)', conflicts: 'incremental' },
     '--incremental': 'only records since the last backup; a full backup if records would be missing otherwise',
     '--topic <glob>': { help: 'only topics that match, as orders.* (repeatable)', parse: collectRepeated },
-    '--compression <how>': {
-      help: 'compression of records that the producers did not compress',
-      choices: ['auto', 'none', 'gzip', 'zstd'],
-      default: 'auto',
-    },
-    '--rate <bytes>': { help: 'read at most this much a second, as 50MB', parse: parseRateFlag },
+    ...READ_RECORDS_FLAGS,
     '--rack <rack>':
       'read from followers in this rack, if the brokers allow it; ' +
       'with --shard 1/3, the racks of all three machines, as a,b,c',
-    '--parallel <n>': { help: 'number of partitions to read at once', parse: createIntegerParser(1, 64) },
-    '--no-schemas': 'do not back up the Schema Registry',
     '--shard <k/n>': {
       help: 'read shard k of n, as 2/8; other machines read the others, then kdr backup seal makes the backup',
       parse: parseShardFlag,

@@ -49,7 +49,7 @@ const DEFAULT_PARALLEL_READS = 8
  * All schemas. If kdr cannot see the Schema Registry, this throws and the backup is incomplete: unknown does not mean
  * that there are no schemas.
  */
-const createSchemaExporter =
+export const createSchemaExporter =
   (invocation: Invocation<BackupSetupOptions>, world: World): CreateBackupPorts['schemas'] =>
   async (signal) => {
     if (invocation.options.schemas === false) return null
@@ -71,7 +71,7 @@ const createSchemaExporter =
     return { content, missing: content.missing }
   }
 
-const buildCreateOptions = async (
+export const buildCreateOptions = async (
   { options, env }: Invocation<BackupSetupOptions>,
   chosen: ChosenStore,
   world: World,

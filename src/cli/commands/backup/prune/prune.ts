@@ -16,25 +16,19 @@ import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { formatBytes, type Instant, plural } from '../../../../units.ts'
-import { collectRepeated, createIntegerParser, parseEffectsFlag, STORE_FLAG } from '../../../flags.ts'
+import { collectRepeated, parseEffectsFlag, STORE_FLAG } from '../../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { joinWithLimit, loadTextStyle, printLines, wrapText } from '../../../output/text.ts'
 import { canAskOperator, createPrompter, describeIgnoredGrants, parseGrants } from '../../../run/approval.ts'
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
 import { formatStoreLockHolder, type LocalState, openLocalState } from '../../../wiring/world.ts'
+import { KEEP_FLAGS } from '../flags.ts'
 import { computePruneDigest, listBackupsInUse, openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
 
 export const spec = defineCommand({
   flags: {
     ...STORE_FLAG,
-    '--keep-days <n>': {
-      help: 'keep backups that are at most N days older than the newest (else backup.keep.days)',
-      parse: createIntegerParser(0, 36_500),
-    },
-    '--keep-full <n>': {
-      help: 'keep the newest N backup chains of every topic (else backup.keep.full)',
-      parse: createIntegerParser(1, 10_000),
-    },
+    ...KEEP_FLAGS,
     '--forget-topic <glob>': {
       help:
         'also delete the last copy of matching topics, as tmp-*; orders@former: ' +

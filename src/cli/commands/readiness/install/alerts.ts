@@ -108,7 +108,10 @@ const buildStorageAlerts = ({
   const [backedUp, checked] =
     outside && seesBackups
       ? [`kdr_backup_timestamp_seconds${clusterSelector}`, `kdr_backup_verified_timestamp_seconds${clusterSelector}`]
-      : [job('kdr-backup', 'kdr-backup-full'), job('kdr-verify')]
+      : [
+          `${job('kdr-backup', 'kdr-backup-full')} or kdr_protect_restorable_timestamp_seconds${clusterSelector}`,
+          `${job('kdr-verify')} or kdr_protect_verified_timestamp_seconds${clusterSelector}`,
+        ]
   return [
     {
       name: 'KafkaDiskFilling',
@@ -191,6 +194,61 @@ const buildSelfAlerts = (
   ]
 }
 
+/** They are quiet where kdr protect has never run. With a standby, the better of the two processes counts. */
+const buildProtectAlerts = ({ cluster }: AlertScope): readonly AlertDefinition[] => {
+  const metric = (name: string) => `kdr_protect_${name}${formatSelector({ cluster })}`
+  const age = buildAgeQuery(metric('restorable_timestamp_seconds'))
+  const failing = `max by (task) (${metric('failing')})`
+  const running = `count(${metric('healthy')})`
+  const inconsistent = `max by (application) (${metric('inconsistent')})`
+  return [
+    {
+      name: 'KafkaUnprotected',
+      severity: 'critical',
+      alert: `${age} and max(${metric('healthy')}) == 0`,
+      for: '5m',
+      summary: buildAgeSummary(
+        'kdr protect knows no restorable moment',
+        'The last restorable moment of Kafka is {{ $value | humanizeDuration }} old',
+      ),
+      next: 'read the log of kdr protect, or its /healthz',
+      panel: { title: 'Age of the last restorable moment', figure: age, legend: 'age', unit: 's' },
+    },
+    {
+      name: 'KafkaBackupInconsistent',
+      severity: 'warning',
+      alert: `${inconsistent} > 0`,
+      for: '2m',
+      summary: 'The backups of kdr protect are no restorable moment for {{ $labels.application }}',
+      next: 'kdr backup show latest',
+      panel: {
+        title: 'Applications without a consistent backup',
+        figure: inconsistent,
+        legend: '{{application}}',
+        unit: 'short',
+      },
+    },
+    {
+      name: 'KdrProtectDown',
+      severity: 'critical',
+      alert: `count(last_over_time(${metric('healthy')}[1d])) unless ${running}`,
+      for: '2m',
+      summary: 'kdr protect no longer runs, or Prometheus cannot reach it',
+      next: 'start kdr protect again',
+      panel: { title: 'Processes of kdr protect', figure: running, legend: 'processes', unit: 'short' },
+    },
+    {
+      name: 'KdrProtectFailing',
+      severity: 'warning',
+      alert: `${failing} > 0`,
+      for: '30m',
+      summary: 'The task {{ $labels.task }} of kdr protect keeps failing',
+      next: 'read the log of kdr protect',
+      panel: { title: 'Failing tasks of kdr protect', figure: failing, legend: '{{task}}', unit: 'short' },
+    },
+  ]
+}
+
 const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
   const queries = buildKafkaQueries(scope)
   const { brokers, offline, behind, lag } = queries
@@ -241,13 +299,14 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
       panel: { title: 'Consumer lag', figure: lag, legend: '{{group}}{{consumergroup}} {{topic}}', unit: 'short' },
     },
     ...buildStorageAlerts(scope),
+    ...buildProtectAlerts(scope),
     ...buildSelfAlerts(scope, queries),
   ]
 }
 
 /** Whether kdr itself has to measure. Outside Kubernetes, no exporter knows the disks and the backups. */
 export const needsKdrMetrics = (scope: AlertScope): boolean =>
-  buildAlerts(scope).some(({ alert }) => /\bkdr_/.test(alert))
+  buildAlerts(scope).some(({ alert }) => /\bkdr_(?!protect_)/.test(alert))
 
 /** Group names are unique in a file; the cluster tells the files of several apart. */
 export const buildAlertGroups = (scope: AlertScope) => {

@@ -24,16 +24,20 @@ import {
   buildInstallConfigMap,
   buildKubernetesSchedule,
   buildMetricsManifests,
+  buildProtectManifests,
   buildWorkerManifests,
   INSTALL_LABELS,
   resolveDisposableLab,
 } from './kubernetes.ts'
 import {
+  buildProtectArgs,
   formatCrontab,
   formatEnvironmentNote,
+  formatProtectServiceScript,
   formatSystemdScript,
   listScheduledJobs,
   listScheduleVariables,
+  REPLACED_JOBS,
   type ScheduledJob,
   scheduleJob,
 } from './schedule.ts'
@@ -60,6 +64,8 @@ export const spec = defineCommand({
   examples: [
     'kdr readiness install | kubectl apply -f -',
     'kdr readiness install --image registry.example/kdr:1 --lab staging',
+    'kdr readiness install protect | kubectl apply -f -',
+    'kdr readiness install protect --for systemd | sudo sh',
     'kdr readiness install workers | kubectl apply -f -',
     '{ crontab -l; kdr readiness install schedule --for cron; } | crontab -',
     'kdr readiness install alerts --metrics strimzi > kdr.rules.yml',
@@ -150,12 +156,13 @@ const requireWorkerScheduler = (workers: number | undefined, scheduler: string):
     throw usageError('--workers needs CronJobs of Kubernetes', hint)
 }
 
-/** A crontab, or a script for systemd. */
+/** A crontab, or a script for systemd. `protect`: the arguments of kdr protect, if it replaces jobs. */
 const printHostSchedule = async (
   invocation: InstallInvocation,
   chosen: ChosenCluster,
   jobs: readonly ScheduledJob[],
   variables: readonly string[],
+  protect: readonly string[] | null,
 ) => {
   const { terminal, env } = invocation
   const selector = buildClusterArgs(invocation, chosen)
@@ -167,39 +174,57 @@ const printHostSchedule = async (
     cluster: chosen.name,
     variables,
   }
-  terminal.out(
-    ...(invocation.options.for === 'systemd'
-      ? formatSystemdScript(plan, (await openLocalState(env)).actor.user)
-      : formatCrontab(plan)),
-  )
+  const { user } = (await openLocalState(env)).actor
+  if (protect !== null)
+    terminal.out(
+      ...formatProtectServiceScript(plan, protect, user),
+      ...(jobs.length === 0 ? [] : formatSystemdScript(plan, user)),
+    )
+  else terminal.out(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, user) : formatCrontab(plan)))
   const note = formatEnvironmentNote(plan)
   if (note !== null) printWrapped(terminal, `warning: ${note}`)
 }
 
-/** `scheduleOnly`: without alert rules and dashboard. */
+const requireProtectScheduler = ({ options }: InstallInvocation): void => {
+  if (options.for === 'cron')
+    throw usageError('cron cannot keep kdr protect running', 'use --for systemd or --for kubernetes')
+  if (options.workers !== undefined) throw usageError('kdr protect runs in one pod', 'leave out --workers')
+}
+
+const PROTECT_NOTE =
+  'note: these jobs lose the records of up to 30 min; kdr readiness install protect prints a process that loses 10 s'
+const REPLACED_JOBS_NOTE = `note: kdr protect replaces the jobs ${REPLACED_JOBS.map((name) => `kdr-${name}`).join(', ')}; remove them if you have installed them`
+
+/** `schedule`: without alert rules and dashboard. `protect`: with kdr protect in place of the jobs of the store. */
 const printSchedule = async (
   invocation: InstallInvocation,
   chosen: ChosenCluster,
-  scheduleOnly: boolean,
+  part: 'schedule' | 'protect' | undefined,
 ): Promise<void> => {
   const { terminal } = invocation
+  const scheduleOnly = part === 'schedule'
+  if (part === 'protect') requireProtectScheduler(invocation)
   const { lab: named, workers, prometheusOperator: hasOperator = false } = invocation.options
   const scope = buildAlertScope(invocation, chosen)
   const lab = named === undefined ? null : await resolveDisposableLab(invocation, named)
   const { where, settings } = chooseBackupStore(invocation)
   const scheduler = chooseScheduler(invocation, scope.namespace)
   requireWorkerScheduler(workers, scheduler)
-  const jobs = listScheduledJobs({
+  const request = {
     store: where,
     keepsByConfiguration: settings.keep.days !== null || settings.keep.full !== null,
     storeFlags: scheduler === 'kubernetes' ? [] : buildStoreArgs(invocation),
     workers: workers ?? null,
     lab: lab?.drillArgs ?? null,
-  })
+  }
+  const protect = part === 'protect' ? buildProtectArgs(request) : null
+  const jobs = listScheduledJobs(request).filter(({ name }) => protect === null || !REPLACED_JOBS.includes(name))
+  if (!scheduleOnly) printWrapped(terminal, protect === null ? PROTECT_NOTE : REPLACED_JOBS_NOTE)
   if (scheduler === 'kubernetes') {
     const { notes, documents, setting } = buildKubernetesSchedule(invocation, chosen, jobs, lab)
     const all = [
       ...documents,
+      ...(protect === null ? [] : buildProtectManifests(protect, setting, hasOperator)),
       ...(needsKdrMetrics(scope) ? buildMetricsManifests(setting, hasOperator) : []),
       ...(scheduleOnly ? [] : buildMonitoringManifests(scope, hasOperator)),
     ]
@@ -215,6 +240,7 @@ const printSchedule = async (
     chosen,
     all,
     listScheduleVariables(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }),
+    protect,
   )
   if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)
 }
@@ -232,6 +258,6 @@ export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
   else if (part === 'dashboard') terminal.out(...splitLines(JSON.stringify(buildGrafanaDashboard(scope), null, 2)))
   else if (part === 'workers')
     printYaml(buildWorkerManifests(BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)))
-  else await printSchedule(invocation, chosen, part === 'schedule')
+  else await printSchedule(invocation, chosen, part)
   return 'ok'
 }

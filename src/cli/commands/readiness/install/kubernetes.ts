@@ -2,6 +2,7 @@
 // backups in a folder. Drills are only scheduled for a cluster that may be lost: a lab of kdr, or a namespace that is
 // marked disposable.
 import { compact } from '../../../../collections.ts'
+import { DEFAULT_PROTECT_ADDRESS } from '../../../../config/backup.ts'
 import type { ClusterSettings } from '../../../../config/load.ts'
 import { KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
@@ -210,48 +211,87 @@ const labNotOnKubernetesError = (name: string): KdrError =>
 // PodMonitor.
 
 const METRICS_PORT = 9464
-const METRICS_POD_LABELS = { ...INSTALL_LABELS, 'app.kubernetes.io/component': 'metrics' }
 
-/**
- * Its pod does not mount a folder with backups: the volume could then not follow the backups to another Kubernetes
- * node.
- */
-export const buildMetricsManifests = (
-  setting: KdrPodSettings,
+interface ServingDeployment {
+  /** Its name after `kdr-`. */
+  readonly component: string
+  readonly namespace: string
+  readonly port: number
+  readonly pod: ReturnType<typeof buildKdrPodSpec>
+  readonly strategy?: 'Recreate'
+}
+
+/** A Deployment of one pod that serves /metrics. */
+const buildServingManifests = (
+  { component, namespace, port, pod: { containers, ...pod }, strategy }: ServingDeployment,
   hasOperator: boolean,
-): readonly Readonly<Record<string, unknown>>[] => {
-  const metadata = { name: 'kdr-metrics', namespace: setting.namespace, labels: INSTALL_LABELS }
-  const args = ['readiness', '--format', 'prometheus', '--serve', String(METRICS_PORT)]
-  const command = { args, needsCluster: true, workers: null }
-  const { containers, ...pod } = buildKdrPodSpec(
-    command,
-    { ...setting, folder: null },
-    { configMap: { name: setting.account } },
-  )
+): readonly KubernetesManifest[] => {
+  const metadata = { name: `kdr-${component}`, namespace, labels: INSTALL_LABELS }
+  const labels = { ...INSTALL_LABELS, 'app.kubernetes.io/component': component }
   const [container] = containers
   const serving = {
     ...container,
-    ports: [{ name: 'metrics', containerPort: METRICS_PORT }],
-    readinessProbe: { httpGet: { path: '/metrics', port: METRICS_PORT }, periodSeconds: 10 },
+    ports: [{ name: 'metrics', containerPort: port }],
+    readinessProbe: { httpGet: { path: '/metrics', port }, periodSeconds: 10 },
   }
-  const annotations = { 'prometheus.io/scrape': 'true', 'prometheus.io/port': String(METRICS_PORT) }
+  const annotations = { 'prometheus.io/scrape': 'true', 'prometheus.io/port': String(port) }
   const template = {
-    metadata: { labels: METRICS_POD_LABELS, annotations },
+    metadata: { labels, annotations },
     spec: { ...pod, restartPolicy: 'Always', containers: [serving] },
   }
   const deployment = {
     apiVersion: 'apps/v1',
     kind: 'Deployment',
     metadata,
-    spec: { replicas: 1, selector: { matchLabels: METRICS_POD_LABELS }, template },
+    spec: {
+      replicas: 1,
+      ...(strategy && { strategy: { type: strategy } }),
+      selector: { matchLabels: labels },
+      template,
+    },
   }
   const monitor = {
     apiVersion: 'monitoring.coreos.com/v1',
     kind: 'PodMonitor',
     metadata,
-    spec: { selector: { matchLabels: METRICS_POD_LABELS }, podMetricsEndpoints: [{ port: 'metrics' }] },
+    spec: { selector: { matchLabels: labels }, podMetricsEndpoints: [{ port: 'metrics' }] },
   }
   return hasOperator ? [deployment, monitor] : [deployment]
+}
+
+/**
+ * Its pod does not mount a folder with backups: the volume could then not follow the backups to another Kubernetes
+ * node.
+ */
+export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: boolean): readonly KubernetesManifest[] => {
+  const args = ['readiness', '--format', 'prometheus', '--serve', String(METRICS_PORT)]
+  const pod = buildKdrPodSpec(
+    { args, needsCluster: true, workers: null },
+    { ...setting, folder: null },
+    { configMap: { name: setting.account } },
+  )
+  return buildServingManifests(
+    { component: 'metrics', namespace: setting.namespace, port: METRICS_PORT, pod },
+    hasOperator,
+  )
+}
+
+/**
+ * The pod is ready when it serves its metrics. A probe of /healthz would hide them just when they matter, and a restart
+ * heals neither a lost cluster nor a long first backup. `Recreate`: the volume may belong to one Kubernetes node.
+ */
+export const buildProtectManifests = (
+  args: readonly string[],
+  setting: KdrPodSettings,
+  hasOperator: boolean,
+): readonly KubernetesManifest[] => {
+  const { port } = DEFAULT_PROTECT_ADDRESS
+  const command = { args: [...args, '--listen', `*:${port}`], needsCluster: true, workers: null }
+  const pod = buildKdrPodSpec(command, setting, { configMap: { name: setting.account } })
+  return buildServingManifests(
+    { component: 'protect', namespace: setting.namespace, port, pod, strategy: 'Recreate' },
+    hasOperator,
+  )
 }
 
 const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {

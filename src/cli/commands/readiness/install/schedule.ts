@@ -29,46 +29,45 @@ export const scheduleJob = (
 /** What `kdr backup prune` keeps where the configuration has no rule. */
 const DEFAULT_RETENTION_ARGS = ['--keep-days', '30', '--keep-full', '4']
 
-interface ScheduleRequest {
+interface StoreScheduleRequest {
   /** The store as `kdr backup list` prints it: pruning unattended needs its name. */
   readonly store: string
   readonly keepsByConfiguration: boolean
   /** `--store`, if the configuration of the jobs does not have the store. */
   readonly storeFlags: readonly string[]
+}
+
+interface ScheduleRequest extends StoreScheduleRequest {
   /** How many pods share a backup; null: one makes it. */
   readonly workers: number | null
   /** The arguments that make a drill use a disposable cluster; null: no drills. */
   readonly lab: readonly string[] | null
 }
 
+const listPruneFlags = ({ store, keepsByConfiguration, storeFlags }: StoreScheduleRequest): readonly string[] => [
+  ...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS),
+  '--non-interactive',
+  '--allow',
+  'delete',
+  '--confirm',
+  store,
+  ...storeFlags,
+]
+
 /**
  * A backup every half hour keeps each one younger than the RPO of an hour. A full one a week begins a new chain, so
  * that old chains can go. While one command works on the store, others end with exit 8.
  */
-export const listScheduledJobs = ({
-  store,
-  keepsByConfiguration,
-  storeFlags,
-  workers,
-  lab,
-}: ScheduleRequest): readonly ScheduledJob[] => {
+export const listScheduledJobs = (request: ScheduleRequest): readonly ScheduledJob[] => {
+  const { storeFlags, workers, lab } = request
   const createFlags = [...(workers === null ? [] : ['--workers', String(workers)]), ...storeFlags]
-  const pruneFlags = [
-    ...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS),
-    '--non-interactive',
-    '--allow',
-    'delete',
-    '--confirm',
-    store,
-    ...storeFlags,
-  ]
   return [
     scheduleJob('backup', '5,35 * * * *', ['backup', 'create', '--incremental', ...createFlags], { workers }),
     scheduleJob('backup-full', '15 1 * * 0', ['backup', 'create', ...createFlags], { workers }),
     scheduleJob('verify', '15 4 * * 1', ['backup', 'verify', 'latest', '--level', 'record', ...storeFlags], {
       needsCluster: false,
     }),
-    scheduleJob('prune', '50 5 * * *', ['backup', 'prune', ...pruneFlags], { needsCluster: false }),
+    scheduleJob('prune', '50 5 * * *', ['backup', 'prune', ...listPruneFlags(request)], { needsCluster: false }),
     ...(lab === null
       ? []
       : SCENARIOS_BY_RTO.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
@@ -192,29 +191,37 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
 ]
 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
-const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule): readonly string[] => {
-  const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-backup.service`]
-  const backupArgs = `${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "backup"`
-  const isOwn = `grep -qF -- ${shellQuote(backupArgs)} ${first}`
+const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule, command = 'backup'): readonly string[] => {
+  const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-${command}.service`]
+  const ownArgs = `${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "${command}"`
+  const isOwn = `grep -qF -- ${shellQuote(ownArgs)} ${first}`
   return [
     'unit=kdr',
-    `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-backup.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +
+    `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-${command}.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +
       `then unit=${own}; fi`,
   ]
 }
 
-const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJob, user: string): readonly string[] => {
-  const head = ['[Unit]', `Description=kdr ${args.slice(0, 2).join(' ')} (${toSafeFileName(schedule.cluster)})`, '']
+/** The sections `[Unit]` and `[Service]`. */
+const formatServiceUnit = (
+  schedule: HostSchedule,
+  args: readonly string[],
+  user: string,
+  type: 'oneshot' | 'simple',
+) => {
+  const words = args.slice(0, 2).filter((word) => !word.startsWith('-'))
   const command = requireSingleLine([...schedule.kdr, ...args]).map(quoteUnitArgument)
   const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
-  const service = [
-    ...head,
-    '[Service]',
-    'Type=oneshot',
-    `User=${user}`,
-    ...environment,
-    `ExecStart=${command.join(' ')}`,
-  ]
+  return {
+    head: ['[Unit]', `Description=kdr ${words.join(' ')} (${toSafeFileName(schedule.cluster)})`],
+    service: ['[Service]', `Type=${type}`, `User=${user}`, ...environment, `ExecStart=${command.join(' ')}`],
+  }
+}
+
+const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJob, user: string): readonly string[] => {
+  const unit = formatServiceUnit(schedule, args, user, 'oneshot')
+  const head = [...unit.head, '']
+  const service = [...head, ...unit.service]
   const timer = [
     ...head,
     '[Timer]',
@@ -235,3 +242,40 @@ export const formatSystemdScript = (schedule: HostSchedule, user: string): reado
   'systemctl daemon-reload',
   `systemctl enable --now ${schedule.jobs.map(({ name }) => `$unit-${name}.timer`).join(' ')}`,
 ]
+
+/** The jobs whose work kdr protect does. */
+export const REPLACED_JOBS = ['backup', 'backup-full', 'verify', 'prune']
+
+export const buildProtectArgs = (request: StoreScheduleRequest): readonly string[] => [
+  'protect',
+  ...listPruneFlags(request),
+]
+
+/** A script for sh as root. `restart` also applies a changed unit. */
+export const formatProtectServiceScript = (
+  schedule: HostSchedule,
+  args: readonly string[],
+  user: string,
+): readonly string[] => {
+  const { head, service } = formatServiceUnit(schedule, args, user, 'simple')
+  return [
+    ...formatNoteComment(schedule),
+    ...formatUnitPrefixScript(schedule, 'protect'),
+    ...formatUnitHeredoc('$unit-protect.service', [
+      ...head,
+      'Wants=network-online.target',
+      'After=network-online.target',
+      'StartLimitIntervalSec=0',
+      '',
+      ...service,
+      'Restart=always',
+      'RestartSec=2',
+      '',
+      '[Install]',
+      'WantedBy=multi-user.target',
+    ]),
+    'systemctl daemon-reload',
+    'systemctl enable $unit-protect.service',
+    'systemctl restart $unit-protect.service',
+  ]
+}

@@ -1,0 +1,286 @@
+// The backups of kdr protect. A round writes none
+// - if the cluster is idle: the last backup then restores it as it is now, and the moment moves on (idle-cluster.ts)
+// - while the cluster has lost its data (lost-cluster.ts)
+// - if it would be incomplete, for a minute: a broker may be restarting
+// - if it would be one more full backup in a row, for a time that grows
+import { KdrError } from '../../errors.ts'
+import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
+import type { BackupPlan } from '../create/backup-plan.ts'
+import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
+import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
+import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
+import { openBackupChain } from '../read/chain.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { buildProtectBackupName } from '../write/store-lock.ts'
+import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
+import {
+  type ClusterExtent,
+  computeRestoredEnds,
+  describeClusterLoss,
+  listUnrestoredTopics,
+  measureCluster,
+} from './lost-cluster.ts'
+import type { ProtectSetup, ProtectStatus } from './status.ts'
+import type { ProtectedStoreView } from './store-view.ts'
+
+/** On an idle cluster, kdr tries so often to get a better backup than one that is no restorable moment. */
+const FLAWED_RETRY_MS = minutes(1)
+const INCOMPLETE_GRACE_MS = minutes(1)
+const MAX_FULL_BACKOFF_MS = minutes(30)
+/** A restore sets the consumer groups last. It may leave some out, so kdr waits for them only so long. */
+const RESTORED_GROUPS_TIMEOUT_MS = minutes(10)
+/** While the topic of the schemas is unchanged, kdr exports them only this often. */
+const SCHEMAS_MAX_AGE_MS = minutes(1)
+
+const heldBackError = (why: string): KdrError => new KdrError(why, { code: 'backup-held-back' })
+
+type BackupSource = Pick<BackupContext, 'options' | 'ports'>
+
+interface LastBackup {
+  readonly name: string
+  readonly at: Instant
+  readonly fingerprint: ClusterFingerprint | null
+  /** Why it is no restorable moment; null if it is one. */
+  readonly flaw: string | null
+}
+
+interface LossPause {
+  /** The last backup before the loss. */
+  readonly backup: BackupManifest
+  readonly loss: string
+  readonly restoredEnds: ReadonlyMap<string, number>
+  readonly groups: readonly string[]
+  loadedAt: Instant | null
+}
+
+export class BackupRounds {
+  readonly #setup: ProtectSetup
+  readonly #status: ProtectStatus
+  readonly #view: ProtectedStoreView
+  /** Of the last backup that this process wrote; before that, of the cluster that answers. */
+  #clusterId: string | null = null
+  #last: LastBackup | null = null
+  #reference: { readonly date: string; readonly extent: ClusterExtent } | null = null
+  #pause: LossPause | null = null
+  /** The last round has seen the cluster with its data. */
+  #watched = false
+  #incompleteSince: Instant | null = null
+  #fulls = { count: 0, at: 0 }
+  #schemas: {
+    readonly key: string
+    readonly at: Instant
+    readonly exported: Awaited<ReturnType<CreateBackupPorts['schemas']>>
+  } | null = null
+
+  constructor(setup: ProtectSetup, status: ProtectStatus, view: ProtectedStoreView) {
+    this.#setup = setup
+    this.#status = status
+    this.#view = view
+  }
+
+  get clusterId(): string | null {
+    return this.#clusterId
+  }
+
+  /** Ask between two rounds. */
+  get seesClusterData(): boolean {
+    return this.#watched
+  }
+
+  /** Checks the restorable moment against the store. Throws the store's errors: then no moment is known. */
+  async observeStore(signal: AbortSignal): Promise<void> {
+    const status = this.#status
+    try {
+      await this.#view.refresh(signal)
+      this.#clusterId ??= (await this.#setup.ports.backup.topics([], signal).catch(() => null))?.clusterId ?? null
+      status.moment = await this.#view.findMoment(this.#clusterId, status.moment, signal)
+    } catch (error) {
+      if (!signal.aborted) status.moment = null
+      this.#watched = false
+      throw error
+    }
+  }
+
+  /** Exports the schemas again only if their topic has grown, or after a minute. */
+  async #exportSchemas(signal: AbortSignal): ReturnType<CreateBackupPorts['schemas']> {
+    const { ports, options } = this.#setup
+    const [end] = await ports.kafka.offsets(
+      { kind: 'high-watermark' },
+      [{ topic: options.schemasTopic, partition: 0 }],
+      signal,
+    )
+    const [key, now] = [end?.offset.known === true ? String(end.offset.value) : '', ports.clock.now()]
+    const cached = this.#schemas
+    if (cached?.key === key && now - cached.at < SCHEMAS_MAX_AGE_MS) return cached.exported
+    const exported = await ports.schemas(signal)
+    this.#schemas = (exported?.missing.length ?? 0) === 0 ? { key, at: now, exported } : null
+    return exported
+  }
+
+  /** Call it after `observeStore`. Throws why there is no new restorable moment. */
+  async backUp(signal: AbortSignal): Promise<void> {
+    const { options, ports } = this.#setup
+    const schemas = (until: AbortSignal) => this.#exportSchemas(until)
+    const source = {
+      options: { ...options, type: 'auto' as const },
+      ports: { ...ports, schemas, cache: this.#view.cache },
+    }
+    const [began, watched] = [ports.clock.now(), this.#watched]
+    this.#watched = false
+    const last = (await this.#findCurrentBackup(source, signal)) ?? (await this.#writeBackup(source, watched, signal))
+    this.#watched = true
+    if (last.flaw !== null) throw heldBackError(last.flaw)
+    this.#incompleteSince = null
+    this.#status.moment = { at: Math.max(began, last.at), backup: last.name }
+  }
+
+  /** The last backup, if the store still has it and the cluster has not changed since. */
+  async #findCurrentBackup(source: BackupSource, signal: AbortSignal): Promise<LastBackup | null> {
+    const last = this.#last
+    const { links } = this.#view
+    const stored = last && links.findStandIn(last.name)
+    if (!last?.fingerprint || !stored || !links.isUsable(stored.name) || this.#status.state !== 'active') return null
+    const age = source.ports.clock.now() + this.#setup.schedule.every - last.at
+    if (age > Math.min(last.fingerprint.maxAge, last.flaw === null ? age : FLAWED_RETRY_MS)) return null
+    return (await isClusterUnchanged(source, last.fingerprint, stored.status === 'complete', signal)) ? last : null
+  }
+
+  async #writeBackup({ options, ports }: BackupSource, watched: boolean, signal: AbortSignal): Promise<LastBackup> {
+    const status = this.#status
+    const began = ports.clock.now()
+    let fingerprint = null as ClusterFingerprint | null
+    let manifest = null as ArchiveManifest | null
+    const supervisor: BackupSupervisor = {
+      approvePlan: async (plan) => {
+        await this.#requireClusterData(plan, watched, signal)
+        this.#watched = true
+        const { type, chain, forcedFull } = plan.chosen
+        if (plan.incomplete.length > 0) this.#holdBackIncomplete(plan.incomplete, chain.parent?.name)
+        // A backup may start again with a new plan.
+        if (type === 'full' && status.runningFull === null) this.#beginFull(forcedFull)
+        const name = buildProtectBackupName(type, ports.clock.now())
+        status.runningFull = type === 'full' ? name : null
+        fingerprint = fingerprintPlan(plan)
+        return name
+      },
+      approveManifest: (final) => {
+        // A full backup may have taken hours, and is worth keeping as it is.
+        if (final.status !== 'complete' && final.chain.parent !== null)
+          this.#holdBackIncomplete(final.incomplete, final.chain.parent.name)
+        manifest = final
+      },
+    }
+    const onEvent = (event: BackupEvent) => event.type === 'note' && status.log('detail', event.text)
+    const backup = await createBackup(options, ports, onEvent, signal, supervisor).finally(() => {
+      status.runningFull = null
+    })
+    status.counts.backups += 1
+    status.report({ type: 'protect.backup', backup, took: ports.clock.now() - began })
+    return this.#noteWritten(manifest as ArchiveManifest, fingerprint)
+  }
+
+  #noteWritten(manifest: ArchiveManifest, fingerprint: ClusterFingerprint | null): LastBackup {
+    const { name, backup_date: date, cluster_id: clusterId, restarts = [] } = manifest
+    this.#view.remember(manifest)
+    this.#clusterId = clusterId
+    this.#reference = { date, extent: measureCluster(clusterId, manifest.partitions) }
+    const isFull = manifest.chain.parent === null
+    this.#fulls = { count: isFull ? this.#fulls.count : 0, at: this.#setup.ports.clock.now() }
+    this.#status.inconsistent = manifest.inconsistent ?? []
+    const [restart] = restarts
+    if (restart !== undefined)
+      this.#status.log('info', `${plural(restarts.length, 'topic')} began again in ${name}: ${restart.why}`)
+    this.#last = { name, at: parseInstant(date), fingerprint, flaw: this.#findFlaw(manifest) }
+    return this.#last
+  }
+
+  /** Why a restore of this backup does not bring everything back; null if it does. */
+  #findFlaw(manifest: ArchiveManifest): string | null {
+    const { name, incomplete, inconsistent: [application] = [], chain } = manifest
+    const link = this.#view.findInheritedLack(this.#view.links.findStandIn(chain.parent?.name ?? ''), manifest)
+    if (incomplete.length > 0) return `${name} is incomplete: ${incomplete[0]}`
+    if (link !== null)
+      return `${name} continues ${link}, which is incomplete; to begin a new chain: ${this.#setup.resumeCommand}`
+    if (application !== undefined) return `${name} is no restorable moment for ${application.what}: ${application.why}`
+    return manifest.topics.length === 0 ? 'the cluster has no topic to back up' : null
+  }
+
+  #holdBackIncomplete([reason]: readonly string[], parent: string | undefined): void {
+    const now = this.#setup.ports.clock.now()
+    const hasComplete =
+      parent === undefined ? this.#status.moment !== null : this.#view.findIncompleteLink(parent) === null
+    this.#incompleteSince ??= now
+    if (hasComplete && now - this.#incompleteSince < INCOMPLETE_GRACE_MS)
+      throw heldBackError(`the backup would be incomplete: ${reason}`)
+  }
+
+  /** Some clusters allow no increment, or a full backup keeps failing. One every few seconds would fill the store. */
+  #beginFull(why: string | null): void {
+    const { schedule, ports } = this.#setup
+    const { count, at } = this.#fulls
+    const backoff = count < 2 ? 0 : Math.min(MAX_FULL_BACKOFF_MS, schedule.every * 2 ** count)
+    const reason = why ?? 'the store has none of this cluster'
+    if (ports.clock.now() - at < backoff)
+      throw heldBackError(`kdr waits ${formatDuration(backoff)} between full backups: ${reason}`)
+    this.#fulls = { count: count + 1, at: ports.clock.now() }
+    this.#status.log('info', `making a full backup: ${reason}`)
+  }
+
+  /** Throws while the cluster lacks the data of its last backup. */
+  async #requireClusterData(plan: BackupPlan, watched: boolean, signal: AbortSignal): Promise<void> {
+    const { ports, resumeCommand } = this.#setup
+    const status = this.#status
+    const brokers = plan.brokers.map(({ endpoint }) => endpoint)
+    const last = await this.#view.findLastWhole({ id: plan.clusterId, formerId: this.#clusterId, brokers }, signal)
+    const now = measureCluster(plan.clusterId, plan.chosen.plans)
+    if (this.#pause?.backup.date !== last?.date) this.#pause = null
+    if (last !== null) this.#pause ??= await this.#findLoss(last, now, watched, signal)
+    const pause = this.#pause
+    const lacking = pause && findUnrestored(pause, plan, now, ports.clock.now())
+    if (pause === null || lacking === null) {
+      if (status.state === 'paused') status.log('info', 'the cluster has its data again, or a new backup: kdr goes on')
+      status.state = 'active'
+      return
+    }
+    // The operator must see this at once, also after a warning about brokers that did not answer.
+    if (status.state !== 'paused') status.problems.delete('backup')
+    status.state = 'paused'
+    throw heldBackError(
+      `paused, so that ${pause.backup.name} stays the latest backup: ${pause.loss}. kdr goes on after a restore (${lacking}). ` +
+        `To protect the cluster as it is now: ${resumeCommand}`,
+    )
+  }
+
+  async #findLoss(
+    backup: BackupManifest,
+    now: ClusterExtent,
+    watched: boolean,
+    signal: AbortSignal,
+  ): Promise<LossPause | null> {
+    const { store } = this.#setup.ports
+    if (this.#reference?.date !== backup.date) {
+      const { manifest } = await openArchive(store, backup.name, null, signal)
+      this.#reference = { date: backup.date, extent: measureCluster(manifest.cluster_id, manifest.partitions) }
+    }
+    const loss = describeClusterLoss(this.#reference.extent, now, watched)
+    if (loss === null) return null
+    const chain = (await openBackupChain(store, backup.name, null, signal)).map(({ manifest }) => manifest)
+    return {
+      backup,
+      loss,
+      restoredEnds: computeRestoredEnds(chain),
+      groups: chain.at(-1)?.consumer_groups ?? [],
+      loadedAt: null,
+    }
+  }
+}
+
+/** What a restore has yet to bring back; null if it has ended. */
+const findUnrestored = (pause: LossPause, plan: BackupPlan, cluster: ClusterExtent, now: Instant): string | null => {
+  const topics = listUnrestoredTopics(pause.restoredEnds, cluster)
+  pause.loadedAt = topics.length === 0 ? (pause.loadedAt ?? now) : null
+  if (pause.loadedAt === null) return `records are missing in ${plural(topics.length, 'topic')}, such as ${topics[0]}`
+  const present = new Set(plan.groups.map(({ group }) => group))
+  const group = pause.groups.find((one) => !present.has(one))
+  return group === undefined || now - pause.loadedAt > RESTORED_GROUPS_TIMEOUT_MS ? null : `group ${group} is missing`
+}

@@ -1,0 +1,102 @@
+// Tells whether a cluster is still as its last backup has found it. That backup then restores the present moment, and
+// kdr protect needs no new one. It costs a few requests, and a busy cluster gives itself away with the first two.
+import { createHash } from 'node:crypto'
+import { inChunks } from '../../collections.ts'
+import { valueOr } from '../../model/known.ts'
+import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'
+import { type Millis, minutes } from '../../units.ts'
+import type { BackupPlan } from '../create/backup-plan.ts'
+import { captureClusterMetadata } from '../create/cluster-metadata.ts'
+import { readGroupsForBackup } from '../create/consumer-groups.ts'
+import type { PartitionReadPlan } from '../create/end-offsets.ts'
+import type { BackupContext } from '../create/options.ts'
+import { selectTopicsToBackUp } from '../topic-selection.ts'
+
+/** An idle cluster gets a backup this often, so that the store itself shows how recent it is. */
+const IDLE_BACKUP_INTERVAL_MS = minutes(10)
+
+export interface ClusterFingerprint {
+  readonly logs: string
+  readonly contents: string
+  /** It counts for so long. */
+  readonly maxAge: Millis
+}
+
+type LogEnd = Pick<PartitionReadPlan, 'topic' | 'partition' | 'topicId' | 'leaderEpoch' | 'highWatermark'>
+
+const createLogsDigest = (clusterId: string | null) => {
+  const hash = createHash('sha256').update(String(clusterId))
+  return {
+    add: (ends: readonly LogEnd[]): void =>
+      void hash.update(
+        ends
+          .map((end) => `${end.topic} ${end.topicId} ${end.partition} ${end.leaderEpoch} ${end.highWatermark}\n`)
+          .join(''),
+      ),
+    end: () => hash.digest('hex'),
+  }
+}
+
+const digestContents = ({ metadata, groups }: Pick<BackupPlan, 'metadata' | 'groups'>): string => {
+  // An export of schemas has the time at which it was made.
+  const hash = createHash('sha256').update(JSON.stringify(metadata, (key, value) => (key === 'takenAt' ? null : value)))
+  for (const { group, offsets } of groups.toSorted((one, other) => (one.group < other.group ? -1 : 1)))
+    hash.update(
+      JSON.stringify([
+        group,
+        offsets.map((row) => `${row.topic} ${row.partition} ${row.offset} ${row.metadata}`).sort(),
+      ]),
+    )
+  return hash.digest('hex')
+}
+
+/** After half the time for which a topic keeps tombstones, an increment is due: later only a full backup would be right. */
+const computeMaxAge = ({ metadata }: BackupPlan): Millis =>
+  metadata.topics.reduce((limit, { configs }) => {
+    const retention = Number(configs?.['delete.retention.ms'] ?? Number.POSITIVE_INFINITY)
+    return configs?.['cleanup.policy']?.includes('compact') ? Math.min(limit, retention / 2) : limit
+  }, IDLE_BACKUP_INTERVAL_MS)
+
+/** null: a transaction keeps records out of this backup, so the next one may have more although no log has grown. */
+export const fingerprintPlan = (plan: BackupPlan): ClusterFingerprint | null => {
+  const logs = createLogsDigest(plan.clusterId)
+  for (const plans of inChunks(plan.chosen.plans, LIST_OFFSETS_CHUNK_SIZE)) {
+    if (plans.some(({ end, highWatermark }) => end !== highWatermark)) return null
+    logs.add(plans)
+  }
+  return { logs: logs.end(), contents: digestContents(plan), maxAge: computeMaxAge(plan) }
+}
+
+function* listPartitions(topics: readonly TopicMetadata[]) {
+  for (const { name: topic, id: topicId, partitions } of topics)
+    for (const { partition, leader, leaderEpoch } of partitions)
+      yield { topic, topicId, partition, leader, leaderEpoch }
+}
+
+/** `complete`: that backup has seen everything, or not. If that is different now, it counts as a change. Throws Kafka's errors. */
+export const isClusterUnchanged = async (
+  { options, ports }: Pick<BackupContext, 'options' | 'ports'>,
+  before: ClusterFingerprint,
+  complete: boolean,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const cluster = await ports.backup.topics(null, signal)
+  const { kept } = selectTopicsToBackUp(cluster.topics, options.topics, options.schemasTopic)
+  const [logs, request] = [createLogsDigest(cluster.clusterId), createLeaderOffsetReader(ports.kafka, signal)]
+  for (const rows of inChunks(listPartitions(kept), LIST_OFFSETS_CHUNK_SIZE)) {
+    const answers = await request('high-watermark', rows)
+    logs.add(
+      rows.map(({ topic, topicId, partition, leaderEpoch }, at) => {
+        const answer = answers[at]
+        const highWatermark = answer === undefined ? -1n : valueOr(answer.offset, -1n)
+        return { topic, topicId, partition, leaderEpoch: answer?.leaderEpoch ?? leaderEpoch, highWatermark }
+      }),
+    )
+  }
+  if (logs.end() !== before.logs) return false
+  const unseen = cluster.complete.known && cluster.missing.length === 0 ? [] : ['topics']
+  const metadata = await captureClusterMetadata(ports, kept, unseen, signal)
+  const groups = await readGroupsForBackup(ports, unseen, signal)
+  return (unseen.length === 0) === complete && digestContents({ metadata, groups }) === before.contents
+}

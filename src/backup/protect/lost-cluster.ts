@@ -1,0 +1,77 @@
+// Tells whether a cluster has lost the data of its last backup, and when a restore has brought it back. In between,
+// kdr protect writes nothing: a backup of the empty or half restored cluster would become `latest`. All of it is pure.
+import { STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { plural } from '../../units.ts'
+import type { PartitionReadPlan } from '../create/end-offsets.ts'
+import { type ArchiveManifest, createNextStartFinder } from '../format/manifest.ts'
+
+/** A topic with the sum of its end offsets; null if a partition has not answered. */
+type TopicExtents = ReadonlyMap<string, { readonly id: string | null; readonly end: number | null }>
+
+export interface ClusterExtent {
+  readonly clusterId: string | null
+  readonly topics: TopicExtents
+}
+
+type PartitionEnd = Pick<PartitionReadPlan, 'topic' | 'topicId'> & {
+  readonly end: bigint | string
+  readonly problem?: string | null
+}
+
+/** From the partitions of a manifest, or from the plans of a backup. */
+export const measureCluster = (clusterId: string | null, partitions: Iterable<PartitionEnd>): ClusterExtent => {
+  const topics = new Map<string, { readonly id: string | null; readonly end: number | null }>()
+  for (const { topic, topicId, end, problem = null } of partitions) {
+    const before = topics.has(topic) ? (topics.get(topic)?.end ?? null) : 0
+    if (!STRIMZI_OPERATOR_TOPICS.has(topic))
+      topics.set(topic, { id: topicId, end: before === null || problem !== null ? null : before + Number(end) })
+  }
+  return { clusterId, topics }
+}
+
+/**
+ * What the cluster has lost; null if it has most of its data. Topics are deleted and recreated every day, so a single
+ * one counts only if it was all that the cluster had, and `watched` is false: kdr has not seen the cluster throughout.
+ */
+export const describeClusterLoss = (before: ClusterExtent, now: ClusterExtent, watched: boolean): string | null => {
+  const filled = [...before.topics].filter(([, { end }]) => end !== 0)
+  if (filled.length === 0) return null
+  if (before.clusterId !== now.clusterId) return `the cluster has the id ${now.clusterId}, not ${before.clusterId}`
+  const lost = filled.filter(([name, { id, end }]) => {
+    const topic = now.topics.get(name)
+    return topic === undefined || topic.id !== id || (topic.end !== null && topic.end < (end ?? 0) / 2)
+  })
+  if (lost.length <= filled.length / 2 || (lost.length === 1 && watched && now.topics.size > 0)) return null
+  return `the cluster has lost ${lost.length} of ${plural(filled.length, 'topic')} with records, such as ${lost[0]?.[0]}`
+}
+
+/**
+ * For each topic with records, the least sum of end offsets after a restore of this chain. Offsets with holes are not
+ * preserved: such a partition ends at the number of its records.
+ */
+export const computeRestoredEnds = (chain: readonly ArchiveManifest[]): ReadonlyMap<string, number> => {
+  const stored = new Map<string, { readonly records: number; readonly first: number }>()
+  const ends = new Map<string, number>()
+  for (const manifest of chain) {
+    const findNextStart = createNextStartFinder(manifest)
+    ends.clear()
+    for (const row of manifest.partitions) {
+      const key = `${formatPartition(row)} ${row.topicId}`
+      const before = stored.get(key) ?? { records: 0, first: Number(row.start) }
+      const records = before.records + Math.max(0, row.records - (Number(row.end) - Number(findNextStart(row))))
+      const holes = records < Number(row.end) - before.first
+      stored.set(key, { ...before, records })
+      if (records > 0 && !STRIMZI_OPERATOR_TOPICS.has(row.topic))
+        ends.set(row.topic, (ends.get(row.topic) ?? 0) + (holes ? records : Number(row.end)))
+    }
+  }
+  return ends
+}
+
+/** The topics that lack records of the backup. */
+export const listUnrestoredTopics = (
+  restoredEnds: ReadonlyMap<string, number>,
+  now: ClusterExtent,
+): readonly string[] =>
+  [...restoredEnds].flatMap(([topic, end]) => ((now.topics.get(topic)?.end ?? -1) >= end ? [] : [topic]))

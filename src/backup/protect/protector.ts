@@ -1,0 +1,168 @@
+// The loop of kdr protect: it waits for the lease of the store, then runs its tasks side by side until it is stopped or
+// loses the lease. No error of the cluster or the store ends it: the task is reported as failing, and tried again.
+import { setMaxListeners } from 'node:events'
+import { errorMessage, hasCode } from '../../errors.ts'
+import type { StoreLease } from '../../ports/backup-store.ts'
+import { poll } from '../../ports/retry.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
+import { cleanUpKilledBackups } from '../create/create-backup.ts'
+import type { BackupEvent } from '../create/options.ts'
+import { writeSavedSurvey } from '../saved-surveys.ts'
+import { PROTECT_LEASE_KEY } from '../write/store-lock.ts'
+import { BackupRounds } from './backup-rounds.ts'
+import type { ProtectSetup, ProtectStatus, ProtectTask } from './status.ts'
+import { ProtectedStoreView } from './store-view.ts'
+import { StoreUpkeep } from './upkeep.ts'
+import { ChainVerifier } from './verify-chain.ts'
+
+/** After a kill, a kdr protect on another machine waits this long. */
+const PROTECT_LEASE_MS = seconds(12)
+const STANDBY_POLL_MS = seconds(1)
+/** The files of the backups from the cluster. A merge cleans up after killed ones itself. */
+const OWN_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{9}\./
+
+interface ProtectorContext {
+  readonly setup: ProtectSetup
+  readonly status: ProtectStatus
+  readonly view: ProtectedStoreView
+  readonly rounds: BackupRounds
+}
+
+/** A signal that lives for months would keep everything that was ever derived from it. So each piece of work gets its own. */
+const withOwnSignal = async <T>(parent: AbortSignal, work: (own: AbortController) => Promise<T>): Promise<T> => {
+  parent.throwIfAborted()
+  const own = new AbortController()
+  setMaxListeners(0, own.signal)
+  const onAbort = () => own.abort(parent.reason)
+  parent.addEventListener('abort', onAbort, { once: true })
+  return work(own).finally(() => parent.removeEventListener('abort', onAbort))
+}
+
+/** Whether the task has worked. Throws only the signal's reason. */
+const attemptTask = async (
+  status: ProtectStatus,
+  task: ProtectTask,
+  work: (signal: AbortSignal) => Promise<unknown>,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  try {
+    await withOwnSignal(signal, (own) => work(own.signal))
+    status.clearProblem(task)
+    return true
+  } catch (error) {
+    signal.throwIfAborted()
+    status.setProblem(task, errorMessage(error))
+    return false
+  }
+}
+
+/** A standby also measures the restorable moment, as the store shows it. Throws `store-unfit`. */
+const waitForLease = async (
+  { setup: { ports, options, schedule }, status, rounds }: ProtectorContext,
+  signal: AbortSignal,
+) => {
+  const { store, clock } = ports
+  let observedAt = Number.NEGATIVE_INFINITY
+  const tryLease = async (): Promise<StoreLease | null> => {
+    try {
+      return await withOwnSignal(signal, (own) =>
+        store.lease(PROTECT_LEASE_KEY, options.holder, PROTECT_LEASE_MS, own.signal),
+      )
+    } catch (error) {
+      if (signal.aborted || hasCode(error, 'store-unfit')) throw error
+      if (!hasCode(error, 'store-locked')) {
+        status.moment = null
+        status.setProblem('store', errorMessage(error))
+        return null
+      }
+      if (status.state !== 'standby') status.log('info', `waiting to take over: ${errorMessage(error)}`)
+      status.state = 'standby'
+    }
+    if (clock.monotonic() - observedAt < schedule.every) return null
+    observedAt = clock.monotonic()
+    await attemptTask(status, 'store', (own) => rounds.observeStore(own), signal)
+    return null
+  }
+  return (await poll(clock, tryLease, {
+    until: (lease) => lease !== null,
+    every: STANDBY_POLL_MS,
+    signal,
+  })) as StoreLease
+}
+
+/** Returns when the lease is lost. Throws the signal's reason. */
+const protectUnderLease = async (
+  context: ProtectorContext,
+  lease: StoreLease,
+  stop: AbortController,
+): Promise<void> => {
+  const { setup, status, view, rounds } = context
+  const { ports, options, schedule } = setup
+  const { signal } = stop
+  const upkeep = new StoreUpkeep(setup, status, view)
+  const verifier = new ChainVerifier(setup, status, view)
+  let [isTidy, hasPlanned] = [false, false]
+  const checkStore = async (own: AbortSignal): Promise<void> => {
+    await lease.check().catch((error: unknown) => {
+      status.moment = null
+      if (hasCode(error, 'store-locked')) stop.abort(error)
+      throw error
+    })
+    const report = (event: BackupEvent) => event.type === 'note' && status.log('info', event.text)
+    if (!isTidy) await cleanUpKilledBackups({ options, ports, report, signal: own }, OWN_FILE_PATTERN)
+    isTidy = true
+    await rounds.observeStore(own)
+  }
+  const runRound = async (): Promise<void> => {
+    const hasStore = await attemptTask(status, 'store', checkStore, signal)
+    // A write that fails with its store may leave a file.
+    isTidy &&= hasStore
+    if (hasStore) await attemptTask(status, 'backup', (own) => rounds.backUp(own), signal)
+    hasPlanned = hasStore && rounds.seesClusterData
+  }
+  /** Counts from one beginning to the next. */
+  const repeat = (interval: Millis, work: () => Promise<unknown>, isDue = () => true) => {
+    const pass = async (): Promise<Millis> => {
+      if (!isDue()) return Math.min(interval, seconds(1))
+      const began = ports.clock.monotonic()
+      await work()
+      return interval - (ports.clock.monotonic() - began)
+    }
+    return poll(ports.clock, pass, { until: () => false, every: (_, pause) => Math.max(0, pause), signal })
+  }
+  // While the cluster is away or has lost its data, a recovery may read the store. Then kdr leaves it exactly as it is.
+  const lane = (task: ProtectTask, interval: Millis, work: (own: AbortSignal) => Promise<unknown>) =>
+    repeat(
+      interval,
+      () => attemptTask(status, task, work, signal),
+      () => hasPlanned,
+    )
+  const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
+  await Promise.allSettled([
+    repeat(schedule.every, runRound),
+    lane('survey', schedule.survey, async (own) => writeSavedSurvey(ports.store, await setup.takeSurvey(own), own)),
+    lane('verify', upkeepInterval, (own) => verifier.verify(rounds.clusterId, own)),
+    lane('merge', upkeepInterval, (own) => upkeep.merge(rounds.clusterId, own)),
+    lane('delete', upkeepInterval, (own) => upkeep.remove(own)),
+  ])
+}
+
+/** Resolves once the signal is aborted and nothing is being written. Throws `store-unfit`. */
+export const runProtector = async (setup: ProtectSetup, status: ProtectStatus, signal: AbortSignal): Promise<void> => {
+  const view = new ProtectedStoreView(setup.ports.store)
+  const context = { setup, status, view, rounds: new BackupRounds(setup, status, view) }
+  try {
+    for (;;) {
+      const lease = await waitForLease(context, signal)
+      if (status.state === 'standby') status.log('info', 'taking over')
+      status.state = 'active'
+      const protect = async (stop: AbortController): Promise<void> => {
+        await protectUnderLease(context, lease, stop)
+        if (!signal.aborted) status.log('warning', errorMessage(stop.signal.reason))
+      }
+      await withOwnSignal(signal, protect).finally(() => lease.release().catch(() => {}))
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error
+  }
+}

@@ -1,0 +1,133 @@
+// What kdr protect knows of its store: which backups a restore brings back whole. It lists the store before each backup,
+// and opens the manifest of an archive only once.
+import { createSerialQueue } from '../../ports/async.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import { parseInstant } from '../../units.ts'
+import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { createCatalogCache, type StoreListing, scanBackupStore } from '../read/catalog.ts'
+import { type ChainLinks, getOriginal, isMendedBy, linkBackups } from '../read/links.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import type { RestorableMoment } from './status.ts'
+
+interface BackupTraits {
+  /** It has only some topics. */
+  readonly partial: boolean
+  readonly consistent: boolean
+  readonly brokers: readonly string[]
+}
+
+const toTraits = (manifest: ArchiveManifest): BackupTraits => ({
+  partial: listTopicsLeftOutOfBackup(manifest).length > 0,
+  consistent: manifest.inconsistent === undefined,
+  brokers: manifest.kafka_brokers.split(','),
+})
+
+/** Of the newest backups, kdr opens at most so many in one search. */
+const MAX_MANIFESTS_OPENED = 20
+
+export class ProtectedStoreView {
+  readonly cache = createCatalogCache()
+  links: ChainLinks = linkBackups({ backups: [], damaged: [] })
+  /** The store has several chains, or an archive without its manifest file. */
+  mayHaveExpired = false
+  /** The backups whose chain can be read, oldest first. */
+  #backups: readonly BackupManifest[] = []
+  readonly #store: BackupStore
+  readonly #traits = new Map<string, BackupTraits>()
+  /** For each backup, the first one of its chain that lacks something. A restore of such a chain ends with exit 20. */
+  readonly #firstIncomplete = new Map<string, string>()
+  /** A listing that began earlier must not replace a later one. */
+  readonly #inTurn = createSerialQueue()
+
+  constructor(store: BackupStore) {
+    this.#store = store
+  }
+
+  /** Throws the store's errors. */
+  refresh(signal: AbortSignal): Promise<void> {
+    return this.#inTurn(async () => this.#index(await scanBackupStore(this.#store, signal, this.cache)))
+  }
+
+  #index(listing: StoreListing): void {
+    this.links = linkBackups(listing)
+    this.#backups = listing.backups.filter(({ name }) => this.links.isUsable(name))
+    this.mayHaveExpired = listing.loose.length > 0 || listing.backups.filter(({ type }) => type === 'full').length > 1
+    this.#firstIncomplete.clear()
+    for (const backup of this.#backups.toSorted((one, other) => one.chain.sequence - other.chain.sequence)) {
+      const first = this.findInheritedLack(this.links.parents.get(backup.name), backup)
+      if (first !== null || backup.status !== 'complete') this.#firstIncomplete.set(backup.name, first ?? backup.name)
+    }
+    const present = new Set(this.#backups.map(({ name }) => name))
+    for (const name of this.#traits.keys()) if (!present.has(name)) this.#traits.delete(name)
+  }
+
+  /** The first incomplete backup before `child` that no later one has mended. */
+  findInheritedLack(parent: BackupManifest | undefined, child: Pick<BackupManifest, 'mends_parent'>): string | null {
+    const first = this.#firstIncomplete.get(parent?.name ?? '')
+    if (parent === undefined || first === undefined) return null
+    return first === parent.name && isMendedBy(parent, child) ? null : first
+  }
+
+  remember(manifest: ArchiveManifest): void {
+    this.#traits.set(manifest.name, toTraits(manifest))
+  }
+
+  async #readTraits(name: string, signal: AbortSignal): Promise<BackupTraits> {
+    const traits = this.#traits.get(name) ?? toTraits((await openArchive(this.#store, name, null, signal)).manifest)
+    this.#traits.set(name, traits)
+    return traits
+  }
+
+  /** The first backup that makes a restore of this one incomplete; it may be this one. */
+  findIncompleteLink(name: string): string | null {
+    return this.#firstIncomplete.get(this.links.findStandIn(name)?.name ?? name) ?? null
+  }
+
+  async #findNewest(
+    candidates: readonly BackupManifest[],
+    accept: (traits: BackupTraits) => boolean,
+    signal: AbortSignal,
+  ): Promise<BackupManifest | null> {
+    let opened = 0
+    for (const backup of candidates.toReversed()) {
+      if (!this.#traits.has(backup.name) && ++opened > MAX_MANIFESTS_OPENED) break
+      const traits = await this.#readTraits(backup.name, signal)
+      if (!traits.partial && accept(traits)) return this.links.findStandIn(getOriginal(backup).name) ?? backup
+    }
+    return null
+  }
+
+  /** `known` counts as long as its backup does. It may be later than that backup, if the cluster was idle. */
+  async findMoment(
+    clusterId: string | null,
+    known: RestorableMoment | null,
+    signal: AbortSignal,
+  ): Promise<RestorableMoment | null> {
+    const whole = this.#backups.filter(
+      (one) => getBackupStatus(one) === 'complete' && !this.#firstIncomplete.has(one.name),
+    )
+    const kept = whole.some((one) => getOriginal(one).name === known?.backup) ? known : null
+    const newer = whole.filter(
+      (one) => clusterId !== null && one.cluster_id === clusterId && parseInstant(one.date) > (kept?.at ?? 0),
+    )
+    const found = await this.#findNewest(newer, ({ consistent }) => consistent, signal)
+    return found === null ? kept : { at: parseInstant(found.date), backup: getOriginal(found).name }
+  }
+
+  /** The last backup of every topic of this cluster; else that of the cluster that had its place before a rebuild. */
+  async findLastWhole(
+    cluster: { readonly id: string | null; readonly formerId: string | null; readonly brokers: readonly string[] },
+    signal: AbortSignal,
+  ): Promise<BackupManifest | null> {
+    const ofCluster = (id: string | null) => this.#backups.filter((one) => one.cluster_id === id && one.topics > 0)
+    for (const id of new Set([cluster.id, cluster.formerId, ...this.#backups.map((one) => one.cluster_id).reverse()])) {
+      const last = await this.#findNewest(ofCluster(id), () => true, signal)
+      if (last === null) continue
+      const { brokers } = await this.#readTraits(last.name, signal)
+      if (id === cluster.id || id === cluster.formerId || brokers.some((one) => cluster.brokers.includes(one)))
+        return last
+    }
+    return null
+  }
+}

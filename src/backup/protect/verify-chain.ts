@@ -1,0 +1,103 @@
+// Keeps the newest chain verified: kdr protect reads each new archive once, and every archive again after a while. The
+// result in the store has the time of the oldest reading, so it claims no more than kdr has seen, and outlasts a restart.
+import { hasCode, KdrError, onCode } from '../../errors.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { formatArchiveProblem } from '../format/errors.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { listChain } from '../read/links.ts'
+import { hasObject, removeIfPermitted } from '../small-objects.ts'
+import { listVerifications, recordVerification, toVerificationFileName } from '../verify/results.ts'
+import { verifyArchiveFiles } from '../verify/verify-file.ts'
+import type { ProtectSetup, ProtectStatus } from './status.ts'
+import type { ProtectedStoreView } from './store-view.ts'
+
+const RESULT_SCHEMA = 'kdr/backup-verification/1'
+
+export class ChainVerifier {
+  readonly #setup: ProtectSetup
+  readonly #status: ProtectStatus
+  readonly #view: ProtectedStoreView
+  /** When each archive of the chain was last read, by the SHA-256 of its manifest. */
+  #readAt = new Map<string, Instant>()
+  /** The file of the last result. */
+  #recorded: string | null = null
+
+  constructor(setup: ProtectSetup, status: ProtectStatus, view: ProtectedStoreView) {
+    this.#setup = setup
+    this.#status = status
+    this.#view = view
+  }
+
+  /** Throws `archive-corrupt` after it has recorded the damage: the next backup then begins a new chain. */
+  async verify(clusterId: string | null, signal: AbortSignal): Promise<void> {
+    const { ports, schedule } = this.#setup
+    await this.#view.refresh(signal)
+    const last = await this.#view.findLastWhole({ id: clusterId, formerId: clusterId, brokers: [] }, signal)
+    if (last === null) return
+    const chain = listChain(last, this.#view.links)
+    await this.#recallReadings(chain, signal)
+    for (const archive of chain) {
+      const now = ports.clock.now()
+      if (now - (this.#readAt.get(archive.manifest.sha256) ?? Number.NEGATIVE_INFINITY) < schedule.verify) continue
+      if (!(await this.#readArchive(archive, signal))) return
+      this.#readAt.set(archive.manifest.sha256, now)
+    }
+    await this.#record(chain, signal)
+  }
+
+  /** A merge has verified its archive, and an intact result in the store counts for its whole chain. */
+  async #recallReadings(chain: readonly BackupManifest[], signal: AbortSignal): Promise<void> {
+    const records = await listVerifications(this.#setup.ports.store, signal)
+    const readAt = new Map<string, Instant>()
+    let later = Number.NEGATIVE_INFINITY
+    for (const { name, manifest, merged } of chain.toReversed()) {
+      for (const { backup, at, outcome } of records)
+        if (backup === name && outcome !== 'corrupt') later = Math.max(later, at)
+      const mergedAt = merged === undefined ? later : parseInstant(merged.at)
+      readAt.set(manifest.sha256, Math.max(later, mergedAt, this.#readAt.get(manifest.sha256) ?? later))
+    }
+    this.#readAt = readAt
+  }
+
+  /** False: the archive was deleted meanwhile. */
+  async #readArchive({ name }: BackupManifest, signal: AbortSignal): Promise<boolean> {
+    const {
+      ports: { store, clock },
+      keyring,
+    } = this.#setup
+    const read = (keys: typeof keyring) => verifyArchiveFiles(store, name, keys, () => {}, signal)
+    const problems = await read(keyring)
+      .catch((error: unknown) => (hasCode(error, 'wrong-key') ? read(null) : Promise.reject(error)))
+      .catch(onCode(null, 'no-such-backup', 'no-such-object'))
+    const [problem] = problems ?? []
+    if (problems === null || problem === undefined) return problems !== null
+    if (!(await hasObject(store, toManifestFileName(name), signal))) return false
+    this.#status.verifiedAt = null
+    const result = { schema: RESULT_SCHEMA, name, level: 'file', outcome: 'corrupt', links: [name], problems } as const
+    await recordVerification(store, { backup: name, at: clock.now(), outcome: 'corrupt' }, result, signal)
+    throw new KdrError(`${name} is damaged: ${formatArchiveProblem(problem)}`, {
+      code: 'archive-corrupt',
+      exit: 'corrupt',
+    })
+  }
+
+  async #record(chain: readonly BackupManifest[], signal: AbortSignal): Promise<void> {
+    const { store } = this.#setup.ports
+    const { name } = chain.at(-1) as BackupManifest
+    const at = [...this.#readAt.values()].reduce((oldest, one) => Math.min(oldest, one))
+    const outcome = this.#view.findIncompleteLink(name) === null ? 'intact' : 'incomplete'
+    this.#status.verifiedAt = outcome === 'intact' ? at : null
+    const [before, file] = [this.#recorded, toVerificationFileName({ backup: name, at, outcome })]
+    if (before === file) return
+    // Without its links: damage that another kdr has just found in one of them must stay on record.
+    await recordVerification(
+      store,
+      { backup: name, at, outcome },
+      { schema: RESULT_SCHEMA, name, level: 'file', outcome, problems: [] } as object,
+      signal,
+    )
+    this.#recorded = file
+    if (before !== null) await removeIfPermitted(store, [before], signal)
+  }
+}

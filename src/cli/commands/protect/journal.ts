@@ -1,0 +1,113 @@
+// The grant of kdr protect to delete, and the journal of its deletions. It is a prune that lasts: one run a day, with
+// the same gate, and an intent before each batch of deletions.
+import type { ProtectDeletions } from '../../../backup/protect/status.ts'
+import type { PrunePolicy } from '../../../backup/prune/retention-rules.ts'
+import { createGrantApprover } from '../../../engine/approval.ts'
+import type { Gate } from '../../../engine/events.ts'
+import { encodeJournalValue } from '../../../engine/journal-values.ts'
+import { errorMessage } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
+import { PRUNE_RUNBOOK_ID } from '../../../report/journal-summary.ts'
+import { days, plural } from '../../../units.ts'
+import { type ApprovalInvocation, parseGrants } from '../../run/approval.ts'
+import { createCommandRunId, openCommandJournal } from '../../run/command-journal.ts'
+import type { LocalState } from '../../wiring/world.ts'
+import { listBackupsInUse } from '../backup/prune/journal.ts'
+
+export const listDeleteGrantFlags = (where: string): readonly string[] => [
+  '--allow delete',
+  `--confirm ${shellQuote(where)}`,
+]
+
+const RUN_LENGTH_MS = days(1)
+
+/** null: the command line grants nothing. Throws `approval-missing` (exit 4) for half a grant, or one for another store. */
+export const openProtectDeletions = async (
+  invocation: ApprovalInvocation,
+  localState: LocalState,
+  where: string,
+  policy: PrunePolicy | null,
+): Promise<(ProtectDeletions & { close(): void }) | null> => {
+  const { clock, actor } = localState
+  const grants = parseGrants(invocation)
+  if (grants.allow.length === 0 && grants.confirm === null) return null
+  const gate: Gate = {
+    effect: 'delete',
+    ask: 'type',
+    challenge: where,
+    text: [`delete merged archives, old surveys and old chains from ${where} (delete)`],
+    flags: listDeleteGrantFlags(where),
+  }
+  const answer = await createGrantApprover(grants, where).ask(gate, invocation.interruption.signal)
+  const openRun = () => {
+    const journal = openCommandJournal(localState, invocation.terminal.redact, () => {}, {
+      run: createCommandRunId(clock, PRUNE_RUNBOOK_ID),
+      scenario: PRUNE_RUNBOOK_ID,
+      title: 'Deletions of kdr protect',
+      cluster: where,
+      options: encodeJournalValue(policy ?? {}),
+      mode: 'scripted',
+      actor,
+    })
+    journal.record({ type: 'gate.asked', step: 'prune', key: 'prune', gate })
+    journal.record({ type: 'gate.answered', step: 'prune', key: 'prune', ...answer })
+    return { journal, since: clock.now(), batches: 0, deleted: 0, failures: 0 }
+  }
+  let run: ReturnType<typeof openRun> | null = null
+  const close = (): void => {
+    if (run === null) return
+    const { journal, deleted, failures } = run
+    run = null
+    const examined = toEvidence(deleted, 'deletion')
+    const why = `${plural(deleted, 'object')} deleted`
+    if (failures > 0)
+      journal.finish({ outcome: 'failed' }, 'failed', `${why}; ${plural(failures, 'batch', 'batches')} failed`)
+    else
+      journal.finish(
+        { outcome: examined === null ? 'ended' : claimGoodNews('finished', examined), examined },
+        'ok',
+        why,
+      )
+  }
+  return {
+    policy,
+    close,
+    listInUse: () => listBackupsInUse(localState.store, where, clock.now()),
+    journal: async (what, objects, remove) => {
+      if (run !== null && clock.now() - run.since > RUN_LENGTH_MS) close()
+      run ??= openRun()
+      const current = run
+      current.batches += 1
+      const ref = { step: 'delete-backup', key: `delete-backup/${current.batches}` }
+      const preview = {
+        sentence: `Delete ${what} from ${where}`,
+        changes: [`deletes ${plural(objects.length, 'object')}`],
+        commands: [],
+      }
+      const began = clock.monotonic()
+      try {
+        current.journal.record({ type: 'step.intent', ...ref, effect: 'delete', target: { where, objects }, preview })
+      } catch (error) {
+        // A journal that has failed takes no further line. The next batch begins another one.
+        run = null
+        throw error
+      }
+      const kept = await remove().catch((error: unknown) => {
+        current.failures += 1
+        current.journal.record({ type: 'step.failed', ...ref, why: errorMessage(error), hint: null, kind: 'failed' })
+        throw error
+      })
+      current.deleted += objects.length - kept.length
+      current.journal.record({
+        type: 'step.settled',
+        ...ref,
+        effect: 'delete',
+        target: { where, kept },
+        detail: `deleted ${objects.length - kept.length} of ${plural(objects.length, 'object')}`,
+        seconds: (clock.monotonic() - began) / 1000,
+        proves: null,
+      })
+    },
+  }
+}

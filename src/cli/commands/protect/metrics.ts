@@ -1,0 +1,135 @@
+// The web server of kdr protect: /metrics for Prometheus, and /healthz. Both are computed at each request, so the age of
+// the last restorable moment also grows while a backup hangs.
+import { once } from 'node:events'
+import { createServer, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { judgeProtection, PROTECT_STATES, PROTECT_TASKS, type ProtectStatus } from '../../../backup/protect/status.ts'
+import type { ListenAddress } from '../../../config/value-schemas.ts'
+import { errorMessage, hasCode, usageError } from '../../../errors.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { firstTimeOnly, retry } from '../../../ports/retry.ts'
+import { formatInstant, type Millis, seconds } from '../../../units.ts'
+import { formatPrometheusText } from '../readiness/metrics.ts'
+
+interface ProtectServerSetup {
+  readonly cluster: string
+  readonly status: ProtectStatus
+  readonly clock: Clock
+  readonly maxAge: Millis
+  readonly mayDelete: boolean
+  redact(text: string): string
+}
+
+const formatMetrics = ({ cluster, status, clock, maxAge, mayDelete }: ProtectServerSetup): string => {
+  const health = judgeProtection(status, clock.now(), maxAge)
+  const sample = (value: number | boolean, labels = {}) => ({ labels: { cluster, ...labels }, value: Number(value) })
+  const metric = (name: string, help: string, ...samples: ReturnType<typeof sample>[]) => ({
+    name: `kdr_protect_${name}`,
+    help,
+    samples,
+  })
+  const lines = formatPrometheusText([
+    metric(
+      'restorable_age_seconds',
+      'Age of the last moment that a restore brings back whole; +Inf if none is known.',
+      sample((health.age ?? Number.POSITIVE_INFINITY) / 1000),
+    ),
+    metric(
+      'restorable_timestamp_seconds',
+      'That moment; 0 if none is known.',
+      sample(health.age === null ? 0 : (status.moment?.at ?? 0) / 1000),
+    ),
+    metric('healthy', '1 if /healthz answers 200, else 0.', sample(health.status === 'healthy')),
+    metric(
+      'state',
+      '1 for the state of this process, else 0.',
+      ...PROTECT_STATES.map((state) => sample(state === status.state, { state })),
+    ),
+    metric(
+      'failing',
+      '1 if the last attempt of this task has failed, else 0.',
+      ...PROTECT_TASKS.map((task) => sample(status.problems.has(task), { task })),
+    ),
+    metric(
+      'inconsistent',
+      '1 for each application for which the last backup is no restorable moment.',
+      ...status.inconsistent.map(({ what }) => sample(1, { application: what })),
+    ),
+    metric(
+      'verified_timestamp_seconds',
+      'Every archive of the newest chain was found intact since this time; 0 if not.',
+      sample(Math.floor((status.verifiedAt ?? 0) / 1000)),
+    ),
+    metric('may_delete', '1 if this process has the grant to delete, else 0.', sample(mayDelete)),
+    metric('backups_total', 'Backups that this process has closed.', sample(status.counts.backups)),
+    metric('merges_total', 'Merged archives that this process has written.', sample(status.counts.merges)),
+    metric('deleted_objects_total', 'Objects that this process has deleted.', sample(status.counts.deletedObjects)),
+  ])
+  return `${lines.join('\n')}\n`
+}
+
+const answerHealth = (
+  { cluster, status, clock, maxAge, redact }: ProtectServerSetup,
+  response: ServerResponse,
+): void => {
+  const health = judgeProtection(status, clock.now(), maxAge)
+  const moment = health.age === null ? null : status.moment
+  const document = {
+    schema: 'kdr/protect-health/1',
+    cluster,
+    status: health.status,
+    state: status.state,
+    why: redact(health.why),
+    backup: moment?.backup ?? null,
+    restorableAt: moment && formatInstant(moment.at),
+    ageSeconds: health.age === null ? null : health.age / 1000,
+    inconsistent: status.inconsistent.map(({ what }) => what),
+  }
+  response
+    .writeHead(health.status === 'healthy' ? 200 : 503, { 'content-type': 'application/json' })
+    .end(`${JSON.stringify(document)}\n`)
+}
+
+const formatAddress = ({ host, port }: ListenAddress): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
+
+/**
+ * Serves until the signal is aborted. A taken port is no reason to stop protecting: a second kdr protect on this machine
+ * gets it when the first one ends. Throws `bad-address` (exit 2) for an address that this machine cannot have.
+ */
+export const serveProtectStatus = async (
+  setup: ProtectServerSetup,
+  address: ListenAddress,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { status, clock } = setup
+  const server = createServer(({ url = '' }, response) => {
+    const [path] = url.split('?')
+    if (path === '/healthz') answerHealth(setup, response)
+    else if (path !== '/metrics') response.writeHead(404).end('see /metrics and /healthz\n')
+    else
+      response
+        .writeHead(200, { 'content-type': 'text/plain; version=0.0.4; charset=utf-8' })
+        .end(setup.redact(formatMetrics(setup)))
+  })
+  signal.addEventListener('abort', () => server.close().closeAllConnections(), { once: true })
+  const listen = async (): Promise<void> => {
+    await once(server.listen(address.host === '*' ? { port: address.port } : address), 'listening')
+    const url = `http://${formatAddress({ ...address, port: (server.address() as AddressInfo).port })}`
+    status.log('info', `serving ${url}/metrics and ${url}/healthz`)
+  }
+  await listen().catch((error: unknown) => {
+    if (!hasCode(error, 'EADDRINUSE'))
+      throw usageError(
+        `kdr cannot serve on ${formatAddress(address)}: ${errorMessage(error)}`,
+        'name an address of this machine with --listen',
+        'bad-address',
+      )
+    const onWait = firstTimeOnly(() =>
+      status.log(
+        'warning',
+        `${formatAddress(address)} is taken: kdr serves there once it is free; --listen names another`,
+      ),
+    )
+    retry(clock, listen, { every: seconds(1), signal, onWait }).catch(() => {})
+  })
+}

@@ -1,0 +1,200 @@
+// kdr protect: one long-running process that backs a cluster up every few seconds, and looks after the store. It changes
+// nothing in the cluster. It never asks: without the grant on its command line, it deletes nothing.
+import { createHash } from 'node:crypto'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { InvalidArgumentError } from 'commander'
+import { requireCompressionSupport } from '../../../backup/format/compression.ts'
+import { runProtector } from '../../../backup/protect/protector.ts'
+import {
+  completeProtectSchedule,
+  type ProtectEvent,
+  type ProtectSetup,
+  ProtectStatus,
+} from '../../../backup/protect/status.ts'
+import type { PrunePolicy } from '../../../backup/prune/retention-rules.ts'
+import { omitUndefined } from '../../../collections.ts'
+import { DEFAULT_PROTECT_ADDRESS } from '../../../config/backup.ts'
+import { resolveStateDir } from '../../../config/load.ts'
+import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-schemas.ts'
+import { type ExitName, errorMessage } from '../../../errors.ts'
+import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
+import { CLUSTER_FLAGS, createTimeoutParser, parseEffectsFlag, STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
+import { captureSavedSurvey } from '../../run/saved-survey.ts'
+import type { Terminal } from '../../terminal.ts'
+import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import { formatClusterCommand } from '../../wiring/cluster-names.ts'
+import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
+import { buildCreateOptions, createSchemaExporter, toBackupResultJson } from '../backup/create/setup.ts'
+import { KEEP_FLAGS, READ_RECORDS_FLAGS } from '../backup/flags.ts'
+import { listDeleteGrantFlags, openProtectDeletions } from './journal.ts'
+import { serveProtectStatus } from './metrics.ts'
+
+const parseListenFlag = (value: string) => {
+  const address = parseListenAddress(value)
+  if (address === null) throw new InvalidArgumentError(`Write ${LISTEN_ADDRESS_HINT}.`)
+  return address
+}
+
+export const spec = defineCommand({
+  flags: {
+    ...STORE_FLAG,
+    '--every <time>': {
+      help: 'close a backup this often, as 10s or 5m (else backup.protect.every; default: 10s)',
+      parse: (value: string) => createTimeoutParser(1)(/^\d+$/.test(value) ? `${value}s` : value),
+    },
+    '--listen <address>': {
+      help: 'serve /metrics and /healthz on this port or host:port (else backup.protect.listen; default: 127.0.0.1:9465)',
+      parse: parseListenFlag,
+    },
+    ...KEEP_FLAGS,
+    '--non-interactive': 'as for kdr backup prune; kdr protect never asks',
+    '--allow <effects>': {
+      help: 'delete: delete merged archives, old surveys and old chains',
+      parse: parseEffectsFlag,
+    },
+    '--confirm <store>': "the store's name, as kdr backup list prints it; also required for delete",
+    ...READ_RECORDS_FLAGS,
+    '--rack <rack>': 'read from followers in this rack, if the brokers allow it',
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr protect --store /var/kafka-backups',
+    'kdr protect --store /var/kafka-backups --keep-days 30 --allow delete --confirm /var/kafka-backups',
+    'kdr protect --cluster prod --every 30s --listen 0.0.0.0:9465 --output ndjson',
+    'kdr readiness install protect | kubectl apply -f -',
+  ],
+  formats: ['text', 'ndjson'],
+})
+
+type ProtectInvocation = InvocationOf<typeof spec>
+
+/** Text has only what changes: an increment every few seconds needs --verbose. JSON has every event. */
+const createEventPrinter =
+  (terminal: Terminal, where: string) =>
+  (event: ProtectEvent): void => {
+    const at = formatInstant(Date.now())
+    if (terminal.format !== 'text') {
+      const fields =
+        event.type === 'protect.note'
+          ? event
+          : { type: event.type, backup: toBackupResultJson(event.backup, where, event.took) }
+      terminal.json({ at, ...fields })
+    } else if (event.type === 'protect.backup') {
+      const { name, type, status, records, stored } = event.backup
+      if (terminal.verbose || (type === 'full' && !terminal.quiet))
+        terminal.err(
+          `${at} ${name} ${status}: ${plural(records, 'record')}, ${formatBytes(stored)} in ${formatDuration(event.took)}`,
+        )
+    } else if (event.level === 'warning') terminal.err(`${at} warning: ${event.text}`)
+    else if (terminal.verbose || (event.level === 'info' && !terminal.quiet)) terminal.err(`${at} ${event.text}`)
+  }
+
+/**
+ * Creates a missing folder, but only the first time on this machine. Later it is a volume that is not mounted, and a new
+ * store in its place would be on the wrong disk.
+ */
+const createFolderOnce = ({ env }: ProtectInvocation, where: string, status: ProtectStatus): void => {
+  const used = join(resolveStateDir(env), 'stores', createHash('sha256').update(where).digest('hex').slice(0, 32))
+  if (where.startsWith('s3://') || existsSync(used)) return
+  try {
+    if (mkdirSync(where, { recursive: true, mode: 0o700 }) !== undefined)
+      status.log('info', `created ${where} as a new store`)
+    mkdirSync(dirname(used), { recursive: true, mode: 0o700 })
+    writeFileSync(used, `${where}\n`)
+  } catch (error) {
+    status.log('detail', errorMessage(error))
+  }
+}
+
+const findRetentionRule = ({ options }: ProtectInvocation, { settings: { keep } }: ChosenStore): PrunePolicy | null => {
+  const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined } = options
+  return keepDays === undefined && keepFull === undefined ? null : omitUndefined({ keepDays, keepFull })
+}
+
+const logStart = (status: ProtectStatus, { cluster, deletions, schedule, ports }: ProtectSetup): void => {
+  const { location } = ports.store
+  status.log('info', `protecting ${cluster}: a backup every ${formatDuration(schedule.every)} to ${location}`)
+  if (deletions === null)
+    status.log(
+      'warning',
+      `kdr deletes nothing, so the store only grows; to allow it, add ${listDeleteGrantFlags(location).join(' ')}`,
+    )
+  else if (deletions.policy === null)
+    status.log(
+      'warning',
+      'no retention rule given, so every chain stays; add --keep-days 30, or set backup.keep in the configuration',
+    )
+}
+
+const protectWorld = async (
+  invocation: ProtectInvocation,
+  chosen: ChosenStore,
+  world: World,
+  deletions: ProtectSetup['deletions'],
+): Promise<void> => {
+  const { terminal, interruption, options: flags } = invocation
+  const { clock, backup, kafka } = world.ports
+  const { listen = '', ...configured } = chosen.settings.protect
+  const schedule = completeProtectSchedule({ ...configured, every: flags.every ?? configured.every })
+  const status = new ProtectStatus(clock, createEventPrinter(terminal, chosen.where))
+  const options = await buildCreateOptions(invocation, chosen, world)
+  requireCompressionSupport(options.compression)
+  const keyring = await loadDecryptionKeys(chosen)
+  const served = {
+    cluster: world.name,
+    status,
+    clock,
+    maxAge: schedule.maxAge,
+    mayDelete: deletions !== null,
+    redact: terminal.redact,
+  }
+  await serveProtectStatus(
+    served,
+    flags.listen ?? parseListenAddress(listen) ?? DEFAULT_PROTECT_ADDRESS,
+    interruption.signal,
+  )
+  createFolderOnce(invocation, chosen.where, status)
+  await withStore(chosen, async (store) => {
+    const storeFlags = flags.store === undefined ? [] : ['--store', chosen.where]
+    const setup: ProtectSetup = {
+      cluster: world.name,
+      options: { ...options, holder: 'kdr protect' },
+      ports: { backup, kafka, schemas: createSchemaExporter(invocation, world), store, clock },
+      schedule,
+      keyring,
+      deletions,
+      takeSurvey: (signal) => captureSavedSurvey(world, signal),
+      resumeCommand: formatClusterCommand(invocation, world, 'backup', 'create', ...storeFlags),
+    }
+    logStart(status, setup)
+    await runProtector(setup, status, interruption.signal)
+  })
+  const { moment } = status
+  status.log(
+    'info',
+    `stopped${moment === null ? '' : `; ${moment.backup} restores the cluster as of ${formatInstant(moment.at)}`}`,
+  )
+}
+
+/** A signal is the normal end: exit 0. */
+export const run = async (invocation: ProtectInvocation): Promise<ExitName> => {
+  const { env } = invocation
+  const chosen = chooseBackupStore(invocation)
+  const deletions = await openProtectDeletions(
+    invocation,
+    await openLocalState(env),
+    chosen.where,
+    findRetentionRule(invocation, chosen),
+  )
+  const problem = deletions === null ? null : (await inspectStateFolder(env)).problem()
+  if (problem !== null) throw problem
+  try {
+    await withWorld(invocation, 'read', (world) => protectWorld(invocation, chosen, world, deletions))
+  } finally {
+    deletions?.close()
+  }
+  return 'ok'
+}

@@ -1,0 +1,209 @@
+// The rounds and the upkeep of kdr protect, one after the other on a simulated cluster. The process: test/long.
+import { expect, it } from 'vitest'
+import { BackupRounds } from '../../src/backup/protect/backup-rounds.ts'
+import {
+  completeProtectSchedule,
+  judgeProtection,
+  type ProtectSetup,
+  ProtectStatus,
+} from '../../src/backup/protect/status.ts'
+import { ProtectedStoreView } from '../../src/backup/protect/store-view.ts'
+import { StoreUpkeep } from '../../src/backup/protect/upkeep.ts'
+import { ChainVerifier } from '../../src/backup/protect/verify-chain.ts'
+import { findBackup, scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { openBackupChain } from '../../src/backup/read/chain.ts'
+import { listThinnedSurveyFiles } from '../../src/backup/saved-surveys.ts'
+import { listVerifications } from '../../src/backup/verify/results.ts'
+import { sumBy } from '../../src/collections.ts'
+import { errorMessage } from '../../src/errors.ts'
+import { unknown } from '../../src/model/known.ts'
+import { hours, minutes, seconds } from '../../src/units.ts'
+import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
+import { backUpSimulation, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
+
+const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<ProtectSetup> = {}) => {
+  const { clock, ports } = simulation
+  const setup: ProtectSetup = {
+    cluster: 'prod',
+    options: {
+      type: 'auto',
+      topics: [],
+      schemasTopic: '_schemas',
+      compression: 'none',
+      encryption: null,
+      bytesPerSecond: null,
+      rack: null,
+      parallel: 2,
+      kdrVersion: '0',
+      holder: 'test',
+    },
+    ports: { backup: ports.backup, kafka: ports.kafka, schemas: async () => null, store, clock },
+    schedule: completeProtectSchedule({}),
+    keyring: null,
+    deletions: null,
+    takeSurvey: () => Promise.reject(new Error('not in this test')),
+    resumeCommand: 'kdr backup create',
+    ...more,
+  }
+  const [status, view] = [new ProtectStatus(clock, () => {}), new ProtectedStoreView(store)]
+  const rounds = new BackupRounds(setup, status, view)
+  const [upkeep, verifier] = [new StoreUpkeep(setup, status, view), new ChainVerifier(setup, status, view)]
+  return {
+    status,
+    health: () => judgeProtection(status, clock.now(), setup.schedule.maxAge).status,
+    /** Why the round has brought no new moment; null if it has. */
+    round: async (after = seconds(10)): Promise<string | null> => {
+      await clock.sleep(after)
+      await rounds.observeStore(signal)
+      return rounds.backUp(signal).then(() => null, errorMessage)
+    },
+    verify: () => verifier.verify(rounds.clusterId, signal),
+    tidy: () => upkeep.merge(rounds.clusterId, signal).then(() => upkeep.remove(signal)),
+  }
+}
+
+const open = async (more?: Partial<ProtectSetup>) => {
+  const [simulation, store] = [await openSourceCluster(), createMemoryStore()]
+  const protect = startProtect(simulation, store, more)
+  expect(protect.health()).toBe('unhealthy')
+  expect(await protect.round()).toBeNull()
+  const write = () => produceSampleRecords(simulation, 'orders', 0, 0, 2, 2)
+  const types = async () => (await scanBackupStore(store, signal)).backups.map(({ type }) => type)
+  return { simulation, store, protect, write, types }
+}
+
+const recreateTopics = async ({ write: { restore } }: Simulation, partitions: Readonly<Record<string, number>>) => {
+  await restore.deleteTopics(Object.keys(partitions), signal)
+  const topics = Object.entries(partitions).map(([name, count]) => ({
+    name,
+    partitions: count,
+    replicationFactor: 3,
+    configs: {},
+  }))
+  expect(await restore.createTopics(topics, signal)).toEqual(new Map())
+}
+
+it('writes nothing for an idle cluster, but a backup for each record, offset or setting', async () => {
+  const { simulation, protect, write, types } = await open()
+  for (let round = 0; round < 5; round += 1) await protect.round()
+  expect([await types(), protect.health()]).toEqual([['full'], 'healthy'])
+  const { restore } = simulation.write
+  const changes = [
+    write,
+    () =>
+      restore.commitOffsets(
+        'billing',
+        [{ topic: 'orders', partition: 0, offset: 70n, leaderEpoch: 3, metadata: '' }],
+        signal,
+      ),
+    () => restore.alterTopics(new Map([['orders', { 'retention.ms': '999999999999' }]]), signal),
+    () => simulation.clock.sleep(minutes(10)),
+  ]
+  for (const [at, change] of changes.entries()) {
+    await change()
+    expect([await protect.round(), await protect.round()]).toEqual([null, null])
+    expect(await types()).toHaveLength(at + 2)
+  }
+})
+
+it('pauses while the cluster is empty or half restored, also after a restart, and goes on after the restore', async () => {
+  const { simulation, store, protect, types } = await open()
+  await recreateTopics(simulation, { orders: 3, people: 1 })
+  expect(await protect.round()).toMatch(/^paused.*lost 2 of 2 topics/)
+  for (const partition of [0, 1, 2])
+    await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
+  const restarted = startProtect(simulation, store)
+  expect(await restarted.round(minutes(1))).toMatch(/records are missing in 1 topic, such as people/)
+  expect([await types(), restarted.health()]).toEqual([['full'], 'unhealthy'])
+  await produceSampleRecords(simulation, 'people', 0, 0, 30, 3)
+  await restarted.round()
+  expect(await restarted.round(minutes(11))).toBeNull()
+  expect(restarted.health()).toBe('healthy')
+})
+
+it('accepts an emptied cluster once the operator has backed it up', async () => {
+  const { simulation, store, protect } = await open()
+  await recreateTopics(simulation, { orders: 3, people: 1 })
+  expect(await protect.round()).toMatch(/^paused/)
+  await backUpSimulation(simulation, store)
+  expect(await protect.round()).toBeNull()
+})
+
+it('goes on with its chain after one topic was recreated', async () => {
+  const { simulation, protect, types } = await open()
+  await recreateTopics(simulation, { people: 1 })
+  expect(await protect.round()).toBeNull()
+  expect(await types()).toEqual(['full', 'incremental'])
+})
+
+it('holds an incomplete backup back for a minute, and never counts it', async () => {
+  const { simulation, store, types } = await open()
+  const { backup, kafka } = simulation.ports
+  let denied = true
+  const acls: typeof backup.acls = async (until) => (denied ? unknown('denied', 'DescribeAcls') : backup.acls(until))
+  const protect = startProtect(simulation, store, {
+    ports: { backup: { ...backup, acls }, kafka, schemas: async () => null, store, clock: simulation.clock },
+  })
+  expect(await protect.round()).toMatch(/would be incomplete/)
+  expect(await types()).toEqual(['full'])
+  expect(await protect.round(minutes(1))).toMatch(/is incomplete/)
+  expect([await types(), protect.health()]).toEqual([['full', 'incremental'], 'unhealthy'])
+  denied = false
+  expect([await protect.round(), protect.health()]).toEqual([null, 'healthy'])
+})
+
+it('reads each archive once, also after a restart, and begins a new chain after damage', async () => {
+  const { simulation, store, protect, write, types } = await open()
+  await protect.verify()
+  const [full = ''] = [...store.objects.keys()].filter((name) => name.endsWith('.tar.gz'))
+  store.objects.get(full)?.fill(0, 3000, 3008)
+  await write()
+  const restarted = startProtect(simulation, store)
+  await restarted.round()
+  await restarted.verify()
+  // The result is as old as the reading of the full backup.
+  expect(simulation.clock.now() - (restarted.status.verifiedAt ?? 0)).toBeGreaterThanOrEqual(seconds(10))
+  const weekLater = startProtect(simulation, store, { schedule: completeProtectSchedule({ verify: seconds(1) }) })
+  await weekLater.round()
+  await expect(weekLater.verify()).rejects.toThrow('is damaged')
+  expect(await weekLater.round()).toBeNull()
+  await weekLater.verify()
+  expect((await types()).at(-1)).toBe('full')
+  expect((await listVerifications(store, signal)).toSorted((a, b) => a.at - b.at).at(-1)?.outcome).toBe('intact')
+})
+
+it.each([true, false])('merges, and deletes only what the journal has; grant: %s', async (granted) => {
+  const journalled = new Set<string>()
+  const journal: NonNullable<ProtectSetup['deletions']>['journal'] = async (_, objects, remove) => {
+    for (const object of objects) journalled.add(object)
+    await remove()
+  }
+  const { store, protect, write } = await open({
+    deletions: granted ? { policy: { keepFull: 1 }, listInUse: () => [], journal } : null,
+  })
+  const seen = new Set<string>()
+  const rounds = 36
+  for (let round = 1; round <= rounds; round += 1) {
+    await write()
+    expect(await protect.round()).toBeNull()
+    for (const name of store.objects.keys()) seen.add(name)
+    if (round % 6 === 0) await protect.tidy()
+  }
+  expect(protect.status.counts.merges).toBeGreaterThan(1)
+  expect([...seen].filter((name) => !store.objects.has(name)).sort()).toEqual([...journalled].sort())
+  expect(journalled.size > 0).toBe(granted)
+  const chain = await openBackupChain(store, (await findBackup(store, 'latest', signal)).name, null, signal)
+  expect(chain.length).toBeLessThan(rounds)
+  expect(sumBy(chain, ({ backupManifest }) => backupManifest.records)).toBe(350 + 2 * rounds)
+})
+
+it('thins old surveys out, but keeps the last one before a pause', async () => {
+  const store = createMemoryStore()
+  const name = (minute: number) => `surveys/survey_20260115_03${String(minute).padStart(2, '0')}00000_prod.json.gz`
+  for (const minute of [0, 1, 2, 8, 9, 14, 15]) store.objects.set(name(minute), Buffer.from('x'))
+  const thin = (now: number) => listThinnedSurveyFiles(store, { cluster: 'prod', now, every: minutes(1) }, signal)
+  const start = Date.UTC(2026, 0, 15, 3)
+  expect(await thin(start + hours(1))).toEqual([])
+  expect(await thin(start + hours(3))).toEqual([0, 1, 8].map(name))
+})

@@ -6,7 +6,7 @@ import { unknown } from '../model/known.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { KafkaProbe, KafkaReader } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
-import { MIB, type Millis, seconds } from '../units.ts'
+import { type Instant, MIB, type Millis, seconds } from '../units.ts'
 
 export interface LedgerPorts {
   readonly clock: Clock
@@ -24,6 +24,8 @@ export interface LedgerScore {
    * backup.
    */
   readonly lostSaved?: number
+  /** The time from the first missing record to the last acknowledged one. Only in a drill with kdr protect. */
+  readonly lostSeconds?: number
   /** The number of missing records by partition, as `topic-partition`. */
   readonly lostIn: Readonly<Record<string, number>>
   /**
@@ -92,12 +94,20 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
   return { copies, positions }
 }
 
+/** `times` is in the order of the acknowledgements. */
+const measureLostSeconds = (times: ReadonlyMap<string, Instant>, lost: ReadonlySet<string>): number => {
+  const rows = [...times]
+  const first = rows.find(([id]) => lost.has(id))
+  return first === undefined ? 0 : ((rows.at(-1) ?? first)[1] - first[1]) / 1000
+}
+
 /** `saved`: the acknowledged records that a backup has. */
 const scoreLedger = (
   topic: string,
   { copies, positions }: Awaited<ReturnType<typeof readLedger>>,
   acknowledged: ReadonlySet<string>,
   saved: ReadonlySet<string> | null,
+  times: ReadonlyMap<string, Instant> | null,
 ): LedgerScore => {
   const unread = Object.fromEntries(
     positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])),
@@ -107,15 +117,24 @@ const scoreLedger = (
   const lostIn = Object.fromEntries([...groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))
   const duplicated = [...copies.values()].filter((times) => times > 1).length
   const lostSaved = saved === null ? {} : { lostSaved: lost.filter((id) => saved.has(id)).length }
-  return { acknowledged: acknowledged.size, lost: lost.length, ...lostSaved, lostIn, unread, duplicated }
+  const lostSeconds = times === null ? {} : { lostSeconds: measureLostSeconds(times, new Set(lost)) }
+  return {
+    acknowledged: acknowledged.size,
+    lost: lost.length,
+    ...lostSaved,
+    ...lostSeconds,
+    lostIn,
+    unread,
+    duplicated,
+  }
 }
 
 export interface DrillLedger {
   readonly topic: string
   /** The number of records acknowledged so far. */
   acknowledged(): number
-  /** Marks the beginning of a backup, which must have all records acknowledged so far. */
-  markBackupStart(): void
+  /** Marks the beginning of a backup, which must have all records acknowledged so far, or before the time `at`. With `at`, the score also has `lostSeconds`. */
+  markBackupStart(at?: Instant): void
   /** Stops writing. Resolves when no record is in flight. */
   stop(): Promise<void>
   /** Reads the topic and counts stored records without an acknowledgement as acknowledged. Call it before the fault. */
@@ -163,6 +182,8 @@ export const openLedger = async (
   )
   const acknowledged = new Set<string>()
   let saved: ReadonlySet<string> | null = null
+  const times = new Map<string, Instant>()
+  let isTimed = false
   const unanswered = new Set<string>()
   let stopped = false
 
@@ -177,6 +198,7 @@ export const openLedger = async (
           clock.deadline(PRODUCE_TIMEOUT_MS),
         )
         acknowledged.add(id)
+        times.set(id, clock.now())
         await clock.sleep(WRITE_INTERVAL_MS)
       } catch {
         unanswered.add(id)
@@ -188,8 +210,9 @@ export const openLedger = async (
   return {
     topic,
     acknowledged: () => acknowledged.size,
-    markBackupStart: () => {
-      saved = new Set(acknowledged)
+    markBackupStart: (at) => {
+      isTimed = at !== undefined
+      saved = new Set([...acknowledged].filter((id) => at === undefined || (times.get(id) ?? at) < at))
     },
     stop: async () => {
       stopped = true
@@ -200,7 +223,8 @@ export const openLedger = async (
       const { copies } = await readLedger(ports, topic, count, deadline)
       for (const id of unanswered) if (copies.has(id)) acknowledged.add(id)
     },
-    score: async (deadline) => scoreLedger(topic, await readLedger(ports, topic, count, deadline), acknowledged, saved),
+    score: async (deadline) =>
+      scoreLedger(topic, await readLedger(ports, topic, count, deadline), acknowledged, saved, isTimed ? times : null),
     remove: (deadline) => probe.deleteTopic(topic, deadline),
   }
 }

@@ -205,7 +205,18 @@ export interface DrillBackups {
   remove(): Promise<void>
 }
 
-const toRebuildOptions = (application: DrillApplication | null): Pick<RebuildOptions, 'applications' | 'event'> => {
+export const DRILL_BACKUP_OPTIONS = {
+  schemasTopic: '_schemas',
+  compression: 'auto',
+  encryption: null,
+  bytesPerSecond: null,
+  rack: null,
+  parallel: 4,
+} as const
+
+export const toRebuildOptions = (
+  application: DrillApplication | null,
+): Pick<RebuildOptions, 'applications' | 'event'> => {
   if (application === null) return { applications: [], event: null }
   const { name, url, topic } = application
   return { applications: [{ name, health: [`${url}/health`] }], event: { url: `${url}/events`, topic } }
@@ -230,12 +241,7 @@ export const createDrillBackups =
       const options: CreateBackupOptions = {
         type,
         topics,
-        schemasTopic: '_schemas',
-        compression: 'auto',
-        encryption: null,
-        bytesPerSecond: null,
-        rack: null,
-        parallel: 4,
+        ...DRILL_BACKUP_OPTIONS,
         kdrVersion,
         holder: `${user}@${host}, process ${pid}`,
       }

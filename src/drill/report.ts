@@ -77,12 +77,15 @@ const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | 
   )
 }
 
+/** With a backup every 10 s. */
+export const MAX_PROTECTED_LOSS_SECONDS = 15
+
 /**
  * The losses that fail a drill: in partitions without an accepted loss, beyond the accepted number, and in unreadable
  * partitions.
  */
 const listLossProblems = (
-  { acknowledged, lost, lostSaved = 0, lostIn, unread }: LedgerScore,
+  { acknowledged, lost, lostSaved = 0, lostSeconds = 0, lostIn, unread }: LedgerScore,
   accepted: ReadonlyMap<string, number | null>,
 ): readonly string[] => {
   const names = Object.keys(lostIn)
@@ -94,6 +97,8 @@ const listLossProblems = (
   return compact([
     unaccepted.length > 0 && `${lost} of ${acknowledged} acknowledged records were lost${unacceptedNote}`,
     lostSaved !== 0 && `${lostSaved} lost records are in a backup`,
+    lostSeconds > MAX_PROTECTED_LOSS_SECONDS &&
+      `the records of ${lostSeconds} s were lost, but with kdr protect ${MAX_PROTECTED_LOSS_SECONDS} s is the limit`,
     ...exceeded.map(
       (name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`,
     ),

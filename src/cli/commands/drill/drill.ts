@@ -3,7 +3,8 @@
 import { compact } from '../../../collections.ts'
 import { type DrillRequest, runDrill } from '../../../drill/drill.ts'
 import { createDrillBackups, prepareDrillSchemas } from '../../../drill/prepare.ts'
-import { type DrillReport, storeDrillReport } from '../../../drill/report.ts'
+import { createProtectedDrill } from '../../../drill/protected-drill.ts'
+import { type DrillReport, MAX_PROTECTED_LOSS_SECONDS, storeDrillReport } from '../../../drill/report.ts'
 import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
@@ -53,6 +54,7 @@ export const spec = defineCommand({
     '--allow <effect>': { help: 'required for lose-isr, whose recovery loses records', choices: ['lose-data'] },
     '--store <where>':
       'complete-loss: also write the backups to this folder or s3://bucket/prefix, and restore the cluster from there',
+    '--protect': 'complete-loss: run kdr protect meanwhile, and pass only if at most 15 s of records are lost',
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
     '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
   },
@@ -63,6 +65,7 @@ export const spec = defineCommand({
     'kdr drill zookeeper --profile messy',
     'kdr drill multi-broker --cluster lab',
     'kdr drill complete-loss --store s3://rehearsals/kafka',
+    'kdr drill complete-loss --protect',
     'kdr drill single-broker --platform docker --kafka 3.5 --fault remove-broker',
     'kdr drill single-broker --platform kubernetes --kafka 4',
     'kdr drill single-broker --platform kubernetes --cluster staging',
@@ -106,6 +109,10 @@ const formatDrillReport = (
     ],
     ['Recovery', `${outcome}${expected}${rto}`],
     ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${notRead}`],
+    ledger.lostSeconds !== undefined && [
+      'Protected',
+      `kdr protect lost the records of ${formatDurationSeconds(ledger.lostSeconds)}; the limit is ${MAX_PROTECTED_LOSS_SECONDS} s`,
+    ],
     ['Assessed', assessed],
     report.lossAccepted.length > 0 && ['Given up', formatAcceptedLoss(report.lossAccepted)],
     kept && ['Record', `kdr runs show ${shellQuote(report.run)}`],
@@ -128,6 +135,9 @@ const runDrillOn = async (
   const backups = prepares === 'backups' ? await openDrillBackups(invocation, drillCluster) : null
   const scenario = await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, archives: backups?.source ?? NO_ARCHIVES })
   const deps = await buildDrillDeps(invocation, drillCluster, session, scenario, backups !== null)
+  const onPhase = (line: string) => printDrillProgress(invocation, session, line)
+  const protect =
+    backups && invocation.options.protect ? createProtectedDrill(deps, backups, drillCluster.faults, onPhase) : null
   const report = await runDrill({
     deps,
     ...(prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, drillCluster.saveFile) } : {}),
@@ -137,8 +147,9 @@ const runDrillOn = async (
     expects: getExpectedResult(entry, fault, drillCluster),
     kafka: drillCluster.kafka,
     before: drillCluster.phases,
-    onPhase: (line) => printDrillProgress(invocation, session, line),
-  })
+    onPhase,
+    ...(protect && { save: protect.save, faults: protect.faults }),
+  }).finally(protect?.stop)
   session.close()
   if (terminal.format === 'text')
     printLines(terminal, formatDrillReport(report, drillCluster.store === null, session.style, terminal.columns))
@@ -163,6 +174,8 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (named !== undefined) requireLossGrant(invocation, entry, named)
   if (entry.rebuilds !== true && store !== undefined)
     throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
+  if (entry.rebuilds !== true && invocation.options.protect)
+    throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')
   const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
   try {
     const fault = named ?? chooseDefaultFault(entry, drillCluster)

@@ -1,0 +1,104 @@
+// A drill of a complete loss while kdr protect runs. The ledger is written until the cluster dies, shortly before the next
+// backup would close. kdr protect keeps running through the loss and the recovery, as it would in an incident.
+import { runProtector } from '../backup/protect/protector.ts'
+import { completeProtectSchedule, type ProtectEvent, ProtectStatus } from '../backup/protect/status.ts'
+import { findBackup } from '../backup/read/catalog.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../backup/restore/options.ts'
+import { writeSavedSurvey } from '../backup/saved-surveys.ts'
+import type { RunDeps } from '../engine/interaction.ts'
+import { KdrError } from '../errors.ts'
+import type { Survey } from '../model/survey.ts'
+import { suppressUnhandledRejection } from '../ports/async.ts'
+import type { FaultInjector } from '../ports/faults.ts'
+import { poll } from '../ports/retry.ts'
+import type { RecoveryOptions } from '../scenarios/scenario.ts'
+import { takeSavedSurvey } from '../survey/saved-survey.ts'
+import { minutes, parseInstant, seconds } from '../units.ts'
+import type { DrillLedger } from './ledger.ts'
+import {
+  type BackedUpDrill,
+  DRILL_BACKUP_OPTIONS,
+  DRILL_SURVEY_TIMEOUT_MS,
+  type DrillBackups,
+  toRebuildOptions,
+} from './prepare.ts'
+
+/** The time from the beginning of the fault to the next backup. */
+const FAULT_LEAD_MS = seconds(2)
+
+/** Throws `backup-incomplete` if kdr protect makes none. */
+const waitForIncrement = async ({ ports, interrupt: { signal } }: RunDeps<RecoveryOptions>, status: ProtectStatus) => {
+  const read = () => (status.moment?.backup.startsWith('incremental') === true ? status.moment : null)
+  const moment = await poll(ports.clock, read, { until: Boolean, every: seconds(0.25), timeout: minutes(3), signal })
+  if (moment !== null) return moment
+  const why = [...status.problems.values()][0]?.text ?? 'it is too slow'
+  throw new KdrError(`kdr protect has made no incremental backup: ${why}`, {
+    code: 'backup-incomplete',
+    exit: 'backupIncomplete',
+  })
+}
+
+/** `save` and `faults` are for the drill's request. The caller must call `stop`, however the drill ends. */
+export const createProtectedDrill = (
+  deps: RunDeps<RecoveryOptions>,
+  { stores: [store], kdrVersion, application, deployment, remove }: DrillBackups,
+  faults: FaultInjector,
+  log: (line: string) => void,
+) => {
+  const { clock, kafka, backup } = deps.ports
+  const { signal } = deps.interrupt
+  const stopping = new AbortController()
+  let running: Promise<void> = Promise.resolve()
+  let afterFault = async (): Promise<void> => {}
+  const stop = (): Promise<void> => {
+    stopping.abort()
+    return running.catch(() => {})
+  }
+  const onEvent = (event: ProtectEvent): void => {
+    if (event.type === 'protect.backup') log(`kdr protect: ${event.backup.name} ${event.backup.status}`)
+    else if (event.level !== 'detail') log(`kdr protect: ${event.text}`)
+  }
+  const save = async (
+    ledger: DrillLedger,
+    { target: { cluster } }: Survey,
+  ): Promise<BackedUpDrill<RecoveryOptions>> => {
+    const [status, schedule] = [new ProtectStatus(clock, onEvent), completeProtectSchedule({})]
+    // kdr backs up and restores its own topics only if the options name them.
+    const topics = ['*', ledger.topic]
+    const options = { ...DRILL_BACKUP_OPTIONS, type: 'auto', topics, kdrVersion, holder: 'kdr drill' } as const
+    const takeSurvey = (until: AbortSignal) =>
+      takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, until)
+    const ports = { backup, kafka, schemas: async () => null, store, clock }
+    const setup = {
+      cluster,
+      options,
+      ports,
+      schedule,
+      keyring: null,
+      deletions: null,
+      takeSurvey,
+      resumeCommand: 'kdr backup create',
+    }
+    running = suppressUnhandledRejection(runProtector(setup, status, stopping.signal))
+    const moment = await waitForIncrement(deps, status)
+    await clock.sleep(moment.at + schedule.every - FAULT_LEAD_MS - clock.now(), signal)
+    const before = await takeSurvey(signal)
+    await writeSavedSurvey(store, before, signal)
+    const saved = { deps, before, clear: () => stop().then(remove) }
+    afterFault = async () => {
+      await ledger.stop()
+      const { name, date } = await findBackup(store, 'latest', signal)
+      ledger.markBackupStart(parseInstant(date))
+      const restore = { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name }
+      const rebuild = { ...toRebuildOptions(application), deployment, goneNodes: [], backup: restore }
+      saved.deps = { ...deps, options: { ...deps.options, rebuild } }
+    }
+    return saved
+  }
+  const inject: FaultInjector['inject'] = async (...args) => {
+    const broken = await faults.inject(...args)
+    await afterFault()
+    return broken
+  }
+  return { save, stop, faults: { ...faults, inject } }
+}

@@ -25,6 +25,25 @@ export const STRIMZI_OPERATOR_TOPICS: ReadonlySet<string> = new Set([
   '__strimzi-topic-operator-kstreams-topic-store-changelog',
 ])
 
+/**
+ * The topic settings that decide which records a topic accepts and keeps. Each has a setting of the brokers as its
+ * default, and `fallback` is Kafka's own value for that.
+ */
+export const INHERITED_TOPIC_CONFIGS = {
+  'cleanup.policy': { brokerKey: 'log.cleanup.policy', fallback: 'delete' },
+  'retention.ms': { brokerKey: 'log.retention.ms', fallback: '604800000' },
+  'retention.bytes': { brokerKey: 'log.retention.bytes', fallback: '-1' },
+  'delete.retention.ms': { brokerKey: 'log.cleaner.delete.retention.ms', fallback: '86400000' },
+  'min.compaction.lag.ms': { brokerKey: 'log.cleaner.min.compaction.lag.ms', fallback: '0' },
+  'max.compaction.lag.ms': { brokerKey: 'log.cleaner.max.compaction.lag.ms', fallback: '9223372036854775807' },
+  'local.retention.ms': { brokerKey: 'log.local.retention.ms', fallback: '-2' },
+  'local.retention.bytes': { brokerKey: 'log.local.retention.bytes', fallback: '-2' },
+  'message.timestamp.type': { brokerKey: 'log.message.timestamp.type', fallback: 'CreateTime' },
+  'max.message.bytes': { brokerKey: 'message.max.bytes', fallback: '1048588' },
+  'min.insync.replicas': { brokerKey: 'min.insync.replicas', fallback: '1' },
+  'unclean.leader.election.enable': { brokerKey: 'unclean.leader.election.enable', fallback: 'false' },
+} as const
+
 export interface ClusterContents {
   readonly brokers: number
   readonly topics: ReadonlyMap<string, TopicContents>
@@ -36,7 +55,11 @@ export interface ClusterContents {
 
 export interface GroupContents {
   readonly state: string
+  /** Of a share group: its start offsets. */
   readonly offsets: ReadonlyPartitionMap<{ readonly offset: bigint; readonly metadata: string | null }>
+  readonly isShareGroup?: true
+  /** Only for a share group whose offsets could not be read: why. */
+  readonly unreadable?: string
 }
 
 /** ACLs, quotas, SCRAM users, broker settings and groups. Two keys are equal exactly if their content is. */

@@ -3,7 +3,7 @@
 import type { AclBinding, ClientQuota, RunningGroup } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { PartitionRow } from '../model/partitions.ts'
-import { MIB, type Millis } from '../units.ts'
+import { type Instant, MIB, type Millis } from '../units.ts'
 import type { ConfigValues, MetadataView, TopicPartition } from './kafka.ts'
 
 /** The limit for fetched batches that a backup holds at once. */
@@ -43,6 +43,22 @@ export interface DynamicBrokerSettings {
   readonly broker: number | null
   /** A null value is a secret, which Kafka does not reveal. */
   readonly configs: Readonly<Record<string, string | null>>
+}
+
+/** What was set on a group (KIP-848), or a subscription to client metrics (KIP-714). */
+export interface ClientSettings {
+  readonly type: 'group' | 'client-metrics'
+  readonly name: string
+  readonly configs: Readonly<Record<string, string>>
+}
+
+/** Without its secret. */
+export interface DelegationToken {
+  readonly id: string
+  /** `User:alice` */
+  readonly owner: string
+  /** It cannot be renewed beyond this time. */
+  readonly validUntil: Instant
 }
 
 export interface GroupOffset extends TopicPartition {
@@ -123,6 +139,15 @@ export interface KafkaBackupReader {
    * Throws `groups-incomplete` with the group whose offsets could not be read.
    */
   groupOffsets(groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]>
+  /** The start offsets of the share groups of every broker that answers, by group. */
+  shareGroupOffsets(signal: AbortSignal): Promise<ReadonlyMap<string, Known<readonly GroupOffset[]>>>
+  /**
+   * All that have a setting; known and empty if the cluster is too old for them. `groups` are asked for even if they do
+   * not exist: Kafka 4.0 cannot list those.
+   */
+  clientSettings(groups: readonly string[], signal: AbortSignal): Promise<Known<readonly ClientSettings[]>>
+  /** Those that this principal may see. Kafka shows none to a client without a login. */
+  delegationTokens(signal: AbortSignal): Promise<Known<readonly DelegationToken[]>>
   /** Bytes of each partition (`orders-3`) on disk, from brokers that answer. Omitted where it is not known. */
   readonly sizes?: (signal: AbortSignal) => Promise<ReadonlyMap<string, number>>
   /** Groups of every broker that answers, so the list may be incomplete. */
@@ -206,6 +231,11 @@ export interface KafkaRestoreWriter {
   setScramUser(login: ScramLogin, signal: AbortSignal): Promise<void>
   /** Kafka accepts this only while the group has no running consumers (otherwise `kafka-unknown-member-id`). */
   commitOffsets(group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void>
+  /** Sets the start offsets of a share group without members. Throws `api-not-offered` before Kafka 4.1. */
+  setShareGroupOffsets(group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void>
+  /** Changes only the named keys. Throws `api-not-offered` if the cluster has no settings of this type. */
+  alterClientSettings(settings: ClientSettings, signal: AbortSignal): Promise<void>
+  /** With an id that no other producer has, not even one that has outlived an earlier cluster. */
   producer(signal: AbortSignal): Promise<ProducerIdentity>
   /**
    * acks=all, one batch for each partition, in one request to each leader; never repeats by itself. Rejects only if

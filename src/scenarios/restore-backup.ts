@@ -5,6 +5,7 @@ import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
 import { phase, type Runbook, type Step } from '../engine/step.ts'
+import { restoreClientSettings } from '../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
@@ -71,6 +72,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
             enterLoadMode(from),
             restoreAcls(from),
             restoreQuotas(from),
+            restoreClientSettings(from),
           ].map(exclusively),
         ),
         phase(

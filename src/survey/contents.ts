@@ -7,7 +7,9 @@ import {
   type ClusterContents,
   type GroupContents,
   type GroupProgress,
+  INHERITED_TOPIC_CONFIGS,
   type OffsetExtent,
+  SHARE_GROUP_PROTOCOL,
   type TopicContents,
   toAclKey,
   toBrokerSettingKey,
@@ -20,21 +22,18 @@ import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE } from './replica-details.ts'
 
-/** Broker settings that limit what a topic may have. */
+/** Broker settings that limit what a topic may have, or that it inherits. */
 const BROKER_DEFAULT_KEYS: readonly string[] = [
   'log.message.timestamp.difference.max.ms',
   'log.message.timestamp.before.max.ms',
   'log.message.timestamp.after.max.ms',
   'authorizer.class.name',
-  'log.cleanup.policy',
-  'log.retention.ms',
   'log.retention.minutes',
   'log.retention.hours',
-  'log.retention.bytes',
-  'message.max.bytes',
   'compression.zstd.level',
   'log.message.downconversion.enable',
-  'min.insync.replicas',
+  'remote.log.storage.system.enable',
+  ...Object.values(INHERITED_TOPIC_CONFIGS).map(({ brokerKey }) => brokerKey),
 ]
 
 /** How many brokers are asked for their settings, because one of them may be down. */
@@ -102,10 +101,23 @@ export const readClusterContents = async (
   return { brokers: brokers.length, topics: contents, complete, defaults: readable }
 }
 
-const toGroupContents = ({ state, offsets }: GroupOffsets): GroupContents => ({
+const toGroupContents = ({ state, offsets }: Pick<GroupOffsets, 'state' | 'offsets'>): GroupContents => ({
   state,
   offsets: new PartitionMap(offsets.map((row) => [row, { offset: row.offset, metadata: row.metadata }])),
 })
+
+const readGroups = async (backup: ReadPorts['backup'], signal: AbortSignal): Promise<AccessAndGroups['groups']> => {
+  const listed = await backup.groupOffsets(null, signal)
+  const groups = new Map(listed.map((each) => [each.group, toGroupContents(each)]))
+  const shareGroups = listed.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL)
+  const starts = shareGroups.length === 0 ? null : await backup.shareGroupOffsets(signal)
+  for (const { group, state } of shareGroups) {
+    const read = starts?.get(group) ?? unknown('its coordinator did not answer', 'ListGroups')
+    const contents: GroupContents = { ...toGroupContents({ state, offsets: valueOr(read, []) }), isShareGroup: true }
+    groups.set(group, read.known ? contents : { ...contents, unreadable: read.why })
+  }
+  return known(groups, 'OffsetFetch')
+}
 
 const toKeySet = <T>(
   items: Known<readonly T[]>,
@@ -118,17 +130,12 @@ export const readAccessAndGroups = async (
 ): Promise<AccessAndGroups> => {
   const orUnknown = async <T>(read: Promise<Known<T>>, by: string): Promise<Known<T>> =>
     read.catch((error: unknown) => unknown(errorMessage(error), by))
-  const readGroups = async () =>
-    known(
-      new Map((await backup.groupOffsets(null, signal)).map((each) => [each.group, toGroupContents(each)])),
-      'OffsetFetch',
-    )
   const [acls, quotas, users, settings, groups] = await Promise.all([
     backup.acls(signal),
     backup.quotas(signal),
     orUnknown(backup.scramUsers(signal), 'DescribeUserScramCredentials'),
     orUnknown(backup.brokerSettings(signal), 'DescribeConfigs'),
-    orUnknown(readGroups(), 'OffsetFetch'),
+    orUnknown(readGroups(backup, signal), 'OffsetFetch'),
   ])
   return {
     acls: toKeySet(acls, toAclKey),

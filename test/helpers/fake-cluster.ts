@@ -168,6 +168,9 @@ export class FakeCluster {
     scramUsers: async () => known([], 'fake'),
     brokerSettings: async () => known([], 'fake'),
     groupOffsets: async () => this.groups,
+    shareGroupOffsets: async () => new Map(),
+    clientSettings: async () => known([], 'fake'),
+    delegationTokens: async () => known([], 'fake'),
     groupNames: async () => this.groups.map(({ group }) => group),
     fetchRaw: async (at: TopicPartition, offset: bigint, options: RawFetchOptions): Promise<RawFetchResult> => {
       const { maxBytes } = options

@@ -2,7 +2,6 @@
 // What a limited principal may not read is unknown, never empty.
 import { spawnSync } from 'node:child_process'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
@@ -15,25 +14,13 @@ import type { LabVersion } from '../../src/model/lab.ts'
 import { captureErrorCode, requireKnown } from '../contract/subject.ts'
 import { hideOffsetsTopic } from '../lab/hidden-offsets.ts'
 import { type RealLab, startRealLab } from '../lab/real-lab.ts'
-import { createSandbox } from './harness.ts'
+import { createSandbox, findFreePorts } from './harness.ts'
 import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 import { waitUntil } from './waiting.ts'
 
 const LIMITED_USER = { username: 'limited', password: 'limited-s3cret' }
 const newDeadline = (length = 30_000) => AbortSignal.timeout(length)
 type KafkaClient = ReturnType<typeof openKafka>
-
-const findFreePorts = (count: number): Promise<readonly number[]> => {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
-  const readPort = (server: (typeof servers)[number]) =>
-    new Promise<number>((resolve) => {
-      server.once('listening', () => {
-        const address = server.address()
-        server.close(() => resolve(typeof address === 'object' ? (address?.port ?? 0) : 0))
-      })
-    })
-  return Promise.all(servers.map(readPort))
-}
 
 /**
  * Every client of the plaintext listener is a super user, including brokers and controllers. Clients of the SASL

@@ -2,6 +2,7 @@
 // at the processes and the brokers.
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, statSync } from 'node:fs'
+import { createServer } from 'node:net'
 import { homedir, tmpdir } from 'node:os'
 import path from 'node:path'
 import { openServiceProbe } from '../../src/adapters/http/client.ts'
@@ -245,4 +246,16 @@ export const startProcessLab = async (
 export const stopProcessLab = async (lab: ProcessLab | undefined): Promise<void> => {
   await lab?.clients?.close()
   await lab?.sandbox?.clear()
+}
+
+export const findFreePorts = (count: number): Promise<readonly number[]> => {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'))
+  const readPort = (server: (typeof servers)[number]) =>
+    new Promise<number>((resolve) => {
+      server.once('listening', () => {
+        const address = server.address()
+        server.close(() => resolve(typeof address === 'object' ? (address?.port ?? 0) : 0))
+      })
+    })
+  return Promise.all(servers.map(readPort))
 }

@@ -3,8 +3,10 @@ import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
 import {
+  alterClientSettings,
   alterResourceConfigs,
   alterTopicConfigs,
+  readClientSettings,
   readDynamicBrokerConfigs,
   readEffectiveConfigs,
   readTopicOverrides,
@@ -34,10 +36,12 @@ import {
   createAclBindings,
   listAclBindings,
   listClientQuotas,
+  listDelegationTokens,
   listScramUsers,
   readKafkaPermissions,
   upsertScramUser,
 } from './admin/security.ts'
+import { alterShareGroupOffsets, readShareGroupOffsets } from './admin/share-groups.ts'
 import {
   assertCanaryTopic,
   createCanaryTopic,
@@ -118,6 +122,9 @@ export const openKafka = (
     sizes: (signal) => readPartitionSizes(cluster, signal),
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
     runningGroups: (signal) => listRunningGroups(cluster, signal),
+    shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, signal),
+    clientSettings: (groups, signal) => readClientSettings(cluster, groups, signal),
+    delegationTokens: (signal) => listDelegationTokens(cluster, signal),
     groupNames: (signal) => listGroupIds(cluster, signal),
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
     validateTopics: (topics, signal) => validateNewTopics(cluster, topics, signal),
@@ -136,6 +143,8 @@ export const openKafka = (
     alterQuotas: (quotas, signal) => alterClientQuotas(cluster, quotas, signal),
     setScramUser: (login, signal) => upsertScramUser(cluster, login, signal),
     commitOffsets: (group, offsets, signal) => commitConsumerOffsets(cluster, group, offsets, signal),
+    setShareGroupOffsets: (group, offsets, signal) => alterShareGroupOffsets(cluster, group, offsets, signal),
+    alterClientSettings: (changed, signal) => alterClientSettings(cluster, changed, signal),
     producer: (signal) => initProducerId(cluster, signal),
     produceRaw: (rows, signal) => producer.produce(rows, signal),
   }

@@ -40,7 +40,7 @@ const unlessCancelled = async <T>(signal: AbortSignal, read: () => Promise<T>): 
   return read()
 }
 
-const dialLocal = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
+export const dialLocal = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
   try {
     return connect({ host, port, ...buildOnReadOptions(intake) }).setNoDelay(true)
   } catch (cause) {

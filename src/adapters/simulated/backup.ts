@@ -1,7 +1,12 @@
 // The reads of a backup and the writes of a restore, on the simulated cluster.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { computeCoordinatorPartition, isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
+import {
+  computeCoordinatorPartition,
+  isGroupRunning,
+  OFFSETS_TOPIC,
+  SHARE_GROUP_PROTOCOL,
+} from '../../model/contents.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -113,13 +118,20 @@ const deleteRecords = async (
   cluster.notifyWatchers()
 }
 
+const requireKafka4 = ({ mode }: SimCluster, what: string): void => {
+  if (mode === 'zookeeper') throw new KdrError(`this version of Kafka has no ${what}`, { code: 'api-not-offered' })
+}
+
 const commitOffsets = async (
   { cluster, record }: SimPortContext,
   group: string,
   offsets: readonly GroupOffset[],
+  protocolType: '' | typeof SHARE_GROUP_PROTOCOL,
   signal: AbortSignal,
 ): Promise<void> => {
   const what = `cannot commit offsets for group ${group}`
+  const isShare = protocolType === SHARE_GROUP_PROTOCOL
+  if (isShare) requireKafka4(cluster, 'share groups')
   if (!cluster.topics.has(OFFSETS_TOPIC)) {
     await waitForSimController(cluster, what, signal)
     const replicationFactor = Math.min(3, cluster.announced.length)
@@ -139,9 +151,10 @@ const commitOffsets = async (
   )
   const found = cluster.groups.get(group) ?? {
     state: 'Empty',
-    protocolType: '',
+    protocolType,
     offsets: new Map<string, GroupOffset>(),
   }
+  if (isShare !== (found.protocolType === SHARE_GROUP_PROTOCOL)) throw simKafkaError('GROUP_ID_NOT_FOUND', what)
   if (found.state !== 'Empty' && found.state !== 'Dead') throw simKafkaError('UNKNOWN_MEMBER_ID', what)
   const missing = offsets.find((row) => cluster.partition(row.topic, row.partition) === undefined)
   if (missing !== undefined)
@@ -208,7 +221,22 @@ export const createSimRestoreWriter = (context: SimPortContext): KafkaRestoreWri
         record('set-scram-user', login.user)
       }),
     commitOffsets: (group, offsets, signal) =>
-      callBroker('restore.commitOffsets', signal, () => commitOffsets(context, group, offsets, signal)),
+      callBroker('restore.commitOffsets', signal, () => commitOffsets(context, group, offsets, '', signal)),
+    setShareGroupOffsets: (group, offsets, signal) =>
+      callBroker('restore.setShareGroupOffsets', signal, () =>
+        commitOffsets(context, group, offsets, SHARE_GROUP_PROTOCOL, signal),
+      ),
+    alterClientSettings: ({ type, name, configs }, signal) =>
+      callController('restore.alterClientSettings', `cannot change ${type} ${name}`, signal, () => {
+        requireKafka4(cluster, `settings for ${type} ${name}`)
+        const key = `${type} ${name}`
+        cluster.clientSettings.set(key, {
+          type,
+          name,
+          configs: { ...cluster.clientSettings.get(key)?.configs, ...configs },
+        })
+        record('alter-configs', key)
+      }),
     producer: (signal) =>
       callBroker('restore.producer', signal, () => {
         cluster.lastProducer += 1n
@@ -254,7 +282,7 @@ const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
     protocolType: '',
     offsets: new Map(),
   }
-  return { group, state, protocolType, offsets: [...offsets.values()] }
+  return { group, state, protocolType, offsets: protocolType === SHARE_GROUP_PROTOCOL ? [] : [...offsets.values()] }
 }
 
 /** Every coordinator of these groups must answer. */
@@ -290,6 +318,13 @@ const listGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise
   }
   return names
 }
+
+const listShareGroupOffsets = ({ groups }: SimCluster) =>
+  new Map(
+    [...groups]
+      .filter(([, { protocolType }]) => protocolType === SHARE_GROUP_PROTOCOL)
+      .map(([group, { offsets }]) => [group, known([...offsets.values()], 'DescribeShareGroupOffsets')]),
+  )
 
 const describeOverrides = (cluster: SimCluster, name: string, by: string): Known<Map<string, string>> => {
   const own = cluster.topics.get(name)?.configs
@@ -333,6 +368,11 @@ export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortCont
         .filter(([, found]) => isGroupRunning(found))
         .map(([group, { topics = [] }]) => ({ group, clients: [], topics, patterns: [] })),
     ),
+  shareGroupOffsets: (signal) => callBroker('backup.shareGroupOffsets', signal, () => listShareGroupOffsets(cluster)),
+  clientSettings: (_, signal) =>
+    callBroker('backup.clientSettings', signal, () => known([...cluster.clientSettings.values()], 'DescribeConfigs')),
+  delegationTokens: (signal) =>
+    callBroker('backup.delegationTokens', signal, () => known(cluster.delegationTokens, 'DescribeDelegationToken')),
   groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
   authorizedOperations: (names, groups, signal) =>
     callBroker('backup.permits', signal, ({ address }) =>

@@ -4,7 +4,14 @@ import { KdrError } from '../../errors.ts'
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import type { ProducerState } from '../../ports/kafka.ts'
-import type { AuthorizedOperations, GroupOffset, ScramLogin, ScramUser } from '../../ports/kafka-backup.ts'
+import type {
+  AuthorizedOperations,
+  ClientSettings,
+  DelegationToken,
+  GroupOffset,
+  ScramLogin,
+  ScramUser,
+} from '../../ports/kafka-backup.ts'
 import { hours, type Millis } from '../../units.ts'
 import type { SeededRandom, VirtualTime } from './clock.ts'
 import type { SimQuorum } from './quorum.ts'
@@ -146,6 +153,9 @@ export class SimCluster {
   readonly security: SimSecurity = { acls: null, quotas: new Map(), users: [], passwords: new Map(), may: () => true }
   /** The groups' committed offsets, and whether they have members. */
   readonly groups = new Map<string, SimGroup>()
+  /** The settings of groups and client metrics, by type and name. Only Kafka 4 has them, so only KRaft here. */
+  readonly clientSettings = new Map<string, ClientSettings>()
+  delegationTokens: readonly DelegationToken[] = []
   /** The last id given to an idempotent producer. */
   lastProducer = 1000n
   readonly effects: SimEffect[] = []

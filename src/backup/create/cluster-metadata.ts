@@ -1,11 +1,13 @@
 // Reads what a backup keeps beside records and groups: topics and their settings, ACLs, quotas, users, the settings of
-// brokers, and schemas. Each part that kdr cannot read makes the backup incomplete, with a reason.
-import { inChunks } from '../../collections.ts'
+// brokers, groups and client metrics, share groups, tokens, and schemas.
+// Each part that kdr cannot read makes the backup incomplete, with a reason.
+import { inChunks, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
+import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { type Known, unknown, valueOr } from '../../model/known.ts'
 import type { ConfigValues } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
-import type { TopicBackup } from '../format/manifest.ts'
+import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
 const readTopicOverrides = async (
@@ -42,6 +44,63 @@ const toTopicBackup = (
   }
 }
 
+/**
+ * All topics inherit the same values, so kdr asks one topic for each setting: the first that does not have its own. The
+ * brokers' own settings would need another permission, and managed services hide them.
+ */
+const readInheritedSettings = async (
+  { kafka }: CreateBackupPorts,
+  topics: readonly TopicBackup[],
+  incomplete: string[],
+  signal: AbortSignal,
+): Promise<Readonly<Record<string, string>>> => {
+  const heirs = Object.keys(INHERITED_TOPIC_CONFIGS).flatMap((key) => {
+    const heir = topics.find(({ configs }) => configs !== null && !(key in configs))
+    return heir === undefined ? [] : [{ key, topic: heir.name }]
+  })
+  if (heirs.length === 0) return {}
+  const answers = await kafka
+    .configs('topic', unique(heirs.map(({ topic }) => topic)), Object.keys(INHERITED_TOPIC_CONFIGS), signal)
+    .catch(unlessAborted(signal, errorMessage))
+  const values: Record<string, string> = {}
+  const problems = new Set<string>()
+  for (const { key, topic } of heirs) {
+    const answer = typeof answers === 'string' ? unknown(answers, 'DescribeConfigs') : answers.get(topic)
+    if (answer?.known !== true)
+      problems.add(`kdr could not read the settings that ${topic} inherits: ${answer?.why ?? 'no answer'}`)
+    const value = answer?.known === true ? answer.value.get(key) : null
+    if (typeof value === 'string') values[key] = value
+  }
+  incomplete.push(...problems)
+  return values
+}
+
+/** Keeps a group without offsets in these topics, too: a restore then knows that it lacks nothing. */
+const readShareGroups = async (
+  { backup }: CreateBackupPorts,
+  topics: readonly TopicMetadata[],
+  incomplete: string[],
+  signal: AbortSignal,
+): Promise<readonly ShareGroupBackup[]> => {
+  const onFailure = unlessAborted(signal, (error) => {
+    incomplete.push(`kdr could not read the share groups: ${errorMessage(error)}`)
+    return []
+  })
+  const kept = new Set(topics.map(({ name }) => name))
+  return [...(await backup.shareGroupOffsets(signal).catch(onFailure))].flatMap(([group, read]) => {
+    if (!read.known) {
+      incomplete.push(`kdr could not read the offsets of share group ${group}: ${read.why}`)
+      return []
+    }
+    const offsets = read.value.filter(({ topic }) => kept.has(topic))
+    return [
+      { group, offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset: String(offset) })) },
+    ]
+  })
+}
+
+const unlessEmpty = <T extends object>(items: T): T | undefined => (Object.keys(items).length === 0 ? undefined : items)
+
 const readSchemas = async (
   { schemas }: CreateBackupPorts,
   incomplete: string[],
@@ -58,7 +117,10 @@ const readSchemas = async (
   }
 }
 
-/** Adds to `incomplete` what it could not read. Throws only the signal's reason. */
+/**
+ * Must run before kdr reads the end offsets, so that no share group skips a record. Adds to `incomplete` what it could
+ * not read. Throws only the signal's reason.
+ */
 export const captureClusterMetadata = async (
   ports: CreateBackupPorts,
   topics: readonly TopicMetadata[],
@@ -67,24 +129,34 @@ export const captureClusterMetadata = async (
 ) => {
   const { backup } = ports
   const asUnknown = (by: string) => unlessAborted(signal, (error) => unknown(errorMessage(error), by))
-  const [overrides, acls, quotas, users, settings, schemas] = await Promise.all([
+  const [overrides, acls, quotas, users, settings, schemas, shareGroups, clientSettings, tokens] = await Promise.all([
     readTopicOverrides(ports, topics, signal),
     backup.acls(signal).catch(asUnknown('DescribeAcls')),
     backup.quotas(signal).catch(asUnknown('DescribeClientQuotas')),
     backup.scramUsers(signal).catch(asUnknown('DescribeUserScramCredentials')),
     backup.brokerSettings(signal).catch(asUnknown('DescribeConfigs')),
     readSchemas(ports, incomplete, signal),
+    readShareGroups(ports, topics, incomplete, signal),
+    backup.clientSettings([], signal).catch(asUnknown('DescribeConfigs')),
+    backup.delegationTokens(signal).catch(asUnknown('DescribeDelegationToken')),
   ])
   const valuesOrReport = <T>(what: string, read: Known<readonly T[]>): readonly T[] => {
     if (!read.known) incomplete.push(`kdr could not read ${what}: ${read.why}`)
     return valueOr(read, [])
   }
+  const described = topics.map((topic) => toTopicBackup(topic, overrides.get(topic.name), incomplete))
   return {
-    topics: topics.map((topic) => toTopicBackup(topic, overrides.get(topic.name), incomplete)),
+    topics: described,
     acls: valuesOrReport('ACLs', acls),
     quotas: valuesOrReport('quotas', quotas),
     scramUsers: valuesOrReport('SCRAM users', users),
     brokerSettings: valuesOrReport('the settings of the brokers', settings),
     schemas,
+    ...omitUndefined({
+      inheritedSettings: unlessEmpty(await readInheritedSettings(ports, described, incomplete, signal)),
+      shareGroups: unlessEmpty(shareGroups),
+      clientSettings: unlessEmpty(valuesOrReport('the settings of groups and client metrics', clientSettings)),
+      delegationTokens: unlessEmpty(valuesOrReport('delegation tokens', tokens)),
+    }),
   }
 }

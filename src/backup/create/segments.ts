@@ -1,7 +1,8 @@
 // Collects the batches of one partition in segments of a few MiB, sums them up from their headers, and writes them to
 // the archive. The batches stay in the memory of their fetch. kdr writes one segment while it fills the next. Segments
 // grow with the length of the backup.
-import { type BatchView, getBatchTimeRange, hasOffsetGaps } from '../../model/batches/batch.ts'
+import { type BatchView, hasOffsetGaps } from '../../model/batches/batch.ts'
+import { getRecordTimeRange } from '../../model/batches/records.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { MIB } from '../../units.ts'
 import type { CompressionPolicy } from '../format/compression.ts'
@@ -14,7 +15,7 @@ import type { ArchiveWriter } from '../write/write-archive.ts'
 type TimestampRange = Record<'minTimestamp' | 'maxTimestamp', number>
 
 const extendTimeRange = (times: TimestampRange, batch: BatchView): void => {
-  const { min, max } = getBatchTimeRange(batch)
+  const { min, max } = getRecordTimeRange(batch)
   if (min >= 0 && (times.minTimestamp < 0 || min < times.minTimestamp)) times.minTimestamp = min
   if (max > times.maxTimestamp) times.maxTimestamp = max
 }

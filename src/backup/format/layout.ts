@@ -33,6 +33,10 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   brokerSettings: 'metadata/broker-settings.json',
   groups: 'metadata/groups.json',
   schemas: 'metadata/schemas.json',
+  inheritedSettings: 'metadata/inherited-settings.json',
+  shareGroups: 'metadata/share-groups.json',
+  clientSettings: 'metadata/client-settings.json',
+  delegationTokens: 'metadata/delegation-tokens.json',
 }
 
 /** When kdr had found the consistent cut. Archives of an older kdr lack this entry: it made no such cut. */

@@ -184,6 +184,27 @@ const metadataSchema = v.strictObject({
   ),
   groups: v.array(v.unknown()),
   schemas: v.unknown(),
+  inheritedSettings: v.exactOptional(v.record(v.string(), v.string())),
+  shareGroups: v.exactOptional(
+    v.array(
+      v.strictObject({
+        group: v.string(),
+        offsets: v.array(v.pick(groupPositionSchema, ['topic', 'partition', 'offset'])),
+      }),
+    ),
+  ),
+  clientSettings: v.exactOptional(
+    v.array(
+      v.strictObject({
+        type: v.picklist(['group', 'client-metrics']),
+        name: v.string(),
+        configs: v.record(v.string(), v.string()),
+      }),
+    ),
+  ),
+  delegationTokens: v.exactOptional(
+    v.array(v.strictObject({ id: v.string(), owner: v.string(), validUntil: v.number() })),
+  ),
 })
 
 const corruptManifestError = (where: string, what: string): KdrError => corruptArchiveError({ where, what })
@@ -229,7 +250,7 @@ export const validateGroupBackup = ({ offsets, ...group }: GroupBackup, where: s
 
 /** Parses the JSON texts of the metadata entries. Throws `archive-corrupt` (exit 21). */
 export const parseBackupMetadata = (
-  texts: Readonly<Record<keyof BackupMetadata, string>>,
+  texts: { readonly [Key in keyof BackupMetadata]: string },
   where: string,
 ): BackupMetadata => {
   const parse = (key: string, text: string) =>

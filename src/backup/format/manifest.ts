@@ -1,10 +1,17 @@
 // The types of an archive's manifest. The runbook's shell commands read the first fields (`jq .topics`,
 // `jq -r .backup_date`); the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
-import type { AclBinding, ClientQuota } from '../../model/contents.ts'
+import { type AclBinding, type ClientQuota, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { DynamicBrokerSettings, GroupOffset, GroupOffsets, ScramUser } from '../../ports/kafka-backup.ts'
+import type {
+  ClientSettings,
+  DelegationToken,
+  DynamicBrokerSettings,
+  GroupOffset,
+  GroupOffsets,
+  ScramUser,
+} from '../../ports/kafka-backup.ts'
 
 export const ARCHIVE_FORMAT = 'kdr-archive/1'
 export const ARCHIVE_FORMATS = [ARCHIVE_FORMAT, 'kdr-archive/2'] as const
@@ -165,6 +172,13 @@ export interface BackupMetadata {
   readonly groups: readonly GroupBackup[]
   /** As `kdr schemas export` writes them; null without a Schema Registry. */
   readonly schemas: unknown
+  // An archive has the following entries only if there is something in them. An older kdr ignores them.
+  /** The values in effect for topics without such a setting of their own. */
+  readonly inheritedSettings?: Readonly<Record<string, string>>
+  /** Apart from `groups`, where an older kdr would take them for the offsets of consumer groups. */
+  readonly shareGroups?: readonly ShareGroupBackup[]
+  readonly clientSettings?: readonly ClientSettings[]
+  readonly delegationTokens?: readonly DelegationToken[]
 }
 
 export interface ArchiveReference {
@@ -172,6 +186,23 @@ export interface ArchiveReference {
   /** The SHA-256 of its final manifest. */
   readonly sha256: string
 }
+
+export interface ShareGroupBackup {
+  readonly group: string
+  /** Every record before these offsets is done. */
+  readonly offsets: readonly (TopicPartition & { readonly offset: string })[]
+}
+
+/** Consumer groups and share groups in one form. */
+export const listGroupsWithOffsets = ({ groups, shareGroups = [] }: BackupMetadata): readonly GroupBackup[] => [
+  ...groups.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL),
+  ...shareGroups.map(({ group, offsets }) => ({
+    group,
+    state: groups.find((listed) => listed.group === group)?.state ?? 'Empty',
+    protocolType: SHARE_GROUP_PROTOCOL,
+    offsets: offsets.map((row) => ({ ...row, leaderEpoch: -1, metadata: null, archivedIndex: null })),
+  })),
+]
 
 export interface BackupChainLink {
   readonly id: string

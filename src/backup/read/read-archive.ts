@@ -160,8 +160,14 @@ export interface IndexedArchive extends BackupArchive {
   rawEntry(path: string, signal: AbortSignal): Promise<BorrowedBuffer>
 }
 
-/** Archives of an older kdr do not have these. */
-const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set(['brokerSettings'])
+/** Not every archive has these. */
+const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set([
+  'brokerSettings',
+  'inheritedSettings',
+  'shareGroups',
+  'clientSettings',
+  'delegationTokens',
+])
 
 /** The manifest file of a backup, or what the store has instead. */
 export const headManifestFile = async (
@@ -300,13 +306,11 @@ export const openArchive = async (
       throw addDamageLocation(error, `${manifest.name}: ${path}`)
     })
   const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
-    const keys = Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]
-    const textOf = async (key: keyof BackupMetadata): Promise<string> =>
-      OPTIONAL_METADATA_KEYS.has(key) && index.find(METADATA_ENTRY_PATHS[key]) === undefined
-        ? 'null'
-        : text(METADATA_ENTRY_PATHS[key], signal)
-    const texts = await Promise.all(keys.map(async (key) => [key, await textOf(key)] as const))
-    return parseBackupMetadata(Object.fromEntries(texts) as Record<keyof BackupMetadata, string>, manifest.name)
+    const keys = (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]).filter(
+      (key) => !OPTIONAL_METADATA_KEYS.has(key) || index.find(METADATA_ENTRY_PATHS[key]) !== undefined,
+    )
+    const texts = await Promise.all(keys.map(async (key) => [key, await text(METADATA_ENTRY_PATHS[key], signal)]))
+    return parseBackupMetadata({ brokerSettings: 'null', ...Object.fromEntries(texts) }, manifest.name)
   }
   /** Most steps of a restore need it. */
   let metadata: BackupMetadata | null = null

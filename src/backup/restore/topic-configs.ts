@@ -42,10 +42,10 @@ const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
   'message.downconversion.enable': 'Kafka 4 has no such setting',
   'leader.replication.throttled.replicas': 'it names replicas of the old cluster',
   'follower.replication.throttled.replicas': 'it names replicas of the old cluster',
-  'remote.storage.enable': 'tiered storage depends on the cluster',
-  'local.retention.ms': 'tiered storage depends on the cluster',
-  'local.retention.bytes': 'tiered storage depends on the cluster',
 }
+
+/** kdr sets these before the load, so that old records can leave the brokers' disks while it runs. */
+const TIERING_KEYS = ['remote.storage.enable', 'local.retention.ms', 'local.retention.bytes']
 
 /**
  * The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no
@@ -64,7 +64,7 @@ const TIMESTAMP_LIMIT_KEYS = [
 
 type TopicConfigValues = Readonly<Record<string, string>>
 /** null: unknown. */
-type BrokerConfigDefaults = ReadonlyMap<string, string | null> | null
+export type BrokerConfigDefaults = ReadonlyMap<string, string | null> | null
 
 /** Kafka has these three settings since 3.8 (KIP-390), with the same names for brokers and topics. */
 const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set([
@@ -76,6 +76,13 @@ const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set([
 /** Whether the brokers are known to lack this setting of theirs. */
 const lacksSetting = (defaults: BrokerConfigDefaults, key: string): boolean =>
   defaults !== null && (defaults.get(key) ?? null) === null
+
+export const hasTieredStorage = (defaults: BrokerConfigDefaults): boolean =>
+  defaults?.get('remote.log.storage.system.enable') === 'true'
+
+const explainNoTiering = (defaults: BrokerConfigDefaults): string =>
+  `${defaults === null ? 'kdr cannot see whether this cluster has' : 'this cluster has no'} tiered storage: ` +
+  "all records stay on the brokers' disks"
 
 const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
   COMPRESSION_LEVEL_KEYS.has(key)
@@ -95,6 +102,8 @@ export const buildFinalTopicConfigs = (
   for (const [key, value] of Object.entries(overrides)) {
     if (value === null) lost(key, 'the backup does not have its value')
     else if (DROPPED_CONFIG_REASONS[key] !== undefined) lost(key, DROPPED_CONFIG_REASONS[key])
+    else if (TIERING_KEYS.includes(key) && hasTieredStorage(defaults)) configs[key] = value
+    else if (TIERING_KEYS.includes(key)) lost(key, explainNoTiering(defaults))
     else if (!PORTABLE_CONFIGS.has(key)) lost(key, 'kdr does not know its meaning on another cluster')
     else if (isUnsupported(defaults, key)) lost(key, 'this cluster has no such setting')
     else if (key === 'min.insync.replicas' && Number(value) > replicas) {
@@ -138,7 +147,7 @@ export const buildLoadModeConfigs = (
   )
   const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
   return {
-    ...pick(final, ['min.insync.replicas']),
+    ...pick(final, ['min.insync.replicas', ...TIERING_KEYS]),
     'cleanup.policy': 'delete',
     'compression.type': 'producer',
     'max.message.bytes': String(maxMessageBytes),
@@ -171,22 +180,24 @@ export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerCo
   return bytes < 0 || !hasDeletePolicy(configs, defaults) ? null : bytes
 }
 
-/**
- * How long Kafka keeps records, in milliseconds; null for forever. If the brokers' defaults are unknown, Kafka's own
- * default counts: 7 days.
- */
-export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
-  if (!hasDeletePolicy(configs, defaults)) return null
+/** Negative for forever. If the brokers' defaults are unknown, Kafka's own default counts: 7 days. */
+export const getDefaultRetentionMs = (defaults: BrokerConfigDefaults): number => {
   const given = (key: string, unit: number): number | null => {
     const value = defaults?.get(key)
     return value === undefined || value === null || value === '' ? null : Number(value) * unit
   }
-  const inherited =
+  return (
     given('log.retention.ms', 1) ??
     given('log.retention.minutes', minutes(1)) ??
     given('log.retention.hours', hours(1)) ??
     days(7)
-  const ms = Number(configs['retention.ms'] ?? inherited)
+  )
+}
+
+/** How long Kafka keeps records, in milliseconds; null for forever. */
+export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
+  if (!hasDeletePolicy(configs, defaults)) return null
+  const ms = Number(configs['retention.ms'] ?? getDefaultRetentionMs(defaults))
   return ms < 0 ? null : ms
 }
 

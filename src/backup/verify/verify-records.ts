@@ -3,7 +3,7 @@
 import { pushToGroup, sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { type DecodedRecord, decodeRecords, getRecordTimeRange } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type ArchiveProblem, createProblemList, toArchiveProblems } from '../format/errors.ts'
 import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
@@ -132,20 +132,26 @@ const reportMismatch = (
     scan.report(`the manifest says ${expected} ${what}, but kdr found ${found}`, where)
 }
 
+/** -1 means no timestamp. */
+const pickEarlier = (earliest: number, time: number): number =>
+  time >= 0 && (earliest < 0 || time < earliest) ? time : earliest
+
 const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffer): void => {
   const [records, size] = [scan.records, scan.bytes]
   let batches = 0
-  let [min, max] = [-1, -1]
+  let [min, headerMin, max] = [-1, -1, -1]
   let first: bigint | null = null
   for (const batch of walkBatches(bytes)) {
     batches += 1
     first ??= batch.baseOffset
-    // Uses the batch headers, like kdr backup create; -1 means no timestamp.
-    const times = getBatchTimeRange(batch)
-    if (times.min >= 0) min = min < 0 ? times.min : Math.min(min, times.min)
+    const times = getRecordTimeRange(batch)
+    min = pickEarlier(min, times.min)
+    headerMin = pickEarlier(headerMin, getBatchTimeRange(batch).min)
     max = Math.max(max, times.max)
     checkBatch(scan, batch, segment.path)
   }
+  // An older kdr took a delete horizon for a timestamp.
+  if (segment.minTimestamp === headerMin) min = headerMin
   if (scan.bytes - size !== bytes.length)
     scan.report(`the last ${bytes.length - (scan.bytes - size)} bytes are not a complete batch`, segment.path)
   reportMismatch(scan, segment.path, 'records', segment.records, scan.records - records)

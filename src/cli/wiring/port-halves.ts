@@ -60,7 +60,16 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'scramUsers',
     'authorizedOperations',
   ]),
-  ...pick(kafka, ['groupNames', 'runningGroups', 'groupOffsets', 'fetchRaw', 'sizes']),
+  ...pick(kafka, [
+    'shareGroupOffsets',
+    'clientSettings',
+    'delegationTokens',
+    'groupNames',
+    'runningGroups',
+    'groupOffsets',
+    'fetchRaw',
+    'sizes',
+  ]),
 })
 
 export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
@@ -83,7 +92,14 @@ export const pickKafkaProbe = (kafka: KafkaProbe): KafkaProbe => pick(kafka, ['c
 
 export const pickRestoreWriter = (kafka: KafkaRestoreWriter): KafkaRestoreWriter => ({
   ...pick(kafka, ['createTopics', 'alterTopics', 'deleteTopics', 'createAcls', 'alterQuotas', 'setScramUser']),
-  ...pick(kafka, ['producer', 'produceRaw', 'deleteRecords', 'commitOffsets']),
+  ...pick(kafka, [
+    'producer',
+    'produceRaw',
+    'deleteRecords',
+    'commitOffsets',
+    'setShareGroupOffsets',
+    'alterClientSettings',
+  ]),
 })
 
 export const pickRegistryReader = (registry: SchemaRegistryReader): SchemaRegistryReader =>

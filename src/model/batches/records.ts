@@ -2,7 +2,15 @@
 // append time, too large or too small), for showing backups, and for comparing. Nothing is lost: null differs from
 // empty, and headers keep their order and duplicates.
 import { KIB } from '../../units.ts'
-import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, corruptBatchError, crc32c } from './batch.ts'
+import {
+  BATCH_ATTRIBUTE,
+  BATCH_FIELD_OFFSET,
+  BATCH_MAGIC,
+  type BatchView,
+  corruptBatchError,
+  crc32c,
+  getBatchTimeRange,
+} from './batch.ts'
 import { compressRecords, decompressRecords } from './compression.ts'
 
 // Zigzag varints in records, without BigInt where a number is exact, because every record has about six of them. The
@@ -358,4 +366,18 @@ export const encodeBatches = (
     at += encoded.count
   }
   return batches
+}
+
+/**
+ * As `getBatchTimeRange`. Once compaction has seen a tombstone, the header of its batch has the delete horizon in place
+ * of the first timestamp (KIP-534). Only the records then have their times.
+ */
+export const getRecordTimeRange = (batch: BatchView): ReturnType<typeof getBatchTimeRange> => {
+  const range = getBatchTimeRange(batch)
+  if ((batch.attributes & BATCH_ATTRIBUTE.deleteHorizon) === 0) return range
+  try {
+    return { min: Math.min(Number(decodeRecords(batch)[0]?.timestamp ?? -1), range.max), max: range.max }
+  } catch {
+    return { min: range.max, max: range.max }
+  }
 }

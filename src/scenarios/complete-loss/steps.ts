@@ -37,6 +37,7 @@ import {
   restoreScramUsers,
 } from '../../steps/rebuild/users-and-configs.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
+import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
 import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
@@ -113,6 +114,7 @@ export const buildCompleteLossSteps = ({
         restoreAcls(from),
         restoreQuotas(from),
         restoreBrokerSettings(from),
+        restoreClientSettings(from),
       ),
       phase(
         'data',

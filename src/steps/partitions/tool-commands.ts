@@ -1,5 +1,6 @@
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
+import type { ClientSettings } from '../../ports/kafka-backup.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 
 type ToolPartitions = readonly (TopicPartition & { readonly replicas?: readonly number[] })[]
@@ -49,7 +50,7 @@ export const formatResetOffsetsCommand = (
 /** The command that changes settings; null removes one. */
 export const formatAlterConfigCommand = (
   commands: PlatformCommands,
-  { type, name }: { readonly type: 'broker' | 'topic'; readonly name: string },
+  { type, name }: { readonly type: 'broker' | 'topic' | ClientSettings['type']; readonly name: string },
   changes: Readonly<Record<string, string | null>>,
 ): string => {
   const set = Object.entries(changes).flatMap(([key, value]) =>
@@ -60,7 +61,14 @@ export const formatAlterConfigCommand = (
     ...(set.length > 0 ? ['--add-config', set.join(',')] : []),
     ...(unset.length > 0 ? ['--delete-config', unset.join(',')] : []),
   ]
-  return commands.kafka('kafka-configs', ['--alter', '--entity-type', `${type}s`, '--entity-name', name, ...how])
+  return commands.kafka('kafka-configs', [
+    '--alter',
+    '--entity-type',
+    type.endsWith('s') ? type : `${type}s`,
+    '--entity-name',
+    name,
+    ...how,
+  ])
 }
 
 /** Kafka's errors, by the names of the partitions or topics that it has refused. */

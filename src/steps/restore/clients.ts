@@ -1,6 +1,7 @@
 // Running clients during a restore. Before the first change, kdr notes which topics it will load and where their groups
 // stand. A guard keeps each change away from clients of these topics. After the load, kdr names the groups that have
 // read along all the same.
+import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
@@ -89,7 +90,7 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
       'The records of a running producer would be deleted, or get between those of the backup.',
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
-      const { groups } = await readChosenMetadata(restore, world)
+      const groups = listGroupsWithOffsets(await readChosenMetadata(restore, world))
       const now = await world.survey(['partitions', 'contents', 'rights', 'clients'])
       const plans = indexTopicPlans(restore.plan.value())
       const unfinished = new Set(listUnfinishedTopics(restore, now))

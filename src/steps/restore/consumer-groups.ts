@@ -1,11 +1,12 @@
-// Restores the offsets of consumer groups, so that each continues at its next unread record. kdr reports a group that
-// is running, or that has read further since the backup, and does not change it.
-import type { GroupBackup } from '../../backup/format/manifest.ts'
+// Restores the offsets of consumer and share groups, so that each continues at its next unread record. kdr reports a
+// group that is running, or that has read further since the backup, and does not change it.
+import { type GroupBackup, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { known, valueOr } from '../../model/known.ts'
@@ -36,6 +37,8 @@ export interface GroupRestorePlan {
   readonly behind: readonly string[]
   /** Those of `groups` that do not have their offsets yet. */
   readonly unset: readonly string[]
+  /** The names of the share groups. */
+  readonly shareGroups: readonly string[]
 }
 
 /** Offsets whose next records have expired, with the offset before those records. */
@@ -67,6 +70,8 @@ const findGroupConflict = (
   recreated: ReadonlySet<string>,
 ): GroupConflict | null => {
   if (existing === undefined) return null
+  if (existing.unreadable !== undefined)
+    return { why: `its offsets could not be read: ${existing.unreadable}`, behind: true }
   const committedOffset = (offset: GroupOffset) => existing.offsets.get(offset)?.offset
   const misplaced = planned.filter((offset) => committedOffset(offset) !== offset.offset)
   const [first] = misplaced
@@ -106,7 +111,7 @@ const describeExpiredRange = (
   return [{ what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`, why }]
 }
 
-const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [] }
+const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [], shareGroups: [] }
 
 const resolveGroupPlan = async (
   restore: RestoreContext,
@@ -127,7 +132,11 @@ const resolveGroupPlan = async (
   if (newest === undefined) return { blocked: 'the chain is empty' }
   const metadata = await newest.metadata(signal)
   // A backup of selected topics may contain groups without offsets in those topics.
-  const lost = restore.options.topics.length === 0 ? findGroupsWithoutOffsets(newest.manifest, metadata) : []
+  const lost = restore.options.topics.length === 0 ? [...findGroupsWithoutOffsets(newest.manifest, metadata)] : []
+  // An older kdr saved only the names of share groups.
+  const shareGroups = new Set(metadata.shareGroups?.map(({ group }) => group))
+  for (const { group, protocolType } of metadata.groups)
+    if (protocolType === SHARE_GROUP_PROTOCOL && !shareGroups.has(group)) lost.push(group)
   const { topics, partitions } = restore.plan.value()
   const stored = await openStoredPartitions(restore, world, signal)
   const plans = new PartitionMap(partitions.map((plan) => [plan, plan]))
@@ -163,13 +172,8 @@ const resolveGroupPlan = async (
     notRestored.push({ what: `group ${group}`, why: 'the backup lists the group without an offset' })
     behind.push(group)
   }
-  for (const group of metadata.groups) {
+  for (const group of listGroupsWithOffsets(metadata)) {
     const what = `group ${group.group}`
-    if (group.protocolType === SHARE_GROUP_PROTOCOL)
-      notRestored.push({
-        what,
-        why: 'it is a share group: Kafka can set its offsets only by time, or to the start or end',
-      })
     const offsets = await translateOffsets(group)
     if (offsets.length === 0) continue
     const conflict = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
@@ -182,7 +186,7 @@ const resolveGroupPlan = async (
     notRestored.push(...offsets.flatMap((offset) => describeExpiredRange(group.group, offset, expired)))
   }
   const unset = listUncommittedGroups(now, { groups: restored }) ?? []
-  return { target: { groups: restored, notRestored, behind: unique(behind), unset } }
+  return { target: { groups: restored, notRestored, behind: unique(behind), unset, shareGroups: [...shareGroups] } }
 }
 
 export const translateGroupOffsets = (
@@ -233,8 +237,22 @@ const listOvertakingGroups = (
   return unset.filter((group) => !left.has(group) && isGroupRunning(existing?.get(group) ?? { state: 'Dead' }))
 }
 
-export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step =>
-  act<{ readonly groups: readonly string[] }>({
+/** Share groups that Kafka has refused, for the report. A group that has read further since has its offsets. */
+export const listUnrestoredShareGroups = (now: Survey, plan: GroupRestorePlan): readonly NotRestoredItem[] => {
+  const existing = valueOr(getAccessPart(now, 'groups'), null)
+  return selectPlannedGroups(plan, plan.shareGroups).flatMap(({ group, offsets }) => {
+    const lacking = offsets.filter((row) => (existing?.get(group)?.offsets.get(row)?.offset ?? -1n) < row.offset)
+    if (lacking.length === 0) return []
+    const starts = joinTruncatedBy(lacking, (row) => `${formatPartition(row)} at ${row.offset}`, 3)
+    const why = `this cluster did not take its offsets (${starts}): it needs Kafka 4.1 or later, with share groups on`
+    return [{ what: `share group ${group}`, why }]
+  })
+}
+
+export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step => {
+  /** Why Kafka refused share groups in this process. They do not hold up the others: the report names them. */
+  const refused = new Map<string, string>()
+  return act<{ readonly groups: readonly string[] }>({
     id: 'commit-groups',
     title: 'Commit the offsets of the consumer groups',
     why:
@@ -261,12 +279,22 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
       sentence: `commit offsets of ${plural(groups.length, 'group')}: ${joinTruncated(groups, 10)}`,
       changes: ['their consumers continue at the next unread record'],
       commands: selectPlannedGroups(groupPlan.value(), groups)
+        // Kafka's tool sets share groups only by time.
+        .filter(({ group }) => !groupPlan.value().shareGroups.includes(group))
         .slice(0, 5)
         .map((each) => formatResetOffsetsCommand(commands, each)),
     }),
     act: async (world, { groups }, signal) => {
-      await mapConcurrently(selectPlannedGroups(groupPlan.value(), groups), PARALLEL_COMMITS, ({ group, offsets }) =>
-        world.change.restore.commitOffsets(group, offsets, signal),
+      refused.clear()
+      const { restore } = world.change
+      await mapConcurrently(
+        selectPlannedGroups(groupPlan.value(), groups),
+        PARALLEL_COMMITS,
+        async ({ group, offsets }) => {
+          if (!groupPlan.value().shareGroups.includes(group)) return restore.commitOffsets(group, offsets, signal)
+          const onRefused = unlessAborted(signal, (error) => refused.set(group, `${group}: ${errorMessage(error)}`))
+          await restore.setShareGroupOffsets(group, offsets, signal).catch(onRefused)
+        },
       )
     },
     expect: (now) =>
@@ -282,13 +310,16 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
         return { ...rights, groups: known(all, 'projected') }
       }),
     done: (now) => {
-      const missing = listUncommittedGroups(now, groupPlan.value())
-      if (missing === null) return { state: 'unknown', detail: GROUPS_UNREADABLE }
-      return missing.length === 0
-        ? { state: 'done', detail: `${plural(groupPlan.value().groups.length, 'group')} at the next unread record` }
-        : { state: 'not-started', detail: `${joinTruncated(missing, 3)} do not have their offsets yet` }
+      const missing = listUncommittedGroups(now, groupPlan.value())?.filter((group) => !refused.has(group))
+      if (missing === undefined) return { state: 'unknown', detail: GROUPS_UNREADABLE }
+      if (missing.length > 0)
+        return { state: 'not-started', detail: `${joinTruncated(missing, 3)} do not have their offsets yet` }
+      const count = plural(groupPlan.value().groups.length - refused.size, 'group')
+      const text = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 3)}`
+      return { state: 'done', detail: `${count} at the next unread record${text}` }
     },
   })
+}
 
 // Consumer groups with an offset beyond the log end offset would skip all new records up to that offset, without an
 // error. Kafka accepts new offsets only for a group without running consumers. A running group has already moved to the
@@ -298,14 +329,14 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsetsToRestore | null => {
   const groups = getAccessPart(now, 'groups')
   if (!groups.known || !now.contents.known) return null
   const contents = now.contents.value
-  return [...groups.value].flatMap(([group, { state, offsets }]) => {
+  return [...groups.value].flatMap(([group, { state, offsets, isShareGroup }]) => {
     const wrong = [...offsets].flatMap(([at, { offset, metadata }]): readonly GroupOffset[] => {
       const extent = contents.topics.get(at.topic)?.partitions[at.partition]
       return extent?.known !== true || offset <= extent.value.end
         ? []
         : [{ ...at, offset: extent.value.end, leaderEpoch: -1, metadata }]
     })
-    return wrong.length === 0 || isGroupRunning({ state }) ? [] : [{ group, offsets: wrong }]
+    return wrong.length === 0 || isShareGroup === true || isGroupRunning({ state }) ? [] : [{ group, offsets: wrong }]
   })
 }
 

@@ -2,7 +2,7 @@
 // whether this cluster can take the backup, and plans exactly what the restore does to it.
 // kdr refuses every obstacle here, before it creates anything.
 import { corruptArchiveError } from '../../backup/format/errors.ts'
-import { getBackupStatus } from '../../backup/format/manifest.ts'
+import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { countRecordsUpTo, describeZstdFallback } from '../../backup/restore/batch-feed.ts'
 import {
   isSameRecordContent,
@@ -11,6 +11,7 @@ import {
   readTargetRecord,
 } from '../../backup/restore/checkpoint.ts'
 import { type BrokerFreeSpace, computeLogDirFreeBytes } from '../../backup/restore/disk-space.ts'
+import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
 import {
@@ -270,6 +271,15 @@ const findEmptySchemaTopics = (now: Survey): ReadonlySet<string> => {
  */
 type RebuiltContents = (now: Survey) => Survey['contents']
 
+/** `restored`: settings that the brokers get after the plan is made. */
+const predictBrokerDefaults = ({ defaults }: ClusterContents, restored: BackupMetadata['brokerSettings']) => {
+  const forAll = restored?.find(({ broker }) => broker === null)?.configs ?? {}
+  return defaults.known ? new Map([...defaults.value, ...Object.entries(forAll)]) : null
+}
+
+const isCutToNothing = (partitions: readonly PartitionRestoreFacts[]): boolean =>
+  partitions.every(({ records }) => records === 0) && partitions.some(({ stored }) => stored.records > 0)
+
 export const resolveRestorePlan = async (
   world: ReadWorld,
   options: RestoreOptions,
@@ -295,6 +305,8 @@ export const resolveRestorePlan = async (
       blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
       hint: `kdr backup show ${shellQuote(options.name)}`,
     }
+  if (options.topics.length > 0 && chosen.length === 0)
+    return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
   const unreadable = describeUnreadableTopic(contents, chosen)
   if (unreadable !== null) return { unknown: unreadable, hint: 'kdr diagnose' }
   const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
@@ -306,14 +318,24 @@ export const resolveRestorePlan = async (
   const inspected = await mapConcurrently(all, computeCompareConcurrency(stored.values()), ({ topic, partition }) =>
     inspectTargetPartition(inspection, topic, getStoredPartition(stored, { topic: topic.source.name, partition })),
   )
+  if (restoresData({ options }) && isCutToNothing(inspected))
+    return {
+      blocked: 'every record of these topics is younger than --to-time: there is nothing to restore',
+      hint: `kdr backup show ${shellQuote(options.name)}`,
+    }
   const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
   const writtenSince =
     rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
   const selected = chosen.filter(({ name }) => !writtenSince.has(name))
+  const inherited = applyInheritedConfigs(selected, {
+    inherited: metadata.inheritedSettings ?? {},
+    defaults: predictBrokerDefaults(contents, rebuilt === null ? null : metadata.brokerSettings),
+    countReplicas: ({ source }) => Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers),
+  })
   const planned = planRestore({
     options,
-    selected,
+    selected: inherited.topics,
     partitions,
     contents,
     lossy: chain.lossy,
@@ -341,6 +363,7 @@ export const resolveRestorePlan = async (
     writtenSince.size > 0 &&
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
     ...planned.plan.notes,
+    ...inherited.describe(planned.plan.topics),
     restoresData({ options }) && describeZstdFallback([...stored.values()]),
   ])
   return { target: { ...planned.plan, notRestored: [...notRestored, ...planned.plan.notRestored], notes } }

@@ -28,7 +28,8 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { judgeRestoreConsistency } from './consistency.ts'
-import type { GroupRestorePlan } from './consumer-groups.ts'
+import { listUnrestoredClientSettings } from './client-settings.ts'
+import { type GroupRestorePlan, listUnrestoredShareGroups } from './consumer-groups.ts'
 import {
   checkLoadProgress,
   computeCompareConcurrency,
@@ -364,8 +365,11 @@ export const reportRestore = (
       const signal = world.clock.deadline(minutes(10))
       const plan = restore.plan.value()
       const consistency = await judgeRestoreConsistency(await openChosenChain(restore, world, signal), plan, signal)
+      const shareGroups = listUnrestoredShareGroups(now, groupPlan.value())
+      const settings = await listUnrestoredClientSettings(restore, world)
       const lacks =
         consistency.inconsistent.length > 0 ||
+        shareGroups.length + settings.lost.length > 0 ||
         restore.chosen.value().status === 'incomplete' ||
         countExpiredRecords(plan.partitions) > 0 ||
         groupPlan.value().behind.length > 0
@@ -377,7 +381,7 @@ export const reportRestore = (
         topics: plan.topics.length,
         records: plan.records - countExpiredRecords(plan.partitions),
         offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',
-        groups: groupPlan.value().groups.length,
+        groups: groupPlan.value().groups.length - shareGroups.length,
         partitions: await listRestoredPartitions(restore, world, now, signal),
         backedUpAt: restore.chosen.value().date,
         inconsistent: consistency.inconsistent,
@@ -389,6 +393,9 @@ export const reportRestore = (
             ? listUnrestoredMetadata(restore, await readChosenMetadata(restore, world, signal), now, listUnrestored)
             : []),
           ...groupPlan.value().notRestored,
+          ...shareGroups,
+          ...settings.lost,
+          ...settings.changed,
           ...listOmittedRecords(restore),
         ],
       }

@@ -1,12 +1,13 @@
-// Reads and changes the configuration of topics and brokers. A resource that cannot be read is unknown, by its name.
+// Reads and changes the configuration of topics, brokers and groups. A resource that cannot be read is unknown, by its name.
 // kdr sends each change once, and retries only a request that had no effect.
-import { inChunks } from '../../../collections.ts'
+import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ConfigValues } from '../../../ports/kafka.ts'
-import type { DynamicBrokerSettings } from '../../../ports/kafka-backup.ts'
+import type { ClientSettings, DynamicBrokerSettings } from '../../../ports/kafka-backup.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
+import type { BrokerLink } from '../connection/link.ts'
 import {
   CONTROLLER_TIMEOUT_MS,
   openControllerChannel,
@@ -19,9 +20,13 @@ import {
   DescribeConfigs,
   type DescribeConfigsRequest,
   IncrementalAlterConfigs,
+  ListClientMetricsResources,
+  ListConfigResources,
   type ResourceConfigChange,
 } from '../messages/configs.ts'
-import { formatKafkaError, kafkaResponseError } from '../protocol/error-codes.ts'
+import { ConsumerGroupDescribe } from '../messages/groups.ts'
+import { formatKafkaError, kafkaResponseError, throwOnKafkaError } from '../protocol/error-codes.ts'
+import { listGroupIds } from './groups.ts'
 
 const NAMES_PER_REQUEST = 1000
 
@@ -175,4 +180,71 @@ export const readTopicOverrides = async (
     }
   }
   return new Map(topics.map((name) => [name, found.get(name) ?? unknown('the answer lacks the topic', by)]))
+}
+
+// The settings of groups and of client metrics.
+
+const CLIENT_SETTING_TYPES = ['group', 'client-metrics'] as const
+const UNSUPPORTED_VERSION = 35
+const GROUP_AUTHORIZATION_FAILED = 30
+
+/** Groups have settings since Kafka 4.0, which also brought version 1 of ConsumerGroupDescribe. */
+const hasClientSettings = async (link: BrokerLink, type: ClientSettings['type'], signal: AbortSignal) =>
+  type === 'group'
+    ? (await link.newest(ConsumerGroupDescribe.key, signal)) >= 1
+    : (await link.newest(ListConfigResources.key, signal)) >= 0
+
+/** null: the broker cannot list them. Throws Kafka's error by name. */
+const listConfiguredNames = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  type: ClientSettings['type'],
+  signal: AbortSignal,
+): Promise<readonly string[] | null> => {
+  const listsAll = await cluster.link(endpoint, 'configs').offers(ListConfigResources, signal)
+  if (!listsAll && type === 'group') return null
+  const { error, resources } = listsAll
+    ? await cluster.request(endpoint, 'configs', ListConfigResources, type, signal)
+    : await cluster.request(endpoint, 'configs', ListClientMetricsResources, null, signal)
+  if (error === UNSUPPORTED_VERSION) return []
+  throwOnKafkaError(`ListConfigResources of ${endpoint}`, error)
+  return resources.map(({ name }) => name)
+}
+
+export const readClientSettings = (
+  cluster: ClusterClient,
+  groups: readonly string[],
+  signal: AbortSignal,
+): Promise<Known<readonly ClientSettings[]>> =>
+  readOrUnknown('DescribeConfigs', signal, async (by) => {
+    const { by: endpoint } = await cluster.metadata([], signal)
+    const found: ClientSettings[] = []
+    for (const type of CLIENT_SETTING_TYPES) {
+      if (!(await hasClientSettings(cluster.link(endpoint, 'configs'), type, signal))) continue
+      const listed = await listConfiguredNames(cluster, endpoint, type, signal)
+      const all = listed ?? unique([...groups, ...(await listGroupIds(cluster, signal))]).filter((name) => name !== '')
+      for (const names of inChunks(all.toSorted(), OVERRIDES_PER_REQUEST)) {
+        const request = { type, names, keys: null }
+        for (const answer of await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)) {
+          // Without a list, nothing says that this group has settings. Few groups do.
+          if (listed === null && answer.error === GROUP_AUTHORIZATION_FAILED) continue
+          throwOnKafkaError(`DescribeConfigs of ${type} ${answer.name}`, answer.error, answer.message)
+          const own = [...answer.own].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
+          if (own.length > 0) found.push({ type, name: answer.name, configs: Object.fromEntries(own) })
+        }
+      }
+    }
+    return known(found, by)
+  })
+
+/** Throws `api-not-offered`, and Kafka's error by name. */
+export const alterClientSettings = async (
+  cluster: ClusterClient,
+  { type, name, configs }: ClientSettings,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { by } = await cluster.metadata([], signal)
+  if (!(await hasClientSettings(cluster.link(by, 'configs'), type, signal)))
+    throw new KdrError(`this version of Kafka has no settings for ${type} ${name}`, { code: 'api-not-offered' })
+  await alterResourceConfigs(cluster, { type, name }, configs, signal)
 }

@@ -4,7 +4,13 @@ import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
-import type { AclOperations, AuthorizedOperations, ScramLogin, ScramUser } from '../../../ports/kafka-backup.ts'
+import type {
+  AclOperations,
+  AuthorizedOperations,
+  DelegationToken,
+  ScramLogin,
+  ScramUser,
+} from '../../../ports/kafka-backup.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
 import type { LinkSettings } from '../connection/link.ts'
@@ -26,6 +32,7 @@ import {
   DescribeAllAcls,
   DescribeClientQuotas,
   DescribeCluster,
+  DescribeDelegationToken,
   DescribeTopicAcls,
   DescribeUserScramCredentials,
   parseOperationBits,
@@ -285,3 +292,14 @@ export const upsertScramUser = async (
   const { error, message } = answer[0] ?? { error: -1, message: 'the answer lacks the user' }
   if (error !== 0) throw kafkaResponseError(`cannot create user ${user}`, error, message)
 }
+
+/** An answer with an error has no tokens: they are off in this cluster, or kdr has no login. */
+export const listDelegationTokens = (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<Known<readonly DelegationToken[]>> =>
+  readOrUnknown('DescribeDelegationToken', signal, async (by) => {
+    const { by: endpoint } = await cluster.metadata([], signal)
+    if (!(await cluster.link(endpoint, 'read').offers(DescribeDelegationToken, signal))) return known([], by)
+    return known((await cluster.request(endpoint, 'read', DescribeDelegationToken, null, signal)).tokens, by)
+  })

@@ -30,6 +30,13 @@ const CONNECT_TIMEOUT_MS: Millis = 4000
 /** KRaft brokers give the errors of a loading coordinator after a start. */
 const INIT_PRODUCER_RETRIES = { every: 200, timeout: seconds(30) }
 
+/**
+ * A cluster counts its producer ids from 0, and never gets this far. kdr moves its id here: a new cluster may give it
+ * the id of a producer that has outlived the old one. Kafka would acknowledge that producer's record as a repetition of
+ * kdr's batch, and drop it.
+ */
+const UNASSIGNED_PRODUCER_IDS = 2n ** 62n
+
 const LEADER_MOVED_ERRORS = [
   'NOT_LEADER_OR_FOLLOWER',
   'LEADER_NOT_AVAILABLE',
@@ -50,7 +57,7 @@ export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal
     signal,
   })
   throwOnKafkaError(`InitProducerId at ${last.by}`, last.error)
-  return { id: last.id, epoch: last.epoch }
+  return { id: UNASSIGNED_PRODUCER_IDS + last.id, epoch: last.epoch }
 }
 
 const buildFailedResult = (row: RawProduceBatch, error: string, message: string): RawProduceResult => ({

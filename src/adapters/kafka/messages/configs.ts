@@ -5,6 +5,7 @@ import {
   bool,
   fixed,
   i8,
+  i16,
   listRequest,
   readWith,
   skipped,
@@ -18,18 +19,22 @@ import {
 import { defineMessage, type ResponseOf, STATUS_FIELDS } from '../protocol/message.ts'
 import type { WireReader } from '../protocol/wire.ts'
 
-const RESOURCE_TYPE_CODES = { topic: 2, broker: 4 } as const
+const RESOURCE_TYPE_CODES = { topic: 2, broker: 4, 'client-metrics': 16, group: 32 } as const
 export type ConfigResourceType = keyof typeof RESOURCE_TYPE_CODES
 
 const DYNAMIC_TOPIC_CONFIG = 1
 const DYNAMIC_BROKER_CONFIG = 2
 const DYNAMIC_DEFAULT_BROKER_CONFIG = 3
+const DYNAMIC_CLIENT_METRICS_CONFIG = 7
+const DYNAMIC_GROUP_CONFIG = 8
 
 /**
  * Sources of the settings that were changed on the resource itself at run time. An empty name stands for all brokers.
  */
 const getOverrideSource = (type: number, name: string): number => {
   if (type === RESOURCE_TYPE_CODES.topic) return DYNAMIC_TOPIC_CONFIG
+  if (type === RESOURCE_TYPE_CODES['client-metrics']) return DYNAMIC_CLIENT_METRICS_CONFIG
+  if (type === RESOURCE_TYPE_CODES.group) return DYNAMIC_GROUP_CONFIG
   return name === '' ? DYNAMIC_DEFAULT_BROKER_CONFIG : DYNAMIC_BROKER_CONFIG
 }
 
@@ -93,10 +98,28 @@ const defineDescribeConfigs = <T>(readSettings: (reader: WireReader, type: numbe
 export const DescribeConfigs = defineDescribeConfigs((reader) => ({ values: readConfigEntries(reader, () => true) }))
 export type EffectiveConfigsResult = ResponseOf<typeof DescribeConfigs>[number]
 
-/** Only values that were set on the topic or the broker itself at run time. Brokers answer with every key. */
+/** Only values that were set on the resource itself at run time. Brokers answer with every key. */
 export const DescribeConfigOverrides = defineDescribeConfigs((reader, type, name) => {
   const overrideSource = getOverrideSource(type, name)
   return { own: readConfigEntries(reader, (source) => source === overrideSource) }
+})
+
+/** Kafka 3.7 to 4.0 list only subscriptions to client metrics. */
+export const ListClientMetricsResources = defineMessage({
+  name: 'ListClientMetricsResources',
+  key: 74,
+  version: 0,
+  request: struct({}),
+  response: throttled(untagged({ error: i16, resources: structs({ name: str }) })),
+})
+
+/** The resources of one type that have settings (KIP-1142), from Kafka 4.1 on. */
+export const ListConfigResources = defineMessage({
+  name: 'ListConfigResources',
+  key: 74,
+  version: 1,
+  request: listRequest(arrayOf(RESOURCE_FIELDS.type)).from((type: ConfigResourceType) => [type]),
+  response: throttled(untagged({ error: i16, resources: structs({ name: str, type: skipped(i8) }) })),
 })
 
 const OPERATION_SET = 0

@@ -11,6 +11,7 @@ import {
   i8,
   i16,
   i32,
+  i64,
   listRequest,
   skipped,
   str,
@@ -227,4 +228,28 @@ export const DescribeCluster = defineMessage({
       operations: i32,
     }),
   ),
+})
+
+const PRINCIPAL_FIELDS = { type: str, name: str }
+
+/** All tokens that the principal may see (KIP-48). Their secrets are not kept. */
+export const DescribeDelegationToken = defineMessage({
+  name: 'DescribeDelegationToken',
+  key: 41,
+  version: 2,
+  request: struct({ owners: fixed(arrayOf(str), null) }),
+  response: untagged({
+    error: i16,
+    tokens: arrayOf(
+      struct({
+        ...PRINCIPAL_FIELDS,
+        issued: skipped(i64),
+        expires: skipped(i64),
+        validUntil: i64,
+        id: str,
+        hmac: skipped(blob),
+        renewers: skipped(structs(PRINCIPAL_FIELDS)),
+      }).map(({ type, name, id, validUntil }) => ({ id, owner: `${type}:${name}`, validUntil: Number(validUntil) })),
+    ),
+  }),
 })

@@ -86,6 +86,20 @@ it('has what one kdr would have stored, and restores the same', async () => {
   expect(await dumpAllPartitions(other)).toEqual(await dumpAllPartitions(simulation))
 })
 
+it('keeps share groups and the settings that topics inherit', async () => {
+  const offsets = new Map([
+    ['orders-0', { topic: 'orders', partition: 0, offset: 7n, leaderEpoch: -1, metadata: null }],
+  ])
+  simulation.state.groups.set('workers', { state: 'Empty', protocolType: 'share', offsets })
+  const name = await plan(1)
+  await read(name, 1)
+  await sealBackup(OPTIONS, ports, name, signal)
+  expect(await (await openArchive(store, name, null, signal)).metadata(signal)).toMatchObject({
+    shareGroups: [{ group: 'workers', offsets: [{ topic: 'orders', partition: 0, offset: '7' }] }],
+    inheritedSettings: { 'cleanup.policy': 'delete' },
+  })
+})
+
 it('may have more shards than partitions, and parts that stay empty', async () => {
   store = createMemoryStore({ partLimit: 100 })
   ports = { ...ports, store }

@@ -1,5 +1,6 @@
 // Compares the records of an archive with its manifest: kdr must find and name every difference.
 import { describe, expect, it } from 'vitest'
+import { PartitionTally } from '../../../../src/backup/create/segments.ts'
 import type {
   ArchiveManifest,
   ArchiveSegment,
@@ -9,6 +10,7 @@ import type {
 import type { BackupArchive } from '../../../../src/backup/read/read-archive.ts'
 import { flattenFindings } from '../../../../src/backup/verify/results.ts'
 import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c, walkBatches } from '../../../../src/model/batches/batch.ts'
 import { type DecodedRecord, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { makeEmptyManifest, NO_ABORT, SAMPLE_METADATA } from '../../../helpers/sample-archive.ts'
 
@@ -114,6 +116,30 @@ const groups = (offset: string, archivedIndex: number | null, partition = 0): Ba
 
 it('finds no problem in a good archive', async () => {
   expect(await verifyArchiveRecords(archive(), () => {}, NO_ABORT)).toEqual({ found: [], partitions: 1, records: 8 })
+})
+
+describe('the delete horizon of a batch', () => {
+  /** 5 ms after the first record. */
+  const setHorizon = (bytes: Buffer): Buffer => {
+    const [first] = walkBatches(bytes)
+    const batch = bytes.subarray(0, first?.bytes.length)
+    batch.writeInt16BE(BATCH_ATTRIBUTE.deleteHorizon, BATCH_FIELD_OFFSET.attributes)
+    batch.writeBigInt64BE(BigInt(TIME + 5), BATCH_FIELD_OFFSET.firstTimestamp)
+    // Length, attributes, then the timestamp delta of the first record: -5 as a zigzag varint.
+    batch.writeUInt8(9, BATCH_FIELD_OFFSET.records + 2)
+    batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
+    return bytes
+  }
+
+  it('is not the time of its first record', () => {
+    const tally = new PartitionTally()
+    for (const batch of walkBatches(setHorizon(batchesOf([record(0)])))) tally.add(batch)
+    expect(tally.totals).toMatchObject({ minTimestamp: TIME, maxTimestamp: TIME })
+  })
+
+  it.each([TIME, TIME + 5])('is no damage, whichever kdr wrote the manifest: %i', async (minTimestamp) => {
+    expect(await said(archive({ bytes: setHorizon, segment: { minTimestamp }, partition: { minTimestamp } }))).toBe('')
+  })
 })
 
 describe('finds', () => {

@@ -12,6 +12,7 @@ it('the preview reads each missing group only a few times', () => {
     notRestored: [],
     behind: [],
     unset: [],
+    shareGroups: [],
   }
   let reads = 0
   const groups = new Proxy(names.slice(100), {

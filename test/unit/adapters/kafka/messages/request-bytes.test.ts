@@ -25,6 +25,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
     moves: [...withFields({ replicas: [4, 5] }), { topic: 'c', partition: 0, replicas: null }],
     timeout: 9,
   },
+  AlterShareGroupOffsets: { group: 'g', offsets: withFields({ offset: 5n }) },
   AlterUserScramCredentials: [
     { user: 'u', mechanism: 'SCRAM-SHA-512', iterations: 4096, salt: Buffer.from('s'), salted: Buffer.from('pw') },
   ],
@@ -40,6 +41,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   DescribeGroupsWithPermissions: ['g', 'h'],
   DescribeLogDirs: 'none',
   DescribeProducers: partitions,
+  DescribeShareGroupOffsets: ['g', 'h'],
   DescribeTopicPartitions: { topics: ['a'], cursor: { topic: 'a', partition: 4 } },
   DescribeTransactions: ['x'],
   ElectLeaders: { kind: 'preferred', partitions, timeout: 9 },
@@ -48,6 +50,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   FetchSnapshot: { leaderEpoch: 4, id: { endOffset: 5n, epoch: 6 }, position: 7n, maxBytes: 8 },
   FindCoordinator: 'g',
   IncrementalAlterConfigs: [{ type: 'broker', name: '1', changes: { k: 'v', d: null } }],
+  ListConfigResources: 'group',
   ListOffsets: {
     replica: -2,
     isolation: 1,

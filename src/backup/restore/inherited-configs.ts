@@ -1,0 +1,91 @@
+// Settings that a topic inherited from its brokers. Where the brokers of the target have another value, kdr sets the old
+// one on the topic: otherwise a compacted topic would begin to expire, or large records would be refused. Pure.
+import { groupBy } from '../../collections.ts'
+import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
+import { plural } from '../../units.ts'
+import type { TopicToRestore } from '../topic-selection.ts'
+import type { TopicRestorePlan } from './plan.ts'
+import { type BrokerConfigDefaults, getDefaultRetentionMs, hasTieredStorage } from './topic-configs.ts'
+
+type InheritedKey = keyof typeof INHERITED_TOPIC_CONFIGS
+
+interface InheritanceFacts {
+  /** The values in effect on the old brokers. */
+  readonly inherited: Readonly<Record<string, string>>
+  /** The settings of the target's brokers. For one that kdr cannot read, Kafka's own default counts. */
+  readonly defaults: BrokerConfigDefaults
+  /** The most replicas that this topic gets in the target. */
+  readonly countReplicas: (topic: TopicToRestore) => number
+}
+
+const getTargetValue = (defaults: BrokerConfigDefaults, key: InheritedKey): string => {
+  if (key === 'retention.ms') return String(getDefaultRetentionMs(defaults))
+  const { brokerKey, fallback } = INHERITED_TOPIC_CONFIGS[key]
+  return defaults?.get(brokerKey) ?? fallback
+}
+
+/** `delete, compact` is `compact,delete`, and every negative retention means forever. */
+const normalize = (key: InheritedKey, value: string): string => {
+  if (key.startsWith('retention.') && Number(value) < 0) return '-1'
+  return value.replaceAll(' ', '').split(',').sort().join(',')
+}
+
+/** Whether the old value has an effect on this topic. kdr never makes a topic less safe than the target would. */
+const isNeeded = (
+  key: InheritedKey,
+  value: string,
+  effective: Readonly<Record<string, string | null>>,
+  defaults: BrokerConfigDefaults,
+): boolean => {
+  const policy = effective['cleanup.policy'] ?? 'delete'
+  if (key.startsWith('retention.')) return policy.includes('delete')
+  if (key.includes('compaction') || key === 'delete.retention.ms') return policy.includes('compact')
+  if (key.startsWith('local.')) return effective['remote.storage.enable'] === 'true' && hasTieredStorage(defaults)
+  if (key === 'min.insync.replicas') return Number(value) > Number(getTargetValue(defaults, key))
+  return key !== 'unclean.leader.election.enable' || value === 'false'
+}
+
+const listConfigsToSet = (
+  topic: TopicToRestore,
+  { inherited, defaults, countReplicas }: InheritanceFacts,
+): readonly (readonly [InheritedKey, string])[] => {
+  const own = topic.source.configs
+  if (own === null) return []
+  const effective = { ...inherited, ...own }
+  return (Object.keys(INHERITED_TOPIC_CONFIGS) as InheritedKey[]).flatMap((key) => {
+    const old = inherited[key]
+    if (old === undefined || key in own) return []
+    const value = key === 'min.insync.replicas' ? String(Math.min(Number(old), countReplicas(topic))) : old
+    const differs = normalize(key, value) !== normalize(key, getTargetValue(defaults, key))
+    return differs && isNeeded(key, value, effective, defaults) ? [[key, value] as const] : []
+  })
+}
+
+const MAX_NAMED_TOPICS = 3
+
+/** The topics with these settings among their own, and the notes about those that a plan then has. */
+export const applyInheritedConfigs = (topics: readonly TopicToRestore[], facts: InheritanceFacts) => {
+  const added = new Map(topics.map((topic) => [topic.name, listConfigsToSet(topic, facts)]))
+  const withConfigs = ({ name, source }: TopicToRestore): TopicToRestore => {
+    const more = added.get(name) ?? []
+    if (more.length === 0) return { name, source }
+    return { name, source: { ...source, configs: { ...Object.fromEntries(more), ...source.configs } } }
+  }
+  const describe = (plans: readonly TopicRestorePlan[]): readonly string[] => {
+    const rows = plans.flatMap(({ target, final }) =>
+      (added.get(target) ?? []).flatMap(([key, value]) => (final[key] === value ? [{ target, key, value }] : [])),
+    )
+    return Array.from(
+      groupBy(
+        rows,
+        ({ key, value }) => `${key}=${value}, where these brokers have ${getTargetValue(facts.defaults, key)}`,
+      ),
+      ([setting, same]) => {
+        const names =
+          same.length > MAX_NAMED_TOPICS ? plural(same.length, 'topic') : same.map(({ target }) => target).join(', ')
+        return `kdr sets on ${names} what came from the old brokers: ${setting}`
+      },
+    )
+  }
+  return { topics: topics.map(withConfigs), describe }
+}

@@ -1,0 +1,159 @@
+// What Kafka keeps for its clients beside offsets: the settings of groups (KIP-848), subscriptions to client metrics
+// (KIP-714), and delegation tokens. kdr sets the settings that the cluster lacks, and names what it cannot bring back.
+// Surveys do not have them: Kafka 4.0 shows the settings of a missing group only to a request that names it.
+import { type BackupMetadata, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import { act, type Step } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { unknown, valueOr } from '../../model/known.ts'
+import type { ClientSettings } from '../../ports/kafka-backup.ts'
+import { poll } from '../../ports/retry.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { formatAlterConfigCommand } from '../partitions/tool-commands.ts'
+import { indexTopicPlans, type RestoreContext, readChosenMetadata, restoresMetadata } from './context.ts'
+
+const READ_TIMEOUT_MS = minutes(1)
+/** Brokers learn of a change a moment after the controller has accepted it. */
+const READ_BACK = { every: 250, timeout: seconds(30) }
+
+const isWholeRestore = ({ options }: RestoreContext): boolean =>
+  options.topics.length === 0 && options.topicPrefix === null
+
+/** A restore of selected topics takes only the settings of their groups. One under new names takes none. */
+const selectClientSettings = (restore: RestoreContext, metadata: BackupMetadata): readonly ClientSettings[] => {
+  const all = restoresMetadata(restore) ? (metadata.clientSettings ?? []) : []
+  if (isWholeRestore(restore) || all.length === 0) return all
+  if (restore.options.topicPrefix !== null) return []
+  const topics = indexTopicPlans(restore.plan.value())
+  const readers = listGroupsWithOffsets(metadata).filter(({ offsets }) =>
+    offsets.some(({ topic }) => topics.has(topic)),
+  )
+  const names = new Set(readers.map(({ group }) => group))
+  return all.filter(({ type, name }) => type === 'group' && names.has(name))
+}
+
+const describeResource = ({ type, name }: ClientSettings): string =>
+  `${type === 'group' ? 'group' : 'client metrics'} ${name}`
+
+const describeValues = ({ configs }: ClientSettings): string =>
+  Object.entries(configs)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(', ')
+
+/** Of the wanted settings, those that the cluster lacks or does not show, and those that have another value there. */
+const compareClientSettings = async (
+  { backup, clock }: Pick<ReadWorld, 'backup' | 'clock'>,
+  wanted: readonly ClientSettings[],
+) => {
+  const groups = wanted.filter(({ type }) => type === 'group').map(({ name }) => name)
+  const read = await backup
+    .clientSettings(groups, clock.deadline(READ_TIMEOUT_MS))
+    .catch((error: unknown) => unknown(errorMessage(error), 'DescribeConfigs'))
+  const existing = new Map(valueOr(read, []).map((each) => [describeResource(each), each.configs]))
+  const select = (holds: (found: string | undefined, value: string) => boolean) =>
+    wanted.flatMap((each) => {
+      const found = existing.get(describeResource(each)) ?? {}
+      const entries = Object.entries(each.configs).filter(([key, value]) => holds(found[key], value))
+      return entries.length === 0 ? [] : [{ ...each, configs: Object.fromEntries(entries) }]
+    })
+  return {
+    unreadable: read.known ? null : read.why,
+    missing: select((found) => found === undefined),
+    changed: select((found, value) => found !== undefined && found !== value),
+  }
+}
+
+/** Returns why Kafka has refused some. It refuses a whole request for one value, so kdr then tries each by itself. */
+const setClientSettings = async (
+  world: WriteWorld,
+  settings: ClientSettings,
+  signal: AbortSignal,
+): Promise<readonly { readonly settings: ClientSettings; readonly refusal: string | null }[]> => {
+  const refusal = await world.change.restore
+    .alterClientSettings(settings, signal)
+    .then(() => null, unlessAborted(signal, errorMessage))
+  const entries = Object.entries(settings.configs)
+  if (refusal === null || entries.length === 1) return [{ settings, refusal }]
+  const results = []
+  for (const [key, value] of entries)
+    results.push(...(await setClientSettings(world, { ...settings, configs: { [key]: value } }, signal)))
+  return results
+}
+
+export const restoreClientSettings = (restore: RestoreContext): Step => {
+  let result: string | null = null
+  return act<{ readonly settings: readonly ClientSettings[] }>({
+    id: 'restore-client-settings',
+    title: 'Restore the settings of groups and client metrics',
+    why: 'Since Kafka 4, the cluster decides where a share group begins to read, and when a consumer times out.',
+    effect: 'change',
+    guards: [],
+    budget: { expected: seconds(10), deadline: minutes(15) },
+    resolve: async (world) => {
+      const wanted = selectClientSettings(restore, await readChosenMetadata(restore, world))
+      if (wanted.length === 0) return { nothing: 'there are no such settings to restore' }
+      // A cluster that is not built yet cannot be asked.
+      if (isProjected(await world.survey([]))) return { target: { settings: wanted } }
+      const { missing, unreadable } = await compareClientSettings(world, wanted)
+      if (unreadable !== null) return { nothing: `they could not be read, so kdr changes none: ${unreadable}` }
+      return missing.length === 0 ? { nothing: 'every setting is already there' } : { target: { settings: missing } }
+    },
+    preview: ({ settings }, commands) => ({
+      sentence: `restore the settings of ${joinTruncatedBy(settings, describeResource, 10)}`,
+      changes: ['settings that the cluster already has stay as they are'],
+      commands: settings.slice(0, 5).map((each) => formatAlterConfigCommand(commands, each, each.configs)),
+    }),
+    act: async (world, { settings }, signal) => {
+      const results = []
+      for (const each of settings) results.push(...(await setClientSettings(world, each, signal)))
+      const accepted = results.filter(({ refusal }) => refusal === null).map((each) => each.settings)
+      const { missing } = await poll(world.clock, () => compareClientSettings(world, accepted), {
+        ...READ_BACK,
+        until: (last) => last.missing.length === 0,
+        signal,
+      })
+      const problems = [...results.flatMap(({ refusal }) => refusal ?? []), ...missing.map(describeResource)]
+      const restored = plural(accepted.length - missing.length, 'change')
+      result = problems.length === 0 ? `${restored} made` : `${restored} made; NOT SET: ${joinTruncated(problems)}`
+    },
+    expect: (now) => now,
+    done: () => (result === null ? { state: 'not-started', detail: 'not set' } : { state: 'done', detail: result }),
+  })
+}
+
+const listLostTokens = async (world: ReadWorld, { delegationTokens = [] }: BackupMetadata) => {
+  const valid = delegationTokens.filter(({ validUntil }) => validUntil > world.clock.now())
+  if (valid.length === 0) return []
+  const read = await world.backup.delegationTokens(world.clock.deadline(READ_TIMEOUT_MS))
+  const existing = new Set(valueOr(read, []).map(({ id }) => id))
+  return valid
+    .filter(({ id }) => !existing.has(id))
+    .map(({ id, owner }) => ({
+      what: `delegation token ${id} of ${owner}`,
+      why: 'Kafka cannot import tokens: create a new one for its application',
+    }))
+}
+
+/** For the report. `lost` makes the restore incomplete; `changed` does not. */
+export const listUnrestoredClientSettings = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+): Promise<Record<'lost' | 'changed', readonly NotRestoredItem[]>> => {
+  const metadata = await readChosenMetadata(restore, world)
+  const tokens = restoresMetadata(restore) && isWholeRestore(restore) ? await listLostTokens(world, metadata) : []
+  const wanted = selectClientSettings(restore, metadata)
+  if (wanted.length === 0) return { lost: tokens, changed: [] }
+  const { missing, changed, unreadable } = await compareClientSettings(world, wanted)
+  const toItem = (why: string) => (each: ClientSettings) => ({
+    what: `${describeResource(each)}: ${describeValues(each)}`,
+    why,
+  })
+  const whyMissing = unreadable === null ? 'this cluster did not accept it' : `kdr could not read it: ${unreadable}`
+  return {
+    lost: [...missing.map(toItem(whyMissing)), ...tokens],
+    changed: changed.map(toItem('this cluster has another value, which stays')),
+  }
+}

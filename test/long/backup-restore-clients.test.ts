@@ -56,6 +56,7 @@ const startNode = async (name: string, settings: readonly string[]) => {
     ...internal.flatMap((topic) =>
       ['replication.factor', 'min.isr', 'num.partitions'].map((key) => `${topic}.${key}=1`),
     ),
+    'share.coordinator.state.topic.num.partitions=7',
     ...settings,
   ]
   writeFileSync(file, lines.join('\n'))

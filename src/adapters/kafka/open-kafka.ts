@@ -72,7 +72,12 @@ export const openKafka = (
   const log = new MetadataLogReader(cluster)
   const fetcher = new RawFetcher(cluster, settings)
   const producer = new RawProducer(cluster, settings)
+  const logs: Pick<KafkaReader, 'offsets' | 'fetch'> = {
+    offsets: (request, partitions, signal) => listPartitionOffsets(cluster, request, partitions, signal),
+    fetch: (at, offset, options, signal) => fetchCommittedRecords(cluster, leaders, at, offset, options, signal),
+  }
   return {
+    ...logs,
     ping: (endpoints, signal) => pingBrokers(cluster, endpoints, signal),
     metadata: (signal) => readMetadataView(cluster, signal),
     partialMetadata: (topics, signal) => readPartialMetadata(cluster, topics, signal),
@@ -80,7 +85,6 @@ export const openKafka = (
     quorum: (controllers, signal) => readKraftQuorum(cluster, controllers, signal),
     metadataOffset: (endpoint, signal) => readMetadataOffset(cluster, endpoint, signal),
     controllerMetadata: (controllers, signal) => log.view(controllers, signal),
-    offsets: (request, partitions, signal) => listPartitionOffsets(cluster, request, partitions, signal),
     endOfEpoch: (partitions, signal) => readEpochEndOffsets(cluster, partitions, signal),
     reassigning: (signal) => listActiveReassignments(cluster, settings.requestTimeout, signal),
     configs: (type, names, keys, signal) => readEffectiveConfigs(cluster, type, names, keys, signal),
@@ -89,7 +93,6 @@ export const openKafka = (
     groups: (signal) => listConsumerGroups(cluster, signal),
     servers: (signal) => readAllBrokerFacts(cluster, signal),
     describeGroup: (group, signal) => describeConsumerGroup(cluster, group, signal),
-    fetch: (at, offset, options, signal) => fetchCommittedRecords(cluster, leaders, at, offset, options, signal),
     close: async () => {
       fetcher.close()
       producer.close()
@@ -122,7 +125,7 @@ export const openKafka = (
     sizes: (signal) => readPartitionSizes(cluster, signal),
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
     runningGroups: (signal) => listRunningGroups(cluster, signal),
-    shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, signal),
+    shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, logs, signal),
     clientSettings: (groups, signal) => readClientSettings(cluster, groups, signal),
     delegationTokens: (signal) => listDelegationTokens(cluster, signal),
     groupNames: (signal) => listGroupIds(cluster, signal),

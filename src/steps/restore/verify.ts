@@ -27,8 +27,8 @@ import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
-import { judgeRestoreConsistency } from './consistency.ts'
 import { listUnrestoredClientSettings } from './client-settings.ts'
+import { judgeRestoreConsistency } from './consistency.ts'
 import { type GroupRestorePlan, listUnrestoredShareGroups } from './consumer-groups.ts'
 import {
   checkLoadProgress,

@@ -1,17 +1,26 @@
 // Reads and sets the start offsets of share groups. They commit no offsets, so OffsetFetch shows nothing of them.
-import { inChunks } from '../../../collections.ts'
+import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
-import { SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
-import { type Known, unknown } from '../../../model/known.ts'
+import { computeCoordinatorPartition, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
+import { type Known, listKnownValues, mapKnown, unknown } from '../../../model/known.ts'
+import { formatPartition } from '../../../model/partitions.ts'
+import { mapConcurrently } from '../../../ports/async.ts'
+import type { KafkaReader } from '../../../ports/kafka.ts'
 import type { GroupOffset } from '../../../ports/kafka-backup.ts'
 import { poll } from '../../../ports/retry.ts'
-import { seconds } from '../../../units.ts'
+import { MIB, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import { knownUnlessRefused, settleAll } from '../connection/failures.ts'
 import { ADMIN_RETRIES, findGroupCoordinator } from '../connection/routing.ts'
 import { ListGroups } from '../messages/groups.ts'
-import { AlterShareGroupOffsets, DescribeShareGroupOffsets } from '../messages/share-groups.ts'
+import {
+  AlterShareGroupOffsets,
+  DescribeShareGroupOffsets,
+  parseShareStateRecord,
+  type ShareStateRecord,
+  toSharePartitionKey,
+} from '../messages/share-groups.ts'
 import { COORDINATOR_RETRY_CODES, throwOnKafkaError, UNKNOWN_TOPIC_OR_PARTITION } from '../protocol/error-codes.ts'
 import type { ResponseOf, ResponseStatus } from '../protocol/message.ts'
 
@@ -29,13 +38,21 @@ const findError = (
     ({ error }) => error !== 0 && !ignored.includes(error),
   ) ?? answer
 
-type ShareGroupRow = readonly [group: string, offsets: Known<readonly GroupOffset[]>]
+type ShareStart = GroupOffset & { readonly key: string }
+type ShareGroupRow = readonly [group: string, offsets: Known<readonly ShareStart[]>]
 
 const toShareGroupRow = (answer: ResponseOf<typeof DescribeShareGroupOffsets>[number], by: string): ShareGroupRow => {
-  const offsets = answer.topics.flatMap(({ topic, partitions }) =>
+  const offsets = answer.topics.flatMap(({ topic, id, partitions }) =>
     partitions
       .filter(({ error, offset }) => error === 0 && offset >= 0n)
-      .map(({ partition, offset, leaderEpoch }) => ({ topic, partition, offset, leaderEpoch, metadata: null })),
+      .map(({ partition, offset, leaderEpoch }) => ({
+        topic,
+        partition,
+        offset,
+        leaderEpoch,
+        metadata: null,
+        key: toSharePartitionKey(answer.group, id, partition),
+      })),
   )
   // A topic that was deleted just now has no offsets to lose.
   return [answer.group, knownUnlessRefused(findError(answer, [UNKNOWN_TOPIC_OR_PARTITION]), offsets, by)]
@@ -64,16 +81,83 @@ const readBrokerShareGroups = async (
   return rows
 }
 
+// Kafka stores a start offset together with an acknowledgement, before that acknowledgement has moved it. So the offset
+// that it reports is one write behind, for good if the group is idle. Only `__share_group_state` has the rest.
+
+const SHARE_STATE_TOPIC = '__share_group_state'
+/** kdr reads this many of the last records of a partition. Kafka writes the state of idle groups again every 5 min. */
+const STATE_TAIL_RECORDS = 20_000n
+const STATE_TIMEOUT_MS = seconds(10)
+const PARALLEL_STATE_READS = 8
+
+type StateReader = Pick<KafkaReader, 'offsets' | 'fetch'>
+
+/** The first offset from `start` on that is not done. A record that waits holds back all later ones. */
+export const skipDoneRecords = (start: bigint, records: readonly ShareStateRecord[]): bigint =>
+  records
+    .slice(
+      Math.max(
+        0,
+        records.findLastIndex(({ isSnapshot }) => isSnapshot),
+      ),
+    )
+    .flatMap(({ done }) => done)
+    .sort((a, b) => Number(a.first - b.first))
+    .reduce((next, { first, last }) => (first <= next && next <= last ? last + 1n : next), start)
+
+const readStateTail = async (reader: StateReader, partition: number, signal: AbortSignal) => {
+  const at = { topic: SHARE_STATE_TOPIC, partition }
+  const readOffset = async (kind: 'log-start' | 'high-watermark') => {
+    const [answer] = await reader.offsets({ kind }, [at], signal)
+    if (answer?.offset.known !== true) throw new Error(`the offsets of ${formatPartition(at)} could not be read`)
+    return answer.offset.value
+  }
+  const [start, end] = await Promise.all([readOffset('log-start'), readOffset('high-watermark')])
+  const states: ShareStateRecord[] = []
+  for (let from = end - start > STATE_TAIL_RECORDS ? end - STATE_TAIL_RECORDS : start; from < end; ) {
+    const { records, next } = await reader.fetch(at, from, { maxBytes: MIB, maxWait: 100 }, signal)
+    if (next <= from) throw new Error(`${formatPartition(at)} ends before ${end}`)
+    for (const record of records) states.push(parseShareStateRecord(record))
+    from = next
+  }
+  return states
+}
+
+/** Where kdr cannot read the state, the reported offset stays: the group gets some records twice, and skips none. */
+const advanceStarts = async (
+  cluster: ClusterClient,
+  reader: StateReader,
+  starts: readonly ShareStart[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, bigint>> => {
+  const advanced = new Map<string, bigint>()
+  if (starts.length === 0) return advanced
+  const { answer } = await cluster.metadata([SHARE_STATE_TOPIC], signal)
+  const count = answer.topics.find(({ name }) => name === SHARE_STATE_TOPIC)?.count ?? 0
+  if (count === 0) return advanced
+  const byPartition = groupBy(starts, ({ key }) => computeCoordinatorPartition(key, count))
+  await mapConcurrently([...byPartition], PARALLEL_STATE_READS, async ([partition, own]) => {
+    const tail = readStateTail(reader, partition, systemClock.deadline(STATE_TIMEOUT_MS, signal))
+    const byKey = groupBy(await tail.catch(unlessAborted(signal, () => [])), ({ key }) => key)
+    for (const { key, offset } of own) advanced.set(key, skipDoneRecords(offset, byKey.get(key) ?? []))
+  })
+  return advanced
+}
+
 /** The share groups of all brokers that answer. */
 export const readShareGroupOffsets = async (
   cluster: ClusterClient,
+  reader: StateReader,
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, Known<readonly GroupOffset[]>>> => {
   const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const requests = endpoints.map((endpoint) => readBrokerShareGroups(cluster, endpoint, signal))
   const { values } = await settleAll(requests, signal)
   // Several brokers list a group while it moves. The answer of its coordinator comes last, and counts.
-  return new Map(values.flat().sort(([, a], [, b]) => Number(a.known) - Number(b.known)))
+  const groups = new Map(values.flat().sort(([, a], [, b]) => Number(a.known) - Number(b.known)))
+  const advanced = await advanceStarts(cluster, reader, listKnownValues([...groups.values()]).flat(), signal)
+  const advance = ({ key, ...row }: ShareStart): GroupOffset => ({ ...row, offset: advanced.get(key) ?? row.offset })
+  return new Map(Array.from(groups, ([group, read]) => [group, mapKnown(read, (starts) => starts.map(advance))]))
 }
 
 /** The first use creates `__share_group_state`, and a coordinator may not know a new topic yet. */

@@ -1,7 +1,11 @@
 // The start offsets of share groups (KIP-932), from Kafka 4.1 on. Every record before a start offset is done.
+// Also the records of `__share_group_state`.
+import type { RecordInput } from '../../../ports/kafka.ts'
 import {
   arrayOf,
   fixed,
+  i8,
+  i16,
   i32,
   i64,
   listRequest,
@@ -15,8 +19,9 @@ import {
   uuid,
 } from '../protocol/layout.ts'
 import { defineMessage, STATUS_FIELDS } from '../protocol/message.ts'
+import { WireReader } from '../protocol/wire.ts'
 
-const TOPIC_FIELDS = { topic: str, id: skipped(uuid) }
+const TOPIC_FIELDS = { topic: str, id: uuid }
 
 /** All partitions of each group. The offset is -1 where the group has not begun to read. */
 export const DescribeShareGroupOffsets = defineMessage({
@@ -51,3 +56,46 @@ export const AlterShareGroupOffsets = defineMessage({
     }),
   ),
 })
+
+const SNAPSHOT_RECORD = 0
+const UPDATE_RECORD = 1
+/** Acknowledged, and archived: rejected, or delivered too often. */
+const DONE_STATES: readonly number[] = [2, 4]
+
+const STATE_BATCHES = structs({ first: i64, last: i64, state: i8, deliveries: skipped(i16) })
+const SNAPSHOT_VALUE = untagged({
+  snapshotEpoch: i32,
+  stateEpoch: i32,
+  leaderEpoch: i32,
+  startOffset: i64,
+  created: i64,
+  written: i64,
+  batches: STATE_BATCHES,
+})
+const UPDATE_VALUE = untagged({ snapshotEpoch: i32, leaderEpoch: i32, startOffset: i64, batches: STATE_BATCHES })
+
+/** As Kafka's SharePartitionKey: its hash chooses the partition of `__share_group_state`. */
+export const toSharePartitionKey = (group: string, topicId: string | null, partition: number): string =>
+  `${group}:${topicId}:${partition}`
+
+export interface ShareStateRecord {
+  readonly key: string
+  /** It replaces the earlier records of its key. */
+  readonly isSnapshot: boolean
+  /** Offsets that the group never gets again. */
+  readonly done: readonly { readonly first: bigint; readonly last: bigint }[]
+}
+
+/** Throws for a record that kdr does not understand. */
+export const parseShareStateRecord = (record: RecordInput): ShareStateRecord => {
+  const keyReader = new WireReader(record.key ?? Buffer.alloc(0))
+  const type = keyReader.i16()
+  const key = toSharePartitionKey(keyReader.oldString(), keyReader.uuid(), keyReader.i32())
+  if (record.value === null) return { key, isSnapshot: true, done: [] }
+  const reader = new WireReader(record.value)
+  const version = reader.i16()
+  if (version !== 0 || (type !== SNAPSHOT_RECORD && type !== UPDATE_RECORD))
+    throw new RangeError(`a share state of type ${type}, version ${version}`)
+  const { batches } = (type === SNAPSHOT_RECORD ? SNAPSHOT_VALUE : UPDATE_VALUE).read(reader)
+  return { key, isSnapshot: type === SNAPSHOT_RECORD, done: batches.filter(({ state }) => DONE_STATES.includes(state)) }
+}

@@ -1,0 +1,18 @@
+// The start offset that Kafka reports for a share group is one write behind: its state says what is done since.
+import { expect, it } from 'vitest'
+import { skipDoneRecords } from '../../../../../src/adapters/kafka/admin/share-groups.ts'
+
+const write = (isSnapshot: boolean, ...ranges: readonly (readonly [number, number])[]) => ({
+  key: 'workers',
+  isSnapshot,
+  done: ranges.map(([first, last]) => ({ first: BigInt(first), last: BigInt(last) })),
+})
+
+it.each([
+  ['skips what is done, in any order', [write(true), write(false, [20, 29]), write(false, [5, 19])], 30n],
+  ['stops at a record that waits', [write(false, [10, 12], [14, 99])], 13n],
+  ['forgets what was done before a reset', [write(false, [10, 99]), write(true)], 10n],
+  ['stays without a state', [], 10n],
+])('%s', (_, records, next) => {
+  expect(skipDoneRecords(10n, records)).toBe(next)
+})

@@ -40,6 +40,8 @@ export const copyIntoShared = (memory: Buffer, at: number, bytes: Uint8Array): v
   if (bytes.length > 0) memory.fill(bytes, at, at + bytes.length)
 }
 
+const allocateShared = (bytes: number): Buffer => Buffer.from(new SharedArrayBuffer(bytes))
+
 /** The unit of memory in WebAssembly. Node has WebAssembly, but Node's types do not. */
 const WASM_PAGE_BYTES = 64 * KIB
 const { WebAssembly } = globalThis as unknown as {
@@ -61,7 +63,7 @@ export const allocatePageAligned = (bytes: number): Buffer => {
   try {
     return Buffer.from(new WebAssembly.Memory({ initial: units, maximum: units, shared: true }).buffer, 0, bytes)
   } catch {
-    return Buffer.from(new SharedArrayBuffer(bytes))
+    return allocateShared(bytes)
   }
 }
 
@@ -71,10 +73,12 @@ const SLAB_STEP_BYTES = MIB
 export class SlabPool {
   readonly #free = new Map<number, Buffer[]>()
   readonly #maxIdleBytes: number
+  readonly #allocate: (bytes: number) => Buffer
   #idleBytes = 0
 
   /** `maxIdleBytes`: how much to keep for reuse. Memory beyond that is dropped when it is released. */
-  constructor(maxIdleBytes: number) {
+  constructor(maxIdleBytes: number, allocate = allocateShared) {
+    this.#allocate = allocate
     this.#maxIdleBytes = maxIdleBytes
   }
 
@@ -83,7 +87,7 @@ export class SlabPool {
     const size = Math.max(1, Math.ceil(bytes / SLAB_STEP_BYTES)) * SLAB_STEP_BYTES
     const memory = this.#free.get(size)?.pop()
     if (memory !== undefined) this.#idleBytes -= size
-    return this.#lend(memory ?? Buffer.from(new SharedArrayBuffer(size)), size)
+    return this.#lend(memory ?? this.#allocate(size), size)
   }
 
   #lend(bytes: Buffer, size: number): Slab {

@@ -42,7 +42,7 @@ const SMALL_BATCH_BYTES = 64 * KIB
 const MERGED_BATCH_BYTES = 512 * KIB
 
 /** The memory for merged batches, shared by all partitions. */
-const mergeBuffers = new SlabPool(64 * MIB)
+const mergeBuffers = new SlabPool(64 * MIB, Buffer.allocUnsafeSlow)
 
 const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
   (key?.length ?? 0) +

@@ -1,5 +1,6 @@
 // Prepares batches for a restore: patches a stored batch for Produce, merges small batches, and builds filler batches.
 import type { KdrError } from '../../errors.ts'
+import { copyIntoShared } from '../memory.ts'
 import {
   BATCH_ATTRIBUTE,
   BATCH_FIELD_OFFSET,
@@ -83,7 +84,10 @@ const recordLengthError = (baseOffset: bigint): KdrError =>
   corruptBatchError('the length of a record does not match its content', baseOffset)
 const recordOrderError = (baseOffset: bigint): KdrError => corruptBatchError('the records are not in order', baseOffset)
 
-/** Writes one batch into `memory` from mergeable ones, as many as fit. It keeps nothing outside that memory. */
+/**
+ * Writes one batch into `memory` from mergeable ones, as many as fit. It keeps nothing outside that memory. With shared
+ * memory it is several times slower.
+ */
 export class BatchMerger {
   readonly #memory: Buffer
   #writeAt: number = BATCH_FIELD_OFFSET.records
@@ -111,9 +115,13 @@ export class BatchMerger {
     if (this.#count === 0) this.#firstTimestamp = batch.firstTimestamp
     const shift = batch.firstTimestamp - this.#firstTimestamp
     const before = { at: this.#writeAt, count: this.#count }
+    // One copy of all records, with room before it for their growth. Moving each record within the memory then takes a
+    // fraction of the time of a copy from other memory.
+    const staged = this.#writeAt + count * MAX_RECORD_GROWTH_BYTES
+    copyIntoShared(this.#memory, staged, records)
     let from = 0
     for (let taken = 0; taken < count; taken += 1) {
-      from = this.#copyRecord(batch, records, taken, from, shift)
+      from = this.#copyRecord(batch, records, taken, from, shift, staged)
       if (from === DELTA_OVERFLOW) {
         this.#writeAt = before.at
         this.#count = before.count
@@ -141,9 +149,16 @@ export class BatchMerger {
 
   /**
    * Copies the record at `from`: length, attributes, timestamp delta, offset delta, then the unchanged rest. Returns
-   * the position of the next record.
+   * the position of the next record. The memory has a copy of `bytes` at `staged`.
    */
-  #copyRecord({ baseOffset }: BatchView, bytes: Buffer, index: number, from: number, shift: number): number {
+  #copyRecord(
+    { baseOffset }: BatchView,
+    bytes: Buffer,
+    index: number,
+    from: number,
+    shift: number,
+    staged: number,
+  ): number {
     const length = this.#readVarint(bytes, from)
     if (Number.isNaN(length)) throw recordLengthError(baseOffset)
     const body = this.#readAt
@@ -160,7 +175,7 @@ export class BatchMerger {
     this.#writeAt += 1
     this.#writeVarint(timestampDelta)
     this.#writeVarint(this.#count)
-    bytes.copy(this.#memory, this.#writeAt, rest, end)
+    this.#memory.copyWithin(this.#writeAt, staged + rest, staged + end)
     this.#writeAt += end - rest
     this.#count += 1
     return end
@@ -184,6 +199,17 @@ export class BatchMerger {
 
   /** NaN if the value is incomplete, or takes more than 7 bytes: a number holds 49 bits exactly. */
   #readVarint(bytes: Buffer, from: number): number {
+    // Nearly all values have one or two bytes, and need no floating point.
+    const low = bytes[from]
+    if (low === undefined) return Number.NaN
+    const high = low < 0x80 ? 0 : (bytes[from + 1] ?? 0x80)
+    if (high >= 0x80) return this.#readLongVarint(bytes, from)
+    this.#readAt = from + (low < 0x80 ? 1 : 2)
+    const value = (low & 0x7f) | (high << 7)
+    return (value >>> 1) ^ -(value & 1)
+  }
+
+  #readLongVarint(bytes: Buffer, from: number): number {
     let value = 0
     let scale = 1
     for (let at = from; at < from + 7; at += 1) {

@@ -163,7 +163,9 @@ export const waitUntilSettled = async (
   isSettled: () => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const settled = await poll(systemClock, isSettled, { ...ADMIN_RETRIES, until: Boolean, signal })
+  // Brokers know a small change after some 10 ms.
+  const every = (attempt: number): Millis => Math.min(ADMIN_RETRIES.every, 10 * 2 ** attempt)
+  const settled = await poll(systemClock, isSettled, { ...ADMIN_RETRIES, every, until: Boolean, signal })
   if (!settled) throw new KdrError(`${what} within ${ADMIN_RETRIES.timeout / 1000} s`, { code: 'topic-not-settled' })
 }
 

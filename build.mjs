@@ -80,7 +80,7 @@ const FIRST_LINE = `\n//# sourceMappingURL=data:application/json;base64,${btoa('
 
 /**
  * Node looks for a file on every first `import()` of a line, even if another line has loaded it. So each line is also a
- * function in a list: src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
+ * function in a list. On Node 20, src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
  */
 const LATER = /(?<!typeof )\bimport\('[^']+'\)/g
 const listed = (source) => {

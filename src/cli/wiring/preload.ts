@@ -1,23 +1,65 @@
-// Loads all of kdr. An upgrade replaces kdr's files by others with new names, so a run that loaded a part later would
-// end half-way.
+// Takes all of kdr into memory. An upgrade replaces kdr's files by others with new names, so a run that loaded a part
+// later would end half-way.
+import { readdirSync, readFileSync } from 'node:fs'
+import nodeModule from 'node:module'
 import { crc32c } from '../../model/batches/batch.ts'
 import { canCompressWith } from '../../model/batches/compression.ts'
 
+type PartImport = () => Promise<unknown>
 /**
  * Every `import()` of the parts loaded so far. build.mjs fills the list; the source has none, and only tests run that.
  */
-type BundleGlobals = { readonly kdrParts?: readonly (() => Promise<unknown>)[] }
+type BundleGlobals = { readonly kdrParts?: readonly PartImport[] }
 /** The codecs whose packages have binaries: snappy and lz4. */
 const NATIVE_CODEC_IDS = [2, 3]
 
-export const preloadAllModules = async (): Promise<void> => {
-  crc32c(new Uint8Array())
-  NATIVE_CODEC_IDS.map(canCompressWith)
-  const parts = (globalThis as BundleGlobals).kdrParts ?? []
-  // A loaded part adds its own. One that cannot be loaded fails where it is needed.
+type ModuleHook = (
+  name: string,
+  context: { readonly parentURL?: string },
+  next: (name: string, context: object) => object,
+) => object
+type RegisterHooks = (hooks: { readonly resolve: ModuleHook; readonly load: ModuleHook }) => void
+
+/** Node has it since 22.15. The types for Node 20 do not. */
+const { registerHooks } = nodeModule as { readonly registerHooks?: RegisterHooks }
+
+/** Reads the parts, and gives Node the text of one whose file is gone. Loading them all takes half a second. */
+const keepPartTexts = (register: RegisterHooks): void => {
+  const folder = new URL('../parts/', import.meta.url)
+  const urls = readdirSync(folder).flatMap((name) => (name.endsWith('.js') ? [new URL(name, folder)] : []))
+  const texts = new Map(urls.map((url) => [url.href, readFileSync(url)]))
+  const orKept =
+    (answer: (url: string, source: Buffer) => object): ModuleHook =>
+    (name, context, next) => {
+      try {
+        return next(name, context)
+      } catch (error) {
+        const url = URL.parse(name, context.parentURL)?.href ?? name
+        const source = texts.get(url)
+        if (source === undefined) throw error
+        return { ...answer(url, source), format: 'module', shortCircuit: true }
+      }
+    }
+  register({ resolve: orKept((url) => ({ url })), load: orKept((_, source) => ({ source })) })
+}
+
+/** A loaded part adds its own. One that cannot be loaded fails where it is needed. */
+const importAllParts = async (parts: readonly PartImport[]): Promise<void> => {
   for (let loaded = 0; loaded < parts.length; ) {
     const next = parts.slice(loaded)
     loaded = parts.length
     await Promise.allSettled(next.map((load) => load()))
   }
+}
+
+let isPreloaded = false
+
+export const preloadAllModules = async (): Promise<void> => {
+  crc32c(new Uint8Array())
+  NATIVE_CODEC_IDS.map(canCompressWith)
+  const parts = (globalThis as BundleGlobals).kdrParts
+  if (parts === undefined || isPreloaded) return
+  if (registerHooks === undefined) await importAllParts(parts)
+  else keepPartTexts(registerHooks)
+  isPreloaded = true
 }

@@ -39,6 +39,15 @@ describe('merged batches', () => {
     )
   })
 
+  test('keep the content of records that grow by their new deltas', () => {
+    const numbered = (count: number, time: number) =>
+      Array.from({ length: count }, (_, at) => makeStoredRecord(BigInt(at), `${at}`.padEnd(at % 70, '.'), time))
+    const lists = [numbered(9000, 0), numbered(200, 2 ** 31 - 1)]
+    const merge = new BatchMerger(Buffer.alloc(1 << 20))
+    for (const list of lists) expect(merge.add(viewOf(plain(list)))).toBe(true)
+    expect(withoutOffsets(decodeRecords(viewOf(merge.finish())))).toEqual(withoutOffsets(lists.flat()))
+  })
+
   test('take no batch that does not fit any more', () => {
     const one = viewOf(plain([makeStoredRecord(0n, 'x'.repeat(100))]))
     const merge = new BatchMerger(Buffer.alloc(61 + 2 * (one.bytes.length - 61 + 16)))

@@ -215,6 +215,7 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
   const before = indexByName(listBaselinePartitions(survey, now))
   // The newest report of a partition counts. It comes last.
   const reports = new Map(restored.map((row) => [`${row.topicId} ${row.sourceTopicId} ${row.partition}`, row]))
+  const [earlierTopics, topics] = [survey, now].map((each) => new Set(each.topics.map((topic) => topic.name)))
   const shared = { against, hidden: !now.complete, mirrored: mayBeMirror(input) }
   const partitions = [...before.values()].filter(isDataPartition).map((was) => {
     const found = current.get(formatSavedPartition(was)) ?? null
@@ -224,6 +225,8 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
       surveyedAt: now.takenAt,
       was,
       now: found,
+      topicExists: topics?.has(was.topic.name) === true,
+      leftOut: earlierTopics?.has(was.topic.name) === false,
       trace: traces.get(formatSavedPartition(was)) ?? null,
       restored: report,
     })

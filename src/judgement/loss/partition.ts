@@ -77,6 +77,10 @@ interface PartitionHistory {
   readonly was: SavedPartition
   /** null: the partition does not exist. */
   readonly now: SavedPartition | null
+  /** A topic of this name exists now. */
+  readonly topicExists?: boolean
+  /** The baseline does not have the topic at all. */
+  readonly leftOut?: boolean
   /** This principal may not see all topics, so a topic that is not visible may exist. */
   readonly hidden: boolean
   /** The baseline is of another cluster, which this one may mirror. */
@@ -162,11 +166,9 @@ const assessMissing = (history: PartitionHistory): PartitionLossFinding => {
   if (history.hidden)
     return buildUnknownFinding('not-comparable', 'the topic is not visible, and kdr may not describe all topics')
   const lost = countFrom(history.was, 0n)
-  return buildFinding(
-    'missing',
-    `the topic does not exist; it had ${formatLostCount(history, lost)}`,
-    describeLoss(history, lost),
-  )
+  const what =
+    history.topicExists === true ? 'the topic was recreated without this partition' : 'the topic does not exist'
+  return buildFinding('missing', `${what}; it had ${formatLostCount(history, lost)}`, describeLoss(history, lost))
 }
 
 const assessRestored = (
@@ -288,6 +290,7 @@ const assessMirrored = ({ was, now, against }: PartitionHistory): PartitionLossF
 
 const classifyLoss = (history: PartitionHistory): PartitionLossFinding => {
   const { was, now, against, restored } = history
+  if (history.leftOut === true) return buildUnknownFinding('not-comparable', `${against.name} does not have this topic`)
   if (was.highWatermark === null)
     return buildUnknownFinding(
       'not-comparable',

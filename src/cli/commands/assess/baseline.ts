@@ -16,6 +16,7 @@ import {
   readSavedSurvey,
 } from '../../../backup/saved-surveys.ts'
 import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../backup/survey-history.ts'
+import { isPlainObject } from '../../../collections.ts'
 import { EXIT_CODES, KdrError } from '../../../errors.ts'
 import type { PastRecovery } from '../../../judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
@@ -69,11 +70,18 @@ const toRecordedRecovery = ({ run, path, finished, folded, lines }: RunSummary, 
   }
 }
 
+/** A restore under other names, or of a group's offsets, says nothing about the time at which records were lost. */
+const isUnrelatedToLoss = ({ scenario, options }: NonNullable<RunSummary['started']>): boolean =>
+  scenario === 'offsets' || (isPlainObject(options) && typeof options['topicPrefix'] === 'string')
+
 /** The runs that have changed this cluster, oldest first. `runs` has the newest first. */
 export const listRecordedRecoveries = (runs: readonly RunSummary[], cluster: string): readonly RecordedRecovery[] =>
   [...runs].reverse().flatMap((summary) => {
     const { started, folded } = summary
-    return started?.cluster === cluster && started.platform !== 'store' && folded?.changed === true
+    return started?.cluster === cluster &&
+      started.platform !== 'store' &&
+      folded?.changed === true &&
+      !isUnrelatedToLoss(started)
       ? [toRecordedRecovery(summary, Date.parse(started.at))]
       : []
   })

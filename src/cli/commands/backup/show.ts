@@ -1,18 +1,23 @@
-// kdr backup show NAME: prints the contents of a backup, and which records Kafka would delete right after a restore.
+// kdr backup show NAME: prints the contents of a backup, the offsets of its groups, and which records Kafka would
+// delete right after a restore.
 import {
+  type ArchivedGroupOffset,
   type ArchiveManifest,
   type BackupManifest,
+  type BackupMetadata,
   type BackupStatus,
   getBackupStatus,
+  listGroupsWithOffsets,
   type PartitionBackup,
 } from '../../../backup/format/manifest.ts'
+import { compareByPartition } from '../../../backup/offsets.ts'
 import { describeKnownDamage } from '../../../backup/read/catalog.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
 import { compact, groupBy, sumBy } from '../../../collections.ts'
-import { type ExitName, KdrError } from '../../../errors.ts'
+import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { days, formatBytes, type Instant, plural } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
-import { defineCommand, type Invocation } from '../../invocation.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import {
   formatLabelledValues,
   formatTable,
@@ -30,8 +35,12 @@ import { readChainLinks } from './verify/chain.ts'
 
 export const spec = defineCommand({
   arguments: BACKUP_ARGUMENT,
-  flags: STORE_FLAG,
-  examples: ['kdr backup show latest', 'kdr backup show /var/kafka-backups/full_backup_20261123_031500.tar.gz'],
+  flags: { ...STORE_FLAG, '--group <name>': 'print only the offsets of this group, and all of them' },
+  examples: [
+    'kdr backup show latest',
+    'kdr backup show latest --group billing',
+    'kdr backup show /var/kafka-backups/full_backup_20261123_031500.tar.gz',
+  ],
 })
 
 /** -1 if no row has a timestamp. */
@@ -51,6 +60,10 @@ const sumByTopic = (partitions: readonly PartitionBackup[]) =>
     }),
   )
 
+interface GroupOffsetRow extends Pick<ArchivedGroupOffset, 'topic' | 'partition' | 'offset'> {
+  readonly group: string
+}
+
 interface BackupDetailsView {
   readonly manifest: ArchiveManifest
   readonly backupManifest: BackupManifest
@@ -67,6 +80,8 @@ interface BackupDetailsView {
    * and kdr has no key.
    */
   readonly expires: ReadonlyMap<string, 'all' | 'part'> | null
+  /** null if they are encrypted and kdr has no key. */
+  readonly offsets: readonly GroupOffsetRow[] | null
 }
 
 const EXPIRY_LABELS = { all: 'all at once', part: 'its older part', none: '-' } as const
@@ -80,6 +95,25 @@ const formatEncryption = ({ encryption }: ArchiveManifest): string => {
 /** A chain of kdr protect has a hundred archives. */
 const formatChain = (links: readonly string[]): string =>
   (links.length <= 10 ? links : [links[0], `${links.length - 2} more`, links.at(-1)]).join(' + ')
+
+/** Without --group. */
+const MAX_OFFSET_ROWS = 50
+
+const formatGroupOffsets = ({ offsets, manifest }: BackupDetailsView, limit: number): readonly string[] => {
+  if (offsets === null)
+    return manifest.consumer_groups_count === 0
+      ? []
+      : ['', 'The offsets of the groups are encrypted, and kdr has no key.']
+  if (offsets.length === 0) return []
+  const rows = offsets
+    .slice(0, limit)
+    .map(({ group, topic, partition, offset }) => [group, topic, String(partition), offset])
+  return compact([
+    '',
+    ...formatTable([['GROUP', 'TOPIC', 'PARTITION', 'OFFSET'], ...rows]),
+    offsets.length > limit && `and ${offsets.length - limit} more: --group NAME prints all of one group`,
+  ])
+}
 
 const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly string[] => {
   const { manifest, backupManifest, where, links, status, incomplete, lossy, expires } = view
@@ -141,17 +175,11 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
 const DEFAULT_RETENTION_MS = days(7)
 
 /** Uses only the topics' own settings: a backup does not have the defaults of the brokers. */
-const findExpiringTopics = async (
+const findExpiringTopics = (
   archive: BackupArchive,
+  metadata: BackupMetadata,
   now: Instant,
-  signal: AbortSignal,
-): Promise<BackupDetailsView['expires']> => {
-  const metadata = await archive.metadata(signal).catch((error: unknown) => {
-    // The settings are encrypted and kdr has no key. It can still show everything else.
-    if (error instanceof KdrError && error.exit === 'wrongKey') return null
-    throw error
-  })
-  if (metadata === null) return null
+): BackupDetailsView['expires'] => {
   const configs = new Map(metadata.topics.map((topic) => [topic.name, topic.configs ?? {}]))
   const expires = new Map<string, 'all' | 'part'>()
   for (const { topic, minTimestamp, maxTimestamp, records } of sumByTopic(archive.manifest.partitions)) {
@@ -174,6 +202,7 @@ const toBackupDetailsJson = ({
   incomplete,
   lossy,
   expires,
+  offsets,
 }: BackupDetailsView): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
@@ -200,13 +229,33 @@ const toBackupDetailsJson = ({
   partitions: manifest.partitions.map(({ segments, ...partition }) => ({ ...partition, segments: segments.length })),
   gaps: listBackupGaps(manifest.partitions),
   groups: manifest.consumer_groups,
+  groupOffsets: offsets,
   leftOut: manifest.left_out,
   standsFor: manifest.merged?.stands_for.name ?? null,
   restarts: manifest.restarts ?? [],
 })
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { args, terminal, interruption } = invocation
+/** Throws `no-such-group` if the backup lacks the named one. */
+const listGroupOffsets = (metadata: BackupMetadata, name: string | undefined): readonly GroupOffsetRow[] => {
+  const shown = listGroupsWithOffsets(metadata).filter(({ group }) => group === (name ?? group))
+  if (name !== undefined && shown.length === 0)
+    throw usageError(
+      `this backup has no offsets of group ${name}`,
+      'without --group, kdr lists its groups',
+      'no-such-group',
+    )
+  return shown.flatMap(({ group, offsets }) =>
+    offsets.toSorted(compareByPartition).map(({ topic, partition, offset }) => ({ group, topic, partition, offset })),
+  )
+}
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const {
+    args,
+    terminal,
+    interruption,
+    options: { group },
+  } = invocation
   const [given = ''] = args
   const { signal } = interruption
   const chosen = chooseBackupStore(invocation, given)
@@ -220,6 +269,11 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const { backupManifest } = archive
     const damage = await describeKnownDamage(store, name, signal)
     const status = broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete'
+    const metadata = await archive.metadata(signal).catch((error: unknown) => {
+      // The settings and offsets are encrypted and kdr has no key. It can still show everything else.
+      if (error instanceof KdrError && error.exit === 'wrongKey' && group === undefined) return null
+      throw error
+    })
     const view: BackupDetailsView = {
       manifest: archive.manifest,
       backupManifest,
@@ -228,10 +282,15 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
       status: damage === null ? status : 'corrupt',
       incomplete: compact([...archive.manifest.incomplete, ...broken, damage]),
       lossy: legacy?.lossy ?? null,
-      expires: await findExpiringTopics(archive, Date.now(), signal),
+      expires: metadata && findExpiringTopics(archive, metadata, Date.now()),
+      offsets: metadata && listGroupOffsets(metadata, group),
     }
     if (terminal.format === 'json') terminal.json(toBackupDetailsJson(view))
-    else printLines(terminal, formatBackupDetails(view, terminal.columns))
+    else
+      printLines(terminal, [
+        ...formatBackupDetails(view, terminal.columns),
+        ...formatGroupOffsets(view, group === undefined ? MAX_OFFSET_ROWS : Number.POSITIVE_INFINITY),
+      ])
     return 'ok'
   })
 }

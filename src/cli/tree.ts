@@ -1,12 +1,12 @@
 // The table of commands: syntax, summary and module. kdr loads a module only when commander reaches its command, so
 // `kdr --help` loads none.
 import { Command, Help } from 'commander'
-import { SCENARIOS_BY_RTO } from '../scenarios/index.ts'
+import { ALL_SCENARIOS } from '../scenarios/index.ts'
 import { addFlags, addSubcommands, type CommandDispatcher, type CommandRow } from './command-loader.ts'
 import { createTimeoutParser, type FlagTable, INSTALL_PARTS } from './flags.ts'
 import { OUTPUT_FORMATS } from './terminal.ts'
 
-const SCENARIO_IDS = SCENARIOS_BY_RTO.map(({ id }) => id)
+const SCENARIO_IDS = ALL_SCENARIOS.map(({ id }) => id)
 export const SCENARIO_IDS_TEXT = `${SCENARIO_IDS.slice(0, -1).join(', ')} or ${SCENARIO_IDS.at(-1)}`
 
 const RUNS: readonly CommandRow[] = [
@@ -113,7 +113,7 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/diagnose.ts'),
   ],
   [
-    'recover <scenario>',
+    'recover <scenario> [name]',
     `recover the cluster: ${SCENARIO_IDS_TEXT}; asks before every change`,
     () => import('./commands/recover/recover.ts'),
   ],

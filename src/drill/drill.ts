@@ -79,7 +79,10 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     const before =
       saved?.before ??
       (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
-    const broken = await timed(`break it: ${request.fault}`, () => request.faults.inject(request.fault, {}, signal))
+    const broken = await timed(`break it: ${request.fault}`, () =>
+      request.faults.inject(request.fault, saved?.victim ?? {}, signal),
+    )
+    await saved?.afterFault?.()
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
     const run = await startRunWithPhases((saved ?? prepared)?.deps ?? deps, phases, settled)
@@ -93,7 +96,8 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     const lost = await timed('assess the losses', () =>
       assessLedgerLoss(deps.ports, ledger.topic, before, restored, signal),
     )
-    const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases })
+    const findings = (await saved?.check?.(clock.deadline(seconds(30), signal))) ?? []
+    const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases, findings })
     recordScore(deps, report)
     return report
   } finally {

@@ -1,5 +1,6 @@
 // The ledger of a drill: records with unique ids, written in the background during the fault and the recovery, and read
 // back afterwards. All acknowledged records must exist then. Only this proves that the recovery lost nothing.
+import { partitionByMurmur2 } from '../backup/recover/route-records.ts'
 import { groupBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { unknown } from '../model/known.ts'
@@ -137,6 +138,8 @@ export interface DrillLedger {
   markBackupStart(at?: Instant): void
   /** Stops writing. Resolves when no record is in flight. */
   stop(): Promise<void>
+  /** Writes this many records to partition 0, as a producer does in a recreated topic with one partition. */
+  append(records: number, signal: AbortSignal): Promise<void>
   /** Reads the topic and counts stored records without an acknowledgement as acknowledged. Call it before the fault. */
   settle(signal: AbortSignal): Promise<void>
   /**
@@ -187,10 +190,18 @@ export const openLedger = async (
   const unanswered = new Set<string>()
   let stopped = false
 
+  /** The id is also the key, and the Java client would put it into this partition. */
+  const createId = (partition: number, sent: number): string => {
+    const unique = `${partition}-${sent}-${clock.randomHex(4)}`
+    let suffix = 0
+    while (partitionByMurmur2(Buffer.from(`${unique}-${suffix}`), count) !== partition) suffix += 1
+    return `${unique}-${suffix}`
+  }
+
   // After an error, the record may be stored or not. So the next try has a new id, and no id is written twice.
   const writers = assignments.map(async (_, partition) => {
     for (let sent = 0; !stopped; sent += 1) {
-      const id = `${partition}-${sent}-${clock.randomHex(4)}`
+      const id = createId(partition, sent)
       try {
         await probe.produce(
           { topic, partition },
@@ -217,6 +228,15 @@ export const openLedger = async (
     stop: async () => {
       stopped = true
       await Promise.all(writers)
+    },
+    append: async (records, deadline) => {
+      const ids = Array.from({ length: records }, (_, at) => createId(at % count, acknowledged.size + at))
+      await probe.produce(
+        { topic, partition: 0 },
+        ids.map((id) => ({ key: Buffer.from(id), value: Buffer.from(id) })),
+        deadline,
+      )
+      for (const id of ids) acknowledged.add(id)
     },
     settle: async (deadline) => {
       if (unanswered.size === 0) return

@@ -18,6 +18,7 @@ import {
 } from '../model/schema-registry.ts'
 import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
+import type { FaultVictim } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { RebuildOptions, RecoveryOptions } from '../scenarios/scenario.ts'
 import { exportSchemas } from '../survey/export-schemas.ts'
@@ -225,39 +226,51 @@ export const toRebuildOptions = (
 export interface BackedUpDrill<O> extends PreparedDrill<O> {
   /** The survey right after the last write, as a scheduled `kdr assess --save` would take it. */
   readonly before: SavedSurvey
+  /** The topic and the group that the fault hits. */
+  readonly victim?: FaultVictim
+  /** What clients and schedules do between the fault and the recovery. */
+  afterFault?(): Promise<void>
+  /** What is wrong after the recovery, apart from the ledger. */
+  check?(signal: AbortSignal): Promise<readonly string[]>
 }
 
-/** Throws `backup-incomplete` if a backup lacks records: the drill would prove nothing. */
+/** Returns its name. Throws `backup-incomplete` if it lacks records: the drill would prove nothing. */
+export const createDrillBackup = async (
+  { ports: { clock, kafka, backup }, interrupt, actor: { user, host, pid } }: RunDeps<RecoveryOptions>,
+  { kdrVersion }: Pick<DrillBackups, 'kdrVersion'>,
+  { type, topics, store }: Pick<CreateBackupOptions, 'type' | 'topics'> & { readonly store: BackupStore },
+): Promise<string> => {
+  const options: CreateBackupOptions = {
+    type,
+    topics,
+    ...DRILL_BACKUP_OPTIONS,
+    kdrVersion,
+    holder: `${user}@${host}, process ${pid}`,
+  }
+  const created = await createBackup(
+    options,
+    { backup, kafka, schemas: async () => null, store, clock },
+    () => {},
+    interrupt.signal,
+  )
+  if (created.status === 'complete' && (type === 'auto' || created.type === type)) return created.name
+  const why = created.forcedFull ?? created.incomplete.join('; ')
+  throw new KdrError(`the ${created.type} backup of the drill is not usable: ${why}`, {
+    code: 'backup-incomplete',
+    exit: 'backupIncomplete',
+  })
+}
+
 export const createDrillBackups =
   (deps: RunDeps<RecoveryOptions>, { stores, kdrVersion, application, deployment, remove }: DrillBackups) =>
   async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill<RecoveryOptions>> => {
     const [store, ...copies] = stores
-    const { clock, kafka, backup } = deps.ports
+    const { clock } = deps.ports
     const { signal } = deps.interrupt
-    const { user, host, pid } = deps.actor
     // kdr backs up and restores its own topics only if the options name them.
     const topics = ['*', ledger.topic]
-    const backUp = async (type: CreateBackupOptions['type'], into: BackupStore): Promise<string> => {
-      const options: CreateBackupOptions = {
-        type,
-        topics,
-        ...DRILL_BACKUP_OPTIONS,
-        kdrVersion,
-        holder: `${user}@${host}, process ${pid}`,
-      }
-      const created = await createBackup(
-        options,
-        { backup, kafka, schemas: async () => null, store: into, clock },
-        () => {},
-        signal,
-      )
-      if (created.status === 'complete' && created.type === type) return created.name
-      const why = created.forcedFull ?? created.incomplete.join('; ')
-      throw new KdrError(`the ${type} backup of the drill is not usable: ${why}`, {
-        code: 'backup-incomplete',
-        exit: 'backupIncomplete',
-      })
-    }
+    const backUp = (type: CreateBackupOptions['type'], into: BackupStore) =>
+      createDrillBackup(deps, { kdrVersion }, { type, topics, store: into })
     for (const each of stores) await backUp('full', each)
     await clock.sleep(BACKUP_PAUSE_MS, signal)
     ledger.markBackupStart()

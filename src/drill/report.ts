@@ -63,6 +63,8 @@ interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
   readonly run: RunResult
   readonly score: LedgerScore
   readonly lost: number | null
+  /** Problems that the drill has found apart from its ledger. */
+  readonly findings?: readonly string[]
 }
 
 /**
@@ -108,7 +110,7 @@ const listLossProblems = (
 
 export const buildDrillReport = <Options>(
   { deps, fault, kafka, expects }: DrillSetup<Options>,
-  { healthy, broken, diagnoses: { first, got }, run, score, lost, phases }: DrillResults,
+  { healthy, broken, diagnoses: { first, got }, run, score, lost, phases, findings = [] }: DrillResults,
 ): DrillReport => {
   const expected = expects?.verdict ?? deps.scenario.verdict
   const expectedOutcome = expects?.outcome ?? 'recovered'
@@ -122,6 +124,7 @@ export const buildDrillReport = <Options>(
         `${broken.join(', ')}: ${got.because}`,
     run.outcome !== expectedOutcome && `the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`,
     ...listLossProblems(score, accepted),
+    ...findings,
     records === null && 'no record was acknowledged: the ledger proves nothing',
   ])
   return {

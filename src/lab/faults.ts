@@ -33,7 +33,7 @@ import {
   requireSupportedFault,
   toFaultCandidate,
 } from './fault-targets.ts'
-import { injectLabFault } from './inject-fault.ts'
+import { injectNamedFault } from './inject-fault.ts'
 
 const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
   const running = await readNodeProcess(node)
@@ -135,10 +135,10 @@ const openProcessFaults = (state: ProcessState): FaultInjector => {
   )
   return {
     supported,
-    inject: async (fault, { broker }, signal) => {
+    inject: async (fault, victim, signal) => {
       signal.throwIfAborted()
       requireSupportedFault(fault, 'processes', supported)
-      return (await injectLabFault(createProcessPlatform(state, signal), fault, broker)).map(({ name }) => name)
+      return injectNamedFault(createProcessPlatform(state, signal), fault, victim)
     },
   }
 }

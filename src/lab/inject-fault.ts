@@ -5,9 +5,12 @@ import { alterResourceConfigs } from '../adapters/kafka/admin/configs.ts'
 import { alterReassignments } from '../adapters/kafka/admin/controller.ts'
 import { deleteCanaryTopic } from '../adapters/kafka/admin/topics.ts'
 import { ClusterClient } from '../adapters/kafka/connection/cluster.ts'
+import { openKafka } from '../adapters/kafka/open-kafka.ts'
 import { pollUntilTrue, systemClock } from '../adapters/system/clock.ts'
 import { KdrError } from '../errors.ts'
-import { type Fault, getFaultRecipe, type NodeFaultAction } from '../ports/faults.ts'
+import { isGroupRunning } from '../model/contents.ts'
+import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
+import { type Fault, type FaultVictim, getFaultRecipe, type NodeFaultAction } from '../ports/faults.ts'
 import { type Millis, seconds } from '../units.ts'
 import {
   chooseFaultTargets,
@@ -87,12 +90,14 @@ const injectIsrFault = async <Target>(
 const SCHEMAS_TOPIC_NAME = '_schemas'
 const REASSIGN_TIMEOUT_MS: Millis = seconds(60)
 
+const dialDirectly = (host: string, port: number) => connect({ host, port })
+
 export const withLabCluster = async <T>(
   access: LabKafkaAccess,
   use: (cluster: ClusterClient) => Promise<T>,
   requestTimeout = seconds(15),
 ): Promise<T> => {
-  const { bootstrap, dial = (host: string, port: number) => connect({ host, port }) } = access
+  const { bootstrap, dial = dialDirectly } = access
   const cluster = new ClusterClient(bootstrap, { clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout })
   return use(cluster).finally(() => cluster.close())
 }
@@ -204,7 +209,58 @@ export const injectLabFault = async <Target>(
       if (Number.isFinite(recipe.keptDisks)) await platform.wipeStopped(all.slice(recipe.keptDisks))
       return all
     }
-    case 'sequence':
+    default:
       return injectSequence(platform, fault, broker)
   }
+}
+
+type LabKafka = ReturnType<typeof openKafka>
+
+const resetGroupOffsets = async (kafka: LabKafka, name: string | undefined, signal: AbortSignal): Promise<string> => {
+  const groups = await kafka.groupOffsets(name === undefined ? null : [name], signal)
+  const found = groups.find((group) => group.offsets.length > 0 && !isGroupRunning(group))
+  if (found === undefined)
+    throw nothingToBreakError(
+      `the lab has no stopped group ${name === undefined ? '' : `${name} `}with committed offsets`,
+    )
+  const ends = await kafka.offsets({ kind: 'high-watermark' }, found.offsets, signal)
+  const offsets = found.offsets.map((row, at) => {
+    const end = ends[at]?.offset
+    return { ...row, offset: end?.known === true ? end.value : row.offset, leaderEpoch: -1 }
+  })
+  await kafka.commitOffsets(found.group, offsets, signal)
+  return found.group
+}
+
+const deleteLabTopic = async (
+  kafka: LabKafka,
+  name: string,
+  recreate: boolean,
+  signal: AbortSignal,
+): Promise<string> => {
+  const replicationFactor = (await kafka.topics([name], signal)).topics[0]?.partitions[0]?.replicas.length
+  if (replicationFactor === undefined) throw nothingToBreakError(`the lab has no topic ${name}`)
+  await kafka.deleteTopics([name], signal)
+  const [refused] = recreate
+    ? await kafka.createTopics([{ name, partitions: 1, replicationFactor, configs: {} }], signal)
+    : []
+  if (refused !== undefined) throw new KdrError(`${name} was not created again: ${refused[1]}`, { code: 'not-broken' })
+  return name
+}
+
+/** Returns the names of the nodes, or of the topic or group, that the fault has hit. */
+export const injectNamedFault = async <Target extends { readonly name: string }>(
+  platform: FaultPlatform<Target>,
+  fault: Fault,
+  { broker, topic = LAB_SAMPLE_TOPIC, group }: FaultVictim,
+): Promise<readonly string[]> => {
+  if (getFaultRecipe(fault).hits !== 'data')
+    return (await injectLabFault(platform, fault, broker)).map(({ name }) => name)
+  const { bootstrap, dial = dialDirectly } = await platform.getKafkaAccess()
+  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
+  const hit =
+    fault === 'reset-offsets'
+      ? resetGroupOffsets(kafka, group, platform.signal)
+      : deleteLabTopic(kafka, topic, fault === 'recreate-topic', platform.signal)
+  return [await hit.finally(() => kafka.close())]
 }

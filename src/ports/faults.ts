@@ -21,6 +21,8 @@ export type FaultRecipe =
    * data to the others.
    */
   | { readonly hits: 'quorum'; readonly role: NodeRole; readonly keptDisks: number }
+  /** A topic or a consumer group, and no node. */
+  | { readonly hits: 'data' }
   /** Several steps, with waits between them. */
   | { readonly hits: 'sequence' }
 
@@ -77,6 +79,11 @@ const REGISTRY_TABLE = {
   'lose-schemas': [SEQUENCE, 'the topic with the schemas is deleted'],
   'schemas-leaderless': [SEQUENCE, 'the topic with the schemas has one replica, and its broker is killed'],
 } as const
+const DATA_TABLE = {
+  'delete-topic': [{ hits: 'data' }, 'a topic is deleted'],
+  'recreate-topic': [{ hits: 'data' }, 'a topic is deleted, and a client creates it again with one partition'],
+  'reset-offsets': [{ hits: 'data' }, 'the offsets of a consumer group are reset to the end of its topics'],
+} as const
 /** Only for brokers that can get a separate disk, which is then really full. */
 const DISK_TABLE = {
   'fill-disk': [brokers('fill'), 'the disk of one broker is full, and the broker dies of it'],
@@ -95,6 +102,7 @@ const FAULT_TABLE = {
   ...COMMON_TABLE,
   ...TOTAL_LOSS_TABLE,
   ...REGISTRY_TABLE,
+  ...DATA_TABLE,
   ...DISK_TABLE,
   ...STATEFULSET_TABLE,
   ...CONTAINER_TABLE,
@@ -107,6 +115,7 @@ const listFaultNames = <Name extends Fault>(table: Readonly<Record<Name, unknown
   Object.keys(table) as Name[]
 export const COMMON_FAULTS = listFaultNames(COMMON_TABLE)
 export const REGISTRY_FAULTS = listFaultNames(REGISTRY_TABLE)
+export const DATA_FAULTS = listFaultNames(DATA_TABLE)
 export const DISK_FAULTS = listFaultNames(DISK_TABLE)
 export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
 export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
@@ -121,7 +130,13 @@ export const FAULT_DESCRIPTIONS = Object.fromEntries(
  */
 const FAULTS_IMPOSSIBLE_IN_PODS: readonly Fault[] = ['hang-broker', 'lose-isr', 'isr-apart']
 
-const LAB_FAULTS = [...COMMON_FAULTS, ...listFaultNames(TOTAL_LOSS_TABLE), ...REGISTRY_FAULTS, ...DISK_FAULTS]
+const LAB_FAULTS = [
+  ...COMMON_FAULTS,
+  ...listFaultNames(TOTAL_LOSS_TABLE),
+  ...REGISTRY_FAULTS,
+  ...DATA_FAULTS,
+  ...DISK_FAULTS,
+]
 
 export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulated' | 'hosts'>, readonly Fault[]>> = {
   process: LAB_FAULTS,
@@ -133,11 +148,18 @@ export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulate
 export const impossibleFaultError = (message: string, code: string): KdrError =>
   new KdrError(message, { code, exit: 'usage' })
 
+/** What a fault hits. Without a choice, the lab takes a broker, its sample topic, or its first stopped group. */
+export interface FaultVictim {
+  readonly broker?: number
+  readonly topic?: string
+  readonly group?: string
+}
+
 export interface FaultInjector {
   /** The possible faults of this cluster. Others throw `not-on-this-platform`. */
   readonly supported: readonly Fault[]
-  /** Returns the affected nodes. `broker` is an id; without it the lab chooses one. */
-  inject(fault: Fault, options: { readonly broker?: number }, signal: AbortSignal): Promise<readonly string[]>
+  /** Returns the affected nodes, or the name of the topic or group. */
+  inject(fault: Fault, victim: FaultVictim, signal: AbortSignal): Promise<readonly string[]>
   /** Scales up again what a fault has scaled down and no run has recovered. Omitted: no fault scales here. */
   restore?(signal: AbortSignal): Promise<void>
 }

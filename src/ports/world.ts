@@ -45,8 +45,8 @@ export interface ProgressUpdate {
 }
 
 export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {
-  /** The only request to brokers that depends on what a step has read before. */
-  readonly kafka: Pick<KafkaReader, 'endOfEpoch'>
+  /** The only requests to brokers that depend on what a step has read before. */
+  readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets'>
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
   /** A fresh survey, or only these aspects, with the rest from the last one. */

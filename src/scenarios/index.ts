@@ -1,12 +1,15 @@
-// All scenarios, in the order in which the diagnosis tries them. A new scenario needs a folder and a line here.
+// All scenarios. A new scenario needs a folder and a line here.
 import { completeLossScenario } from './complete-loss/index.ts'
 import { diskFullScenario } from './disk-full/index.ts'
 import { multiBrokerScenario } from './multi-broker/index.ts'
+import { offsetsScenario } from './offsets/index.ts'
 import type { Scenario } from './scenario.ts'
 import { schemaRegistryScenario } from './schema-registry/index.ts'
 import { singleBrokerScenario } from './single-broker/index.ts'
+import { topicScenario } from './topic/index.ts'
 import { zookeeperScenario } from './zookeeper/index.ts'
 
+/** Failures of nodes and services, in the order in which the diagnosis tries them. */
 export const SCENARIOS: readonly Scenario[] = [
   completeLossScenario,
   zookeeperScenario,
@@ -16,7 +19,10 @@ export const SCENARIOS: readonly Scenario[] = [
   schemaRegistryScenario,
 ]
 
-/** The order for help and printed pages: the quickest recovery first. */
+/** The quickest recovery first. */
 export const SCENARIOS_BY_RTO: readonly Scenario[] = [...SCENARIOS].sort(
   (one, other) => one.objectives.rto - other.objectives.rto,
 )
+
+/** In the order of help and printed pages. No diagnosis finds the last two: their cluster is healthy. */
+export const ALL_SCENARIOS: readonly Scenario[] = [...SCENARIOS_BY_RTO, topicScenario, offsetsScenario]

@@ -12,6 +12,7 @@ import type { RebuildQuery } from '../model/rebuild.ts'
 import type { Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { Fault } from '../ports/faults.ts'
 import type { PermissionScope } from '../ports/platform.ts'
+import type { DataRecoveryOptions, RecoveryStoreOpener } from '../steps/data/context.ts'
 import type { ZkSnapshotFiles } from '../steps/quorum/snapshot.ts'
 import type { ScramPasswordLookup } from '../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../steps/registry/assess.ts'
@@ -58,6 +59,8 @@ export interface RecoveryOptions {
   readonly snapshot: ZkSnapshotFiles | null
   /** Only for the complete-loss scenario. */
   readonly rebuild?: RebuildOptions
+  /** Only for the scenarios with a `subject`. */
+  readonly data?: DataRecoveryOptions
   readonly thresholds: HealthThresholds
   /** How long the cluster must stay healthy after the verification. */
   readonly stability: Millis
@@ -74,27 +77,38 @@ interface DrillExpectation {
   readonly loses?: true
   /**
    * What the drill prepares before the fault: schemas to lose and their manifest, or backups, after which the drill
-   * continues to write.
+   * continues to write, or backups of its ledger and of a group that reads it.
    */
-  readonly prepares?: 'schemas' | 'backups'
+  readonly prepares?: 'schemas' | 'backups' | 'topic' | 'offsets'
   /** On this platform, what the fault kills is restarted before a recovery could begin. */
   readonly undoneOn?: PlatformKind
 }
 
 /** Flags of `kdr recover` that only some scenarios have, in camel case. */
-export type ScenarioFlag = 'broker' | 'gone' | 'schemas' | 'snapshot' | 'backup' | 'toTime' | 'deployment'
+export type ScenarioFlag =
+  | 'broker'
+  | 'gone'
+  | 'schemas'
+  | 'snapshot'
+  | 'backup'
+  | 'toTime'
+  | 'deployment'
+  | 'group'
+  | 'store'
 
 /** What the steps read apart from the cluster. */
 export interface ScenarioSources {
   /** Opened when a step reads them. */
   readonly archives: ArchiveSource
   readonly passwordOf: ScramPasswordLookup
+  readonly openStore: RecoveryStoreOpener
 }
 
 /** For pages without a chosen backup: steps that would read one have no preview. */
 export const NO_ARCHIVES: ArchiveSource = { open: () => Promise.reject(new UndecidedError('the choice of a backup')) }
 export const NO_SCENARIO_SOURCES: ScenarioSources = {
   archives: NO_ARCHIVES,
+  openStore: () => Promise.reject(new UndecidedError('the choice of a store')),
   passwordOf: () => unknown('no password is configured', 'configuration'),
 }
 
@@ -119,6 +133,8 @@ export interface Scenario {
   readonly need: (options: RecoveryOptions) => PermissionScope
   /** It rebuilds the cluster: its options have `rebuild`, and `--gone` also names nodes. */
   readonly rebuilds?: true
+  /** It recovers one topic or group from a store, and needs no platform: its options have `data`. */
+  readonly subject?: 'topic' | 'group'
   /** Aspects that its surveys need in addition to those of every survey. */
   readonly aspects?: readonly SurveyAspect[]
   /** What its surveys ask the platform when the cluster is rebuilt. */
@@ -145,7 +161,7 @@ export const loadRunbook = async (
   scenario: Scenario,
   sources: ScenarioSources = NO_SCENARIO_SOURCES,
 ): Promise<Runbook<RecoveryOptions>> => {
-  const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery } = scenario
+  const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery, subject } = scenario
   const steps = await scenario.steps(sources)
   return {
     id,
@@ -155,6 +171,7 @@ export const loadRunbook = async (
     objectives,
     ...(aspects && { aspects }),
     ...(rebuildQuery && { rebuildQuery }),
+    ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
     steps,
   }
 }

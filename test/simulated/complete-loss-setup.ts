@@ -6,7 +6,12 @@ import { DEFAULT_HEALTH_THRESHOLDS } from '../../src/judgement/findings.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import { completeLossScenario } from '../../src/scenarios/complete-loss/index.ts'
 import { buildCompleteLossSteps } from '../../src/scenarios/complete-loss/steps.ts'
-import { loadRunbook, type RebuildOptions, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import {
+  loadRunbook,
+  NO_SCENARIO_SOURCES,
+  type RebuildOptions,
+  type RecoveryOptions,
+} from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { getDisasters } from './disasters.ts'
@@ -78,6 +83,7 @@ export const composeRebuild = (
     },
   }
   const steps = buildCompleteLossSteps({
+    ...NO_SCENARIO_SOURCES,
     archives: {
       open: async (archive, progress, signal) => ({
         archives: await openVerifiedChain(store, archive, null, progress, signal),

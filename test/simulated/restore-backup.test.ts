@@ -291,7 +291,7 @@ describe('restore of a backup', () => {
     const whole = await dumpAllPartitions(first)
     await first.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
     const refused = await startRun(composeRestore(first, store, { name }).deps)
-    expect(refused).toMatchObject({ exit: 'refused', hint: expect.stringContaining('--existing recreate') })
+    expect(refused).toMatchObject({ exit: 'refused', hint: expect.stringContaining('kdr recover topic') })
     expect(refused.why).toMatch(/orders already exists: partition 0 is empty/)
     expect((await dumpPartition(first, 'orders', 0))[0]).toBe('100 to 100')
     expect((await startRun(composeRestore(first, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')

@@ -1,13 +1,17 @@
 // The Faults port over the simulated cluster: which nodes each fault hits and how, as in a lab of real processes.
 import { compact } from '../../collections.ts'
+import { isGroupRunning } from '../../model/contents.ts'
+import { LAB_SAMPLE_TOPIC } from '../../model/lab.ts'
 import type { NodeState } from '../../model/node.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
 import {
   COMMON_FAULTS,
+  DATA_FAULTS,
   DISK_FAULTS,
   type Fault,
   type FaultInjector,
   type FaultRecipe,
+  type FaultVictim,
   getFaultRecipe,
   impossibleFaultError,
   type NodeFaultAction,
@@ -16,7 +20,13 @@ import {
 } from '../../ports/faults.ts'
 import { minutes } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
-import { deleteSimTopic, formatSimUuid, reassignSimPartition } from './controller.ts'
+import {
+  createSimTopic,
+  deleteSimTopic,
+  formatSimUuid,
+  getSimHighWatermark,
+  reassignSimPartition,
+} from './controller.ts'
 import { listSimKafkaNodes } from './deployment.ts'
 import { fillSimDisk } from './disks.ts'
 import { waitForSimState } from './kafka-client.ts'
@@ -263,16 +273,47 @@ const injectFault = async (
   return nodes
 }
 
+const resetGroupOffsets = (cluster: SimCluster, name: string | undefined): string => {
+  const found = [...cluster.groups].find(
+    ([id, group]) => id === (name ?? id) && group.offsets.size > 0 && !isGroupRunning(group),
+  )
+  if (found === undefined) throw impossibleFaultError(`${cluster.name} has no such stopped group`, 'nothing-to-break')
+  const [id, { offsets }] = found
+  for (const [key, row] of offsets) {
+    const partition = cluster.partition(row.topic, row.partition)
+    if (partition !== undefined) offsets.set(key, { ...row, offset: BigInt(getSimHighWatermark(cluster, partition)) })
+  }
+  cluster.recordEffect('fault', 0, 'commit-offsets', id)
+  return id
+}
+
+const injectDataFault = (
+  cluster: SimCluster,
+  fault: Fault,
+  { topic: name = LAB_SAMPLE_TOPIC, group }: FaultVictim,
+): string => {
+  if (fault === 'reset-offsets') return resetGroupOffsets(cluster, group)
+  const replicas = cluster.partition(name, 0)?.replicas
+  if (replicas === undefined) throw impossibleFaultError(`${cluster.name} has no topic ${name}`, 'nothing-to-break')
+  deleteSimTopic(cluster, name)
+  cluster.recordEffect('fault', 0, 'delete-topic', name)
+  if (fault === 'recreate-topic') createSimTopic(cluster, { name, assignments: [replicas], configs: {} })
+  return name
+}
+
 export const createSimFaults = ({ cluster, call }: SimPortContext): FaultInjector => ({
   supported: [
     ...COMMON_FAULTS,
+    ...DATA_FAULTS,
     ...DISK_FAULTS,
     'lose-everything',
     ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),
     ...(cluster.statefulSets.length === 0 ? [] : STATEFULSET_FAULTS),
   ],
-  inject: (fault, { broker }, signal) =>
+  inject: (fault, victim, signal) =>
     call('faults.inject', signal, async () =>
-      (await injectFault(cluster, fault, broker, signal)).map(({ name }) => name),
+      getFaultRecipe(fault).hits === 'data'
+        ? [injectDataFault(cluster, fault, victim)]
+        : (await injectFault(cluster, fault, victim.broker, signal)).map(({ name }) => name),
     ),
 })

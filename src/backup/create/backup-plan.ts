@@ -152,7 +152,7 @@ export const buildProvisionalManifest = (
     kdr_version: options.kdrVersion,
     cluster_id: plan.clusterId,
     isolation_level: 'read_committed',
-    chain: chosen.chain,
+    chain: options.chainId === undefined ? chosen.chain : { ...chosen.chain, id: options.chainId },
     encryption: options.encryption === null ? null : { scheme: 'age', recipients: options.encryption.recipients },
     compression: options.compression,
     left_out: plan.leftOut,

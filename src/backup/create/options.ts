@@ -19,6 +19,8 @@ import type { CatalogCache } from '../read/catalog.ts'
 export interface CreateBackupOptions {
   /** `auto`: incremental if kdr can continue a chain of this cluster, else full. */
   readonly type: 'full' | 'incremental' | 'auto'
+  /** The id of the chain that a full backup begins; omitted: a random one. */
+  readonly chainId?: string
   /** Patterns with `*` and `?`; empty for every topic. */
   readonly topics: readonly string[]
   /** The topic of the Schema Registry: kdr reads it first and marks it as internal. */

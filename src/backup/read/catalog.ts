@@ -29,6 +29,13 @@ import {
 } from './links.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
 
+/** The beginning of the chain id of a topic that kdr recover topic has saved before it deleted it. */
+export const SAVED_COPY_CHAIN_PREFIX = 'saved-'
+
+/** Such a copy has one topic that no longer exists: it is not `latest`, and no backup continues it. */
+export const isSavedCopy = ({ chain }: Pick<BackupManifest, 'chain'>): boolean =>
+  chain.sequence === 0 && chain.id.startsWith(SAVED_COPY_CHAIN_PREFIX)
+
 // Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with
 // a missing or damaged backup, which would fail only at a restore.
 
@@ -200,7 +207,9 @@ export async function* listParentCandidates(
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
   const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} is damaged: ${why}`]))
-  const own = listing.backups.filter((backupManifest) => backupManifest.cluster_id === clusterId)
+  const own = listing.backups.filter(
+    (backupManifest) => backupManifest.cluster_id === clusterId && !isSavedCopy(backupManifest),
+  )
   for (const same of [...groupBy(own.toReversed(), (one) => one.chain.id).values()].slice(0, MAX_CHAINS_CHECKED)) {
     const backupManifest = links.findStandIn(getOriginal(same[0] as BackupManifest).name) as BackupManifest
     const chain = listChain(backupManifest, links)
@@ -265,7 +274,8 @@ const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => 
 const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): Promise<BackupManifest> => {
   const { backups, damaged } = await scanBackupStore(store, signal)
   const listed = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
-  const found = backups.findLast(({ name }) => listed.isUsable(name))
+  const usable = backups.filter(({ name }) => listed.isUsable(name))
+  const found = usable.findLast((one) => !isSavedCopy(one)) ?? usable.at(-1)
   const best = found && linkBackups({ backups, damaged }).findStandIn(getOriginal(found).name)
   if (found !== undefined) return best !== undefined && listed.isUsable(best.name) ? best : found
   const why = describeNoUsableBackup({ backups, damaged })
@@ -342,6 +352,7 @@ export const describeKnownDamage = async (
 export const listRestorableBackups = (listing: BackupListing, clusterId: string): readonly BackupManifest[] => {
   const { isUsable } = linkBackups(listing)
   return listing.backups.filter(
-    (one) => one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && isUsable(one.name),
+    (one) =>
+      one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && isUsable(one.name) && !isSavedCopy(one),
   )
 }

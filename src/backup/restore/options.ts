@@ -28,6 +28,8 @@ export interface RestoreOptions {
   readonly acceptLossy: boolean
   /** Whether to restore the committed offsets of consumer groups. */
   readonly groups: boolean
+  /** Earlier topics of the same names that the store has and the latest backup lacks; missing: there are none. */
+  readonly earlierTopics?: readonly NotRestoredItem[]
   /** The number of workers that load the records together; missing for one. */
   readonly shards?: number
   /** Pods in the cluster load all records, and the coordinating kdr loads none; missing: there are no pods. */
@@ -88,6 +90,10 @@ export interface ArchiveSource {
     chosen?: readonly ArchiveReference[],
   ): Promise<RestoreChain>
 }
+
+/** What to do after a client has written to a topic during its restore, once that client is stopped. */
+export const FOREIGN_RECORDS_ADVICE =
+  'kdr recover topic NAME keeps its records, a restore with --existing recreate deletes them'
 
 export interface NotRestoredItem {
   /** `user alice`, `topic orders: message.format.version`, `group billing` */

@@ -3,10 +3,12 @@
 // right afterwards. Pure.
 import { compact, sumBy } from '../../collections.ts'
 import { type ClusterContents, hasLoadModeConfigs, type TopicContents } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { formatBytes, formatDuration, type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
+import { maxOffset } from '../offsets.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
 import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
@@ -31,6 +33,8 @@ export interface TopicRestorePlan {
   readonly was: 'missing' | 'there' | 'replace'
   /** The id of the topic that kdr deletes; null: kdr deletes no topic, or does not know its id. */
   readonly replaces: string | null
+  /** The records of that topic which the restore does not bring back, by its offsets; null: kdr deletes no topic. */
+  readonly unsaved: number | null
   readonly load: Readonly<Record<string, string>>
   readonly final: Readonly<Record<string, string>>
 }
@@ -95,8 +99,11 @@ interface RestorePlanInput {
   readonly keepOld: boolean
 }
 
-const RECREATE_HINT =
-  'kdr backup restore … --existing recreate deletes and recreates them; --topic-prefix restores under other names'
+/** A live topic has records that no backup has, so kdr never advises to delete it. */
+const adviseOnLiveTopic = (topic: string): string =>
+  `kdr recover topic ${shellQuote(topic)} brings back a deleted topic and keeps the new records, or goes back with ` +
+  '--to-time; kdr recover offsets --group NAME sets only the offsets of a group; ' +
+  '--topic-prefix restores under other names'
 
 const PURGED_REASON =
   'is empty but ends at the same offset as the backup: kdr cannot tell whether it ever had these records'
@@ -172,7 +179,7 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
     }
   if (options.existing !== 'refuse' || occupied.length === 0) return null
   const reasons = occupied.slice(0, 5).map(({ selected, because }) => `${selected.name} already exists: ${because}`)
-  return { refused: reasons.join('; '), hint: RECREATE_HINT }
+  return { refused: reasons.join('; '), hint: adviseOnLiveTopic(occupied[0]?.selected.name ?? 'NAME') }
 }
 
 const chooseReplicationFactor = (
@@ -189,6 +196,40 @@ const chooseReplicationFactor = (
       why: `the cluster has only ${brokerCount} brokers, so kdr uses ${brokerCount}`,
     })
   return Math.min(requested, brokerCount)
+}
+
+/** Offsets after the end of the backup or after `--to-time`; all of them in a topic that is not the backup's own. */
+const countUnsavedRecords = (
+  { ids, partitions }: RestorePlanInput,
+  { selected, existing }: TopicComparison,
+): number => {
+  const facts = partitions.get(selected.source.name) ?? []
+  const isSameTopic = (ids.get(selected.name) ?? null) === selected.source.id
+  return sumBy(existing?.partitions.entries() ?? [], ([at, extent]) => {
+    const { stored, records = 0, checkpoint } = facts[at] ?? {}
+    if (!extent.known || checkpoint?.state === 'whole' || checkpoint?.state === 'partial') return 0
+    const { start, end } = extent.value
+    const restoredEnd = isSameTopic && stored !== undefined ? stored.end - BigInt(stored.records - records) : 0n
+    return Math.max(0, Number(end - maxOffset(start, restoredEnd)))
+  })
+}
+
+/** What `--existing recreate` costs; null: nothing. */
+export const describeUnsavedRecords = (topics: readonly TopicRestorePlan[]): string | null => {
+  const losing = topics.filter(({ unsaved }) => (unsaved ?? 0) > 0)
+  const [first] = losing
+  if (first === undefined) return null
+  const names = losing
+    .slice(0, 5)
+    .map(({ target }) => target)
+    .join(', ')
+  return (
+    `kdr deletes up to ${plural(
+      sumBy(losing, ({ unsaved }) => unsaved ?? 0),
+      'record',
+    )} of ${names}${losing.length > 5 ? ' and more' : ''} ` +
+    `that this restore does not bring back; kdr recover topic ${shellQuote(first.target)} saves them first`
+  )
 }
 
 const planTopic = (
@@ -231,6 +272,7 @@ const planTopic = (
     replicationFactor,
     was,
     replaces: was === 'replace' ? (input.ids.get(name) ?? null) : null,
+    unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
     load: buildLoadModeConfigs(final.configs, largest, defaults),
     final: final.configs,
   }
@@ -412,6 +454,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       notRestored: [...notRestored, ...gone, ...short],
       notes: compact([
         ...space.notes,
+        describeUnsavedRecords(topics),
         ...formatExpiryNotes(input, topics, beyond),
         ...gone.map(({ what, why }) => `${what}: ${why}`),
         short.length > 0 && describeShortenedPartitions(short.length),

@@ -7,7 +7,7 @@ import { EFFECTS } from '../../engine/step.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
 import { ALL_FAULTS } from '../../ports/faults.ts'
-import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
+import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
@@ -60,7 +60,7 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
 
 /** The faults of the scenario that the line names, else all. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
-  const scenario = SCENARIOS_BY_RTO.find(({ id }) => words.includes(id))
+  const scenario = ALL_SCENARIOS.find(({ id }) => words.includes(id))
   return toCompletionWords(
     scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults),
   )
@@ -83,7 +83,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     effects: () => toCompletionWords(EFFECTS.slice(3)),
-    scenarios: () => SCENARIOS_BY_RTO.map(({ id, title }) => ({ word: id, description: title })),
+    scenarios: () => ALL_SCENARIOS.map(({ id, title }) => ({ word: id, description: title })),
   }
   return async (lookup, words) => {
     try {

@@ -7,7 +7,7 @@ import {
   computeAchievedObjectives,
   type RunStatistic,
 } from '../../judgement/run-statistics.ts'
-import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
+import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { formatDurationSeconds } from '../output/run-messages.ts'
@@ -96,7 +96,7 @@ export const run = async ({ env, globals, terminal }: Invocation): Promise<ExitN
   const past = all
     .filter(({ started }) => globals.cluster === undefined || started?.cluster === globals.cluster)
     .flatMap(toPastRuns)
-  const rows = SCENARIOS_BY_RTO.map(
+  const rows = ALL_SCENARIOS.map(
     ({ id, title, objectives }): ObjectiveRow => ({
       scenario: id,
       title,

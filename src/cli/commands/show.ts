@@ -60,6 +60,8 @@ interface RunbookPageView<O> {
     readonly id: string | null
     readonly example: string
   } | null
+  /** What the recovery is about, if that is one topic or group. */
+  readonly subject: Scenario['subject']
   /** A person has to do the steps: kdr reaches only Kafka. */
   readonly byHand?: boolean
   readonly previews: ReadonlyMap<string, StepPreview>
@@ -163,9 +165,11 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
   }
 }
 
-const renderKdrCommands = <O>({ scenario, cluster, byHand }: RunbookPageView<O>): readonly string[] => {
+const SUBJECT_ARGUMENTS = { topic: ' NAME', group: ' --group NAME' } as const
+
+const renderKdrCommands = <O>({ scenario, cluster, byHand, subject }: RunbookPageView<O>): readonly string[] => {
   const on = cluster === null ? '' : ` ${cluster.flags.map(shellQuote).join(' ')}`
-  const recover = `kdr recover ${scenario.id}${on}`
+  const recover = `kdr recover ${scenario.id}${subject === undefined ? '' : SUBJECT_ARGUMENTS[subject]}${on}`
   const commands = byHand
     ? [`kdr diagnose${on} --watch`]
     : [`kdr diagnose${on}`, `${recover} --dry-run`, recover, 'kdr runs resume']
@@ -225,7 +229,7 @@ const prepareRehearsal = async ({ interruption, terminal }: Invocation, entry: S
     redact: terminal.redact,
     force: [],
   }
-  return { deps, view: { scenario, parts, previews, gates } }
+  return { deps, view: { scenario, parts, previews, gates, subject: entry.subject } }
 }
 
 const renderClusterPage = async (
@@ -257,11 +261,12 @@ const renderClusterPage = async (
     interruption.signal.throwIfAborted()
     terminal.err(`note: kdr could not fill in every command: ${errorMessage(error)}`)
   }
-  const byHand = world.settings.platform.kind === 'none'
+  const isKafkaOnly = world.settings.platform.kind === 'none'
+  const byHand = isKafkaOnly && entry.subject === undefined
   const cluster = {
     name: world.name,
     flags: world.flags ?? ['--cluster', world.name],
-    platform: byHand ? 'only Kafka can be reached' : survey.target.platform,
+    platform: isKafkaOnly ? 'only Kafka can be reached' : survey.target.platform,
     id: valueOr(survey.clusterId, null),
     example: example.description,
   }
@@ -313,7 +318,8 @@ const renderOfflinePage = async (invocation: Invocation, entry: Scenario, byHand
   const { deps, view } = await prepareRehearsal(invocation, entry, buildScenarioOptions(null, {}))
   const registries = entry.drill.services?.includes('schema-registry') === true ? 2 : 0
   const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'zookeeper', cluster: 'paper', registries })
-  await faults.inject(entry.drill.paper ?? entry.drill.usual, {}, invocation.interruption.signal)
+  if (entry.subject === undefined)
+    await faults.inject(entry.drill.paper ?? entry.drill.usual, {}, invocation.interruption.signal)
   const ports = { ...world.ports, platform: { ...world.ports.platform, commands: OFFLINE_COMMANDS } }
   const { survey } = await rehearse({
     ...deps,

@@ -12,7 +12,7 @@ import {
 import type { Runbook } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
-import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
+import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
 import type { Invocation } from '../invocation.ts'
 import { createLazyArchiveSource } from '../wiring/backup-store.ts'
@@ -20,8 +20,8 @@ import type { World } from '../wiring/world-type.ts'
 
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
 export const resolveScenario = (id: string | undefined): Scenario => {
-  const ids = SCENARIOS_BY_RTO.map((scenario) => scenario.id)
-  const scenario = SCENARIOS_BY_RTO.find((scenario) => scenario.id === id)
+  const ids = ALL_SCENARIOS.map((scenario) => scenario.id)
+  const scenario = ALL_SCENARIOS.find((scenario) => scenario.id === id)
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,
@@ -40,11 +40,11 @@ export interface ScenarioFlagValues {
 
 /** Rejects flags of other scenarios before the survey, because they would have no effect. Throws `usageError`. */
 export const validateScenarioFlags = ({ id, flags, rebuilds }: Scenario, given: ScenarioFlagValues): void => {
-  const foreignFlag = SCENARIOS_BY_RTO.flatMap((other) => Object.keys(other.flags)).find(
+  const foreignFlag = ALL_SCENARIOS.flatMap((other) => Object.keys(other.flags)).find(
     (name) => name in given && !(name in flags),
   )
   if (foreignFlag !== undefined) {
-    const owners = SCENARIOS_BY_RTO.filter((other) => foreignFlag in other.flags).map((other) => other.id)
+    const owners = ALL_SCENARIOS.filter((other) => foreignFlag in other.flags).map((other) => other.id)
     const hint = `flags of ${id}: ${Object.keys(flags).map(toFlagName).join(', ') || 'none'}`
     throw usageError(`${toFlagName(foreignFlag)} applies to ${owners.join(', ')} only`, hint)
   }
@@ -58,7 +58,12 @@ export const validateScenarioFlags = ({ id, flags, rebuilds }: Scenario, given: 
 export const buildScenarioOptions = (
   settings: ClusterSettings | null,
   { broker, gone = [] }: ScenarioFlagValues,
-  { schemas = null, snapshot = null, rebuild }: Partial<Pick<RecoveryOptions, 'schemas' | 'snapshot' | 'rebuild'>> = {},
+  {
+    schemas = null,
+    snapshot = null,
+    rebuild,
+    data,
+  }: Partial<Pick<RecoveryOptions, 'schemas' | 'snapshot' | 'rebuild' | 'data'>> = {},
 ): RecoveryOptions => {
   const configured = Object.entries(settings?.thresholds ?? {}).filter(([, value]) => value !== undefined)
   return {
@@ -66,7 +71,7 @@ export const buildScenarioOptions = (
     gone: gone.filter((each) => typeof each === 'number'),
     schemas,
     snapshot,
-    ...omitUndefined({ rebuild }),
+    ...omitUndefined({ rebuild, data }),
     thresholds: { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) },
     stability: settings?.stabilityInterval ?? DEFAULT_STABILITY_WAIT_MS,
   }
@@ -96,6 +101,10 @@ export const buildResumedOptions = async (
   throw usageError(`the run needs the URL ${missingUrl}, but the configuration no longer has it`, hint, 'url-lacking')
 }
 
+/** The report that a scenario adds to the result of its run; undefined: it has none. */
+export const openScenarioReport = async ({ terminal }: Invocation, { subject }: Scenario) =>
+  subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
+
 /** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
 export const withScenarioRunbook = async <T>(
   invocation: Invocation,
@@ -103,6 +112,13 @@ export const withScenarioRunbook = async <T>(
   { entry, options }: { readonly entry: Scenario; readonly options: RecoveryOptions },
   use: (scenario: Runbook<RecoveryOptions>) => Promise<T>,
 ): Promise<T> => {
+  if (options.data !== undefined) {
+    const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(
+      invocation,
+      options.data.store,
+    )
+    return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore })).finally(close)
+  }
   const backup = options.rebuild?.backup ?? null
   if (backup === null) return use(await loadRunbook(entry))
   const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
@@ -110,6 +126,7 @@ export const withScenarioRunbook = async <T>(
   try {
     const { passwordOf } = NO_SCENARIO_SOURCES
     const sources = {
+      ...NO_SCENARIO_SOURCES,
       archives: withNextBestBackupHint(archives, invocation, world, backup),
       passwordOf: world.settings.scramPassword ?? passwordOf,
     }

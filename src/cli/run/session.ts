@@ -1,5 +1,6 @@
 // What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and
 // the result.
+import type { RestoreReport } from '../../backup/restore/options.ts'
 import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -64,6 +65,12 @@ export interface RunResultReport {
   json(run: Readonly<Record<string, unknown>>): unknown
   /** Lines for a person, printed before the result. */
   lines(): readonly string[]
+}
+
+/** An incomplete restore exits 20, even if it also missed its time target. */
+export const applyRestoreStatus = (result: RunResult, report: Pick<RestoreReport, 'status'> | null): RunResult => {
+  const isRestored = result.exit === 'ok' || result.exit === 'breached'
+  return isRestored && report?.status === 'incomplete' ? { ...result, exit: 'backupIncomplete' } : result
 }
 
 const NO_REPORT: RunResultReport = { sink: () => {}, json: (run) => run, lines: () => [] }

@@ -22,7 +22,7 @@ import {
   requireSupportedFault,
   toFaultCandidate,
 } from '../fault-targets.ts'
-import { injectLabFault } from '../inject-fault.ts'
+import { injectNamedFault } from '../inject-fault.ts'
 import { triggerOomKill, wipeContainerVolumes } from './fault-actions.ts'
 import { type DockerLabFile, readDockerLab } from './lab-file.ts'
 import { listDockerLabNodes, openLabEngine, unmountLabVolume } from './project.ts'
@@ -184,15 +184,14 @@ export const openDockerFaults = (stateFile: string): FaultInjector => {
   const supported = FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs())
   return {
     supported,
-    inject: async (fault, { broker }, signal) => {
+    inject: async (fault, victim, signal) => {
       signal.throwIfAborted()
       requireSupportedFault(fault, 'containers', supported)
       const lab = readDockerLab(stateFile)
       const engine = openLabEngine(lab)
-      const hit = await injectLabFault(createDockerPlatform(lab, stateFile, engine, signal), fault, broker).finally(
-        () => engine.close(),
+      return injectNamedFault(createDockerPlatform(lab, stateFile, engine, signal), fault, victim).finally(() =>
+        engine.close(),
       )
-      return hit.map(({ name }) => name)
     },
   }
 }

@@ -15,7 +15,7 @@ import {
   requireSupportedFault,
   toFaultCandidate,
 } from '../fault-targets.ts'
-import { injectLabFault, shrinkSchemasToOneReplica } from '../inject-fault.ts'
+import { injectLabFault, injectNamedFault, shrinkSchemasToOneReplica } from '../inject-fault.ts'
 import { requireDisposableNamespace } from './disposable.ts'
 import {
   deleteLabClaim,
@@ -160,10 +160,10 @@ export const openKubernetesFaults = (settings: KubernetesSettings): FaultInjecto
   return {
     supported,
     restore: (signal) => restoreScaledWorkloads(withSignal(signal)),
-    inject: async (fault, { broker }, signal) => {
+    inject: async (fault, victim, signal) => {
       requireSupportedFault(fault, 'Kubernetes', supported)
       await requireDisposableNamespace(cluster, signal)
-      return (await injectLabFault(createKubePlatform(withSignal(signal)), fault, broker)).map(({ name }) => name)
+      return injectNamedFault(createKubePlatform(withSignal(signal)), fault, victim)
     },
   }
 }

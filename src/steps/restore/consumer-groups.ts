@@ -95,7 +95,7 @@ const findGroupConflict = (
     `it has committed offset ${committedOffset(other)} for ${formatPartition(other)}, ` +
     `the backup has ${other.offset}`
   return {
-    why: behind ? `${why}: if the backup is right, set the offset with kafka-consumer-groups --reset-offsets` : why,
+    why: behind ? `${why}: if the backup is right, set it with kdr recover offsets` : why,
     behind,
   }
 }

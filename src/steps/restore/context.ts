@@ -1,7 +1,12 @@
 // What the steps of a restore share: its options and decisions, the archives (each process opens them once), and each
 // partition's progress in a survey.
 import type { BackupStatus } from '../../backup/format/manifest.ts'
-import type { ArchiveSource, RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
+import {
+  type ArchiveSource,
+  FOREIGN_RECORDS_ADVICE,
+  type RestoreChain,
+  type RestoreOptions,
+} from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { limitChainToTime } from '../../backup/restore/point-in-time.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
@@ -274,7 +279,7 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
       )
     })
     if (foreign.length === 0) return null
-    const instead = 'stop the applications that write to it, then restore again with --existing recreate'
+    const instead = `stop the applications that write to it; then ${FOREIGN_RECORDS_ADVICE}`
     return buildRefusal(
       'only-ours',
       'it has more records than the backup: another client writes to it',

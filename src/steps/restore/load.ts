@@ -4,6 +4,7 @@
 import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
+import { FOREIGN_RECORDS_ADVICE } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { sumBy } from '../../collections.ts'
@@ -45,8 +46,7 @@ import {
 
 const PARALLEL_FILLER_CHECKS = 8
 
-const FOREIGN_RECORD_HINT =
-  'stop the clients that write to it, then restore with --existing recreate, --topic-prefix or --offsets mapped'
+const FOREIGN_RECORD_HINT = `stop the clients that write to it; then ${FOREIGN_RECORDS_ADVICE}`
 
 const foreignRecordError = (plan: PartitionRestorePlan, offset: bigint): KdrError => {
   const partition = formatTargetPartition(plan)

@@ -303,7 +303,7 @@ export const resolveRestorePlan = async (
   if (unmatchedGlobs.length > 0)
     return {
       blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
-      hint: `kdr backup show ${shellQuote(options.name)}`,
+      hint: `kdr backup show ${shellQuote(options.name)}; for a deleted topic: kdr recover topic NAME`,
     }
   if (options.topics.length > 0 && chosen.length === 0)
     return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
@@ -364,6 +364,7 @@ export const resolveRestorePlan = async (
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
     ...planned.plan.notes,
     ...inherited.describe(planned.plan.topics),
+    ...(options.earlierTopics ?? []).slice(0, 3).map(({ why }) => why),
     restoresData({ options }) && describeZstdFallback([...stored.values()]),
   ])
   return { target: { ...planned.plan, notRestored: [...notRestored, ...planned.plan.notRestored], notes } }
@@ -386,7 +387,9 @@ export const checkRestoreTarget = (
     migrate: ({ topics, ...journalled }) => ({
       beyond: [],
       ...journalled,
-      topics: Array.isArray(topics) ? topics.map((topic: object) => ({ replaces: null, ...topic })) : topics,
+      topics: Array.isArray(topics)
+        ? topics.map((topic: object) => ({ replaces: null, unsaved: null, ...topic }))
+        : topics,
     }),
     preview: ({ topics }, commands) => ({
       sentence:

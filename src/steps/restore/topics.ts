@@ -1,6 +1,7 @@
 // Topics of a restore. kdr deletes the topics that are in the way and creates the missing ones.
-import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
-import { inChunksBySize, pick } from '../../collections.ts'
+import { FOREIGN_RECORDS_ADVICE } from '../../backup/restore/options.ts'
+import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { compact, inChunksBySize, pick } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -67,7 +68,7 @@ export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestor
 
 const MISMATCH_HINT =
   'another client created it meanwhile (auto.create.topics.enable?): ' +
-  'stop that client, then restore with --existing recreate'
+  `stop that client; then ${FOREIGN_RECORDS_ADVICE}`
 
 const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
   const left = filterExistingTopics(now, topics)
@@ -95,7 +96,10 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
     },
     preview: ({ topics }, commands) => ({
       sentence: `delete ${plural(topics.length, 'topic')} with all records: ${joinTruncated(topics, 10)}`,
-      changes: ['their records are lost for good; kdr creates the topics again from the backup'],
+      changes: compact([
+        'their records are lost for good; kdr creates the topics again from the backup',
+        describeUnsavedRecords(getTopicPlans(restore, { topics })),
+      ]),
       commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
     act: (world, { topics }, signal) => world.change.restore.deleteTopics(topics, signal),

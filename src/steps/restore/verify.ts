@@ -336,6 +336,7 @@ const listUnrestoredMetadata = (
 
 const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRestoredItem[] =>
   compact([
+    ...(options.earlierTopics ?? []),
     options.toTime !== null && {
       what: 'records younger than --to-time',
       why: 'kdr compares the timestamps of the records, which their producers may have set',
@@ -371,6 +372,7 @@ export const reportRestore = (
         consistency.inconsistent.length > 0 ||
         shareGroups.length + settings.lost.length > 0 ||
         restore.chosen.value().status === 'incomplete' ||
+        restore.options.earlierTopics !== undefined ||
         countExpiredRecords(plan.partitions) > 0 ||
         groupPlan.value().behind.length > 0
       const report: RestoreReport = {

@@ -3,6 +3,7 @@
 import { compact } from '../../../collections.ts'
 import { type DrillRequest, runDrill } from '../../../drill/drill.ts'
 import { createDrillBackups, prepareDrillSchemas } from '../../../drill/prepare.ts'
+import { prepareDataDrill } from '../../../drill/prepare-data.ts'
 import { createProtectedDrill } from '../../../drill/protected-drill.ts'
 import { type DrillReport, MAX_PROTECTED_LOSS_SECONDS, storeDrillReport } from '../../../drill/report.ts'
 import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
@@ -12,13 +13,7 @@ import { type ExitName, errorMessage, hasCode, usageError } from '../../../error
 import { shellQuote } from '../../../model/escaping.ts'
 import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
-import {
-  loadRunbook,
-  NO_ARCHIVES,
-  NO_SCENARIO_SOURCES,
-  type RecoveryOptions,
-  type Scenario,
-} from '../../../scenarios/scenario.ts'
+import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../../scenarios/scenario.ts'
 import { type Instant, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -53,7 +48,7 @@ export const spec = defineCommand({
     '--image <images>': 'images for a drill on Kubernetes, separated by commas (default: those in deploy/)',
     '--allow <effect>': { help: 'required for lose-isr, whose recovery loses records', choices: ['lose-data'] },
     '--store <where>':
-      'complete-loss: also write the backups to this folder or s3://bucket/prefix, and restore the cluster from there',
+      'complete-loss, topic, offsets: write the backups to this folder or s3://bucket/prefix, and recover from there',
     '--protect': 'complete-loss: run kdr protect meanwhile, and pass only if at most 15 s of records are lost',
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
     '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
@@ -63,6 +58,7 @@ export const spec = defineCommand({
     'kdr drill multi-broker --simulated',
     'kdr drill single-broker --kafka 3.9 --fault hang-broker --keep',
     'kdr drill zookeeper --profile messy',
+    'kdr drill topic --fault delete-topic',
     'kdr drill multi-broker --cluster lab',
     'kdr drill complete-loss --store s3://rehearsals/kafka',
     'kdr drill complete-loss --protect',
@@ -132,16 +128,25 @@ const runDrillOn = async (
 ): Promise<ExitName> => {
   const { terminal } = invocation
   const prepares = entry.drill.faults[fault]?.prepares
-  const backups = prepares === 'backups' ? await openDrillBackups(invocation, drillCluster) : null
-  const scenario = await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, archives: backups?.source ?? NO_ARCHIVES })
-  const deps = await buildDrillDeps(invocation, drillCluster, session, scenario, backups !== null)
+  const backups =
+    prepares === undefined || prepares === 'schemas' ? null : await openDrillBackups(invocation, drillCluster)
+  const scenario = await loadRunbook(entry, {
+    ...NO_SCENARIO_SOURCES,
+    ...(backups && { archives: backups.source, openStore: backups.openStore }),
+  })
+  const deps = await buildDrillDeps(invocation, drillCluster, session, scenario, prepares === 'backups')
   const onPhase = (line: string) => printDrillProgress(invocation, session, line)
   const protect =
     backups && invocation.options.protect ? createProtectedDrill(deps, backups, drillCluster.faults, onPhase) : null
   const report = await runDrill({
     deps,
     ...(prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, drillCluster.saveFile) } : {}),
-    ...(backups === null ? {} : { save: createDrillBackups(deps, backups) }),
+    ...(backups && {
+      save:
+        prepares === 'topic' || prepares === 'offsets'
+          ? prepareDataDrill(deps, backups, prepares)
+          : createDrillBackups(deps, backups),
+    }),
     faults: drillCluster.faults,
     fault,
     expects: getExpectedResult(entry, fault, drillCluster),
@@ -172,7 +177,7 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (named !== undefined && !fitting.includes(named))
     throw usageError(`${named} does not lead to ${entry.id}`, `faults that fit ${entry.id}: ${fitting.join(', ')}`)
   if (named !== undefined) requireLossGrant(invocation, entry, named)
-  if (entry.rebuilds !== true && store !== undefined)
+  if (entry.rebuilds !== true && entry.subject === undefined && store !== undefined)
     throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
   if (entry.rebuilds !== true && invocation.options.protect)
     throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')

@@ -12,6 +12,7 @@ import { errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
+import type { RecoveryStoreOpener } from '../../../steps/data/context.ts'
 import { VERSION } from '../../../version.ts'
 import type { Invocation } from '../../invocation.ts'
 import { chooseBackupStore, chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
@@ -209,7 +210,7 @@ const openStoreFromFlag = async (invocation: Invocation, cluster: string): Promi
 export const openDrillBackups = async (
   invocation: Invocation,
   { world: { name: cluster }, application, deployment = [] }: DrillCluster,
-): Promise<DrillBackups & { readonly source: ArchiveSource }> => {
+): Promise<DrillBackups & { readonly source: ArchiveSource; readonly openStore: RecoveryStoreOpener }> => {
   const folder = join(resolveStateDir(invocation.env), 'drills', cluster, 'backups')
   rmSync(folder, { recursive: true, force: true })
   const own = await openBackupStore(chooseStoreByLocation(invocation, folder), { create: true })
@@ -226,5 +227,15 @@ export const openDrillBackups = async (
     await Promise.all([named?.close(), own.close()])
     rmSync(folder, { recursive: true, force: true })
   }
-  return { stores: named === null ? [own] : [named, own], kdrVersion: VERSION, application, deployment, source, remove }
+  const saveOptions = async () => ({ encryption: null, kdrVersion: VERSION, holder: `the drill of ${cluster}` })
+  const openStore = async () => ({ store: first, keyring: null, saveOptions })
+  return {
+    openStore,
+    stores: named === null ? [own] : [named, own],
+    kdrVersion: VERSION,
+    application,
+    deployment,
+    source,
+    remove,
+  }
 }

@@ -3,6 +3,7 @@ import { pick } from '../../../collections.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { LAB_SAMPLE_TOPIC } from '../../../model/lab.ts'
 import { ALL_FAULTS } from '../../../ports/faults.ts'
 import { parseBrokerIdFlag } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
@@ -11,11 +12,17 @@ import { loadLabApi } from '../../wiring/labs.ts'
 import { formatFaultList, LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 
 export const spec = defineCommand({
-  flags: { ...LAB_NAME_FLAG, '--broker <id>': { help: 'the broker to break', parse: parseBrokerIdFlag } },
+  flags: {
+    ...LAB_NAME_FLAG,
+    '--broker <id>': { help: 'the broker to break', parse: parseBrokerIdFlag },
+    '--topic <name>': `the topic to delete (default: ${LAB_SAMPLE_TOPIC})`,
+    '--group <name>': 'the group to reset (default: the first stopped one with offsets)',
+  },
   moreHelp: () => ['', 'Faults:', ...formatFaultList(ALL_FAULTS)].join('\n'),
   examples: [
     'kdr lab break kill-broker --broker 2',
     'kdr lab break hang-broker',
+    'kdr lab break recreate-topic --topic orders',
     'kdr lab break disconnect-broker --name boxes',
   ],
 })
@@ -39,7 +46,11 @@ export const run = async ({
   const lab = findLab(name, getLabsFolder(env))
   if (lab === null)
     throw usageError(`there is no lab named ${name}`, `kdr lab up --name ${shellQuote(name)}`, 'lab-not-found')
-  const members = await openLabFaults(lab.stateFile).inject(fault, pick(options, ['broker']), interruption.signal)
+  const members = await openLabFaults(lab.stateFile).inject(
+    fault,
+    pick(options, ['broker', 'topic', 'group']),
+    interruption.signal,
+  )
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-break/1', name, fault, members })
   else terminal.out(`${fault}: ${members.join(', ')}`)
   return 'ok'

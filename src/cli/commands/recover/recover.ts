@@ -2,9 +2,10 @@
 import { resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
-import type { ExitName } from '../../../errors.ts'
+import { type ExitName, usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
 import { replayZooKeeperFiles } from '../../../model/zookeeper-data.ts'
-import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
+import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { RecoveryOptions, ScenarioFlag } from '../../../scenarios/scenario.ts'
 import {
   APPROVAL_FLAGS,
@@ -13,12 +14,14 @@ import {
   DRY_RUN_FLAG,
   parseBrokerIdFlag,
   parseTimeFlag,
+  STORE_FLAG,
   STREAMING_FORMATS,
 } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import {
   buildScenarioOptions,
+  openScenarioReport,
   resolveScenario,
   validateScenarioFlags,
   withScenarioRunbook,
@@ -40,9 +43,10 @@ const parseGoneFlag = (value: string): readonly (number | string)[] =>
 
 /** The meaning of the flag in each scenario that takes it. */
 const formatFlagHelp = (flag: ScenarioFlag): string =>
-  SCENARIOS_BY_RTO.flatMap(({ id, flags }) => (flags[flag] === undefined ? [] : [`${id}: ${flags[flag]}`])).join('. ')
+  ALL_SCENARIOS.flatMap(({ id, flags }) => (flags[flag] === undefined ? [] : [`${id}: ${flags[flag]}`])).join('. ')
 
 export const spec = defineCommand({
+  arguments: { name: 'topic: the name of the topic' },
   flags: {
     '--broker <id>': { help: formatFlagHelp('broker'), parse: parseBrokerIdFlag },
     '--gone <ids>': { help: formatFlagHelp('gone'), parse: parseGoneFlag },
@@ -51,17 +55,21 @@ export const spec = defineCommand({
     '--backup <name>': formatFlagHelp('backup'),
     '--to-time <time>': { help: formatFlagHelp('toTime'), parse: parseTimeFlag },
     '--deployment <path>': { help: formatFlagHelp('deployment'), parse: collectRepeated },
+    '--group <name>': formatFlagHelp('group'),
+    '--store <where>': `${STORE_FLAG['--store <where>']}. ${formatFlagHelp('store')}`,
     ...DRY_RUN_FLAG,
     ...APPROVAL_FLAGS,
     ...CLUSTER_FLAGS,
   },
-  moreHelp: () =>
-    ['', 'Scenarios:', ...SCENARIOS_BY_RTO.map(({ id, title }) => `  ${id.padEnd(17)}${title}`)].join('\n'),
+  moreHelp: () => ['', 'Scenarios:', ...ALL_SCENARIOS.map(({ id, title }) => `  ${id.padEnd(17)}${title}`)].join('\n'),
   examples: [
     'kdr recover single-broker --cluster prod --dry-run',
     'kdr recover single-broker --cluster prod --broker 2',
     'kdr recover multi-broker --cluster prod',
     'kdr recover complete-loss --cluster prod --dry-run',
+    'kdr recover topic orders --bootstrap kafka1:9092 --store /var/kafka-backups',
+    'kdr recover topic orders --cluster prod --to-time 2026-11-23T03:15:00Z',
+    'kdr recover offsets --group billing --cluster prod',
     'kdr recover single-broker --cluster prod --non-interactive --allow restart,change,stop ' +
       '--confirm prod --output ndjson',
   ],
@@ -98,6 +106,15 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
   const entry = resolveScenario(invocation.args[0])
   // Checks the flags before the survey, so that a typing error fails at once.
   validateScenarioFlags(entry, invocation.options)
+  const [, name] = invocation.args
+  if (name !== undefined && entry.subject !== 'topic')
+    throw usageError(
+      `${entry.id} takes no name, but got ${name}`,
+      entry.subject === 'group' ? `kdr recover ${entry.id} --group ${shellQuote(name)}` : 'kdr recover --help',
+    )
+  const data = entry.subject && {
+    data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, entry),
+  }
   parseForcedGuards(invocation)
   parseGrants(invocation)
   const files = {
@@ -105,26 +122,26 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     snapshot: await readSnapshotFlag(snapshot),
   }
   const world = await openWorld(invocation, dryRun ? 'read' : 'write')
-  if (world.settings.platform.kind === 'none')
+  if (world.settings.platform.kind === 'none' && entry.subject === undefined)
     return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
-  const session = await openRunSession(invocation, world, dryRun)
+  const report = await openScenarioReport(invocation, entry)
+  const session = await openRunSession(invocation, world, dryRun, report)
   try {
     const rebuild =
       entry.rebuilds === true
         ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) }
         : {}
-    const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild })
+    const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild, ...data })
     return await withScenarioRunbook(invocation, world, { entry, options }, async (scenario) => {
       if (dryRun) {
         const { rehearse } = await import('../../../engine/rehearsal.ts')
         return session.finish(await rehearse(buildRehearsalDeps(invocation, world, session, scenario, options)))
       }
       const { startRun } = await import('../../../engine/runner.ts')
-      return session.finish(
-        await startRun(
-          await buildRunDeps(invocation, world, session, { scenario, options, need: entry.need(options) }),
-        ),
+      const result = await startRun(
+        await buildRunDeps(invocation, world, session, { scenario, options, need: entry.need(options) }),
       )
+      return session.finish(report?.applyStatus(result) ?? result)
     })
   } finally {
     session.close()

@@ -9,7 +9,7 @@ import { APPROVAL_FLAGS, CLUSTER_FLAGS, STREAMING_FORMATS } from '../../flags.ts
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { findLatestResumableRun, readRunSummary, resolveRunId } from '../../run/history.ts'
-import { buildResumedOptions, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
+import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
 import { withClusterOfRun } from '../../wiring/cluster-names.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
@@ -74,19 +74,20 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
   const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
-  const session = await openRunSession(runInvocation, world, false)
+  const report = await openScenarioReport(runInvocation, entry)
+  for (const line of past.lines) report?.sink(line)
+  const session = await openRunSession(runInvocation, world, false, report)
   try {
     if (past.started !== null) session.recall(past.started)
     const given = await buildResumedOptions(options, world.settings, entry)
     const need = entry.need(given)
-    return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) =>
-      session.finish(
-        await resumeRun(
-          await buildRunDeps(runInvocation, world, session, { scenario, options: given, need }),
-          past.run,
-        ),
-      ),
-    )
+    return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) => {
+      const result = await resumeRun(
+        await buildRunDeps(runInvocation, world, session, { scenario, options: given, need }),
+        past.run,
+      )
+      return session.finish(report?.applyStatus(result) ?? result)
+    })
   } finally {
     session.close()
     await world.close()

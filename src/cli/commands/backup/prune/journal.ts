@@ -16,6 +16,7 @@ import type { RunStore } from '../../../../ports/run-store.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../../scenarios/scenario.ts'
+import type { CombinedRecords, TopicIncident } from '../../../../steps/data/find-topic.ts'
 import { days, type Instant, plural } from '../../../../units.ts'
 import { formatPruneAgainHint } from '../../../output/run-messages.ts'
 import { type ApprovalInvocation, canAskOperator } from '../../../run/approval.ts'
@@ -224,7 +225,7 @@ const requireReadableStart = (summary: RunSummary, now: Instant): RunSummary => 
   })
 }
 
-const RESTORING_SCENARIOS = [RESTORE_RUNBOOK_ID, 'complete-loss']
+const RESTORING_SCENARIOS = [RESTORE_RUNBOOK_ID, 'complete-loss', 'topic']
 
 const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 'store' | 'name'> | null => {
   const options = decodeJournalValue(started?.options)
@@ -233,11 +234,23 @@ const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 
     : ((options as RecoveryOptions | null)?.rebuild?.backup ?? null)
 }
 
+/** The recovery of a topic chooses its backups in its steps. */
+const listBackupsOfTopicRun = (lines: RunSummary['lines']): readonly string[] =>
+  lines.flatMap((line) => {
+    if (line.type !== 'step.settled') return []
+    if (line.step === 'combine-records') return (line.target as CombinedRecords).saved?.name ?? []
+    if (line.step !== 'find-topic') return []
+    const { base, continuation, original, appended } = (line.target as TopicIncident).sources
+    return [base, continuation, original, ...appended].flatMap((part) => part?.backup?.name ?? [])
+  })
+
 /** The backups that restores from the store `where` still need: running, killed or stopped ones. */
 export const listBackupsInUse = (store: RunStore, where: string, now: Instant): readonly BackupInUse[] =>
   listRunsOf(store, ...RESTORING_SCENARIOS)
     .filter((summary) => summary.copyOf === null && isRestoreOpen(requireReadableStart(summary, now), now))
-    .flatMap(({ run, started }) => {
+    .flatMap(({ run, started, lines }) => {
+      const data = (decodeJournalValue(started?.options) as RecoveryOptions | null)?.data
+      if (data?.store === where) return listBackupsOfTopicRun(lines).map((backup) => ({ backup, run }))
       const from = getRestoreSource(started)
       return from?.store === where ? [{ backup: from.name, run }] : []
     })

@@ -6,11 +6,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../../../backup/read/catalog.ts'
+import { findEarlierIncarnations } from '../../../../backup/recover/earlier-topics.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../../../backup/restore/options.ts'
+import { listRestoreTargetNames } from '../../../../backup/topic-selection.ts'
 import type { EventSink } from '../../../../engine/events.ts'
 import type { RunResult } from '../../../../engine/interaction.ts'
 import { decodeJournalValue } from '../../../../engine/journal-values.ts'
-import { type ExitName, onCode, usageError } from '../../../../errors.ts'
+import { type ExitName, onCode, onKdrError, usageError } from '../../../../errors.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { buildRestoreRunbook, RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
@@ -33,14 +35,22 @@ import { IN_CLUSTER_FLAGS, isInClusterRequested, parseWorkersFlag, readJobWorker
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../../run/history.ts'
-import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
+import {
+  applyRestoreStatus,
+  buildRehearsalDeps,
+  buildRunDeps,
+  openRunSession,
+  type RunResultReport,
+} from '../../../run/session.ts'
 import {
   type ChosenStore,
   chooseBackupStore,
   chooseStoreByLocation,
   createArchiveSource,
+  loadDecryptionKeys,
   openBackupStore,
   resolveBackupName,
+  toBackupName,
   withStore,
 } from '../../../wiring/backup-store.ts'
 import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
@@ -273,12 +283,6 @@ const openRestoreSession = async (
   }
 }
 
-/** An incomplete restore exits 20, even if it also missed its time target. */
-export const applyRestoreStatus = (result: RunResult, report: RestoreReport | null): RunResult => {
-  const isRestored = result.exit === 'ok' || result.exit === 'breached'
-  return isRestored && report?.status === 'incomplete' ? { ...result, exit: 'backupIncomplete' } : result
-}
-
 type RestoreSession = Awaited<ReturnType<typeof openRestoreSession>>
 
 interface RestoreRequest {
@@ -362,6 +366,24 @@ const resolveExistingBackup = async (store: BackupStoreReader, given: string, si
   return (await isLegacyArchive(store, name, signal)) ? name : (await findBackup(store, name, signal)).name
 }
 
+/** `latest` has only the newest topic of each name. A backup that kdr cannot read here fails in the run. */
+const withEarlierTopics = async (
+  chosen: ChosenStore,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RestoreOptions> => {
+  const select = (topics: readonly string[]) => listRestoreTargetNames(topics, { ...options, topicPrefix: null })
+  const earlierTopics = await withStore(chosen, async (store) =>
+    findEarlierIncarnations(
+      { store, keyring: await loadDecryptionKeys(chosen) },
+      await findBackup(store, options.name, signal),
+      select,
+      signal,
+    ),
+  ).catch(onKdrError(signal, () => []))
+  return earlierTopics.length === 0 ? options : { ...options, earlierTopics }
+}
+
 export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const { args, interruption, options } = invocation
   const inPods = isInClusterRequested(invocation)
@@ -411,7 +433,10 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
             const source = await createArchiveSource(chosen, store, { whole: false, dryRun: true })
             return chooseChainForTime(store, source, { ...restore, toTime }, interruption.signal)
           })
-    return startRestore(invocation, chosen, { ...restore, name: own }, options.dryRun === true)
+    const takesLatest = toBackupName(given) === 'latest' && restore.what !== 'metadata' && toTime === null
+    const pinned = { ...restore, name: own }
+    const checked = takesLatest ? await withEarlierTopics(chosen, pinned, interruption.signal) : pinned
+    return startRestore(invocation, chosen, checked, options.dryRun === true)
   }
   return (await import('./shard.ts')).runRestoreShard(
     invocation,

@@ -3,7 +3,7 @@
 // lists those that the jobs need.
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
-import { SCENARIOS_BY_RTO } from '../../../../scenarios/index.ts'
+import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KdrPodCommand } from '../../../jobs/job-spec.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
@@ -70,7 +70,7 @@ export const listScheduledJobs = (request: ScheduleRequest): readonly ScheduledJ
     scheduleJob('prune', '50 5 * * *', ['backup', 'prune', ...listPruneFlags(request)], { needsCluster: false }),
     ...(lab === null
       ? []
-      : SCENARIOS_BY_RTO.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
+      : ALL_SCENARIOS.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
   ]
 }
 

@@ -1,7 +1,7 @@
 // The exit code of a restore: 20 if it is incomplete, even if it also missed an objective.
 import { describe, expect, it } from 'vitest'
 import type { RestoreReport } from '../../../../../../src/backup/restore/options.ts'
-import { applyRestoreStatus } from '../../../../../../src/cli/commands/backup/restore/restore.ts'
+import { applyRestoreStatus } from '../../../../../../src/cli/run/session.ts'
 import type { RunResult } from '../../../../../../src/engine/interaction.ts'
 import type { ExitName } from '../../../../../../src/errors.ts'
 import { claimGoodNews } from '../../../../../../src/model/evidence.ts'

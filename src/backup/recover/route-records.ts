@@ -1,0 +1,223 @@
+// Makes segments for a recovered topic from stored ones: cut at a time, or moved to the end of another topic. If that
+// has another number of partitions, each key goes where its producers would put it. Only descriptions stay in memory:
+// kdr reads a stored segment again when the restore asks for it.
+import { crc32 } from 'node:zlib'
+import { groupBy, sumBy } from '../../collections.ts'
+import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
+import { CODEC_GZIP, canCompressWith } from '../../model/batches/compression.ts'
+import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import { type Instant, KIB, MIB } from '../../units.ts'
+import type { ArchiveSegment } from '../format/manifest.ts'
+import { type BorrowedBuffer, withBorrowedBuffer } from '../read/read-entries.ts'
+import { readStoredSegment, type StoredPartition, type StoredSegment } from '../restore/stored-partitions.ts'
+
+type Partitioner = (key: Buffer, partitions: number) => number
+
+const MURMUR_FACTOR = 0x5bd1e995
+
+/** The default of the Java client, of Kafka Streams and of Connect. */
+export const partitionByMurmur2: Partitioner = (key, partitions) => {
+  let hash = 0x9747b28c ^ key.length
+  const whole = key.length & ~3
+  for (let at = 0; at < whole; at += 4) {
+    const word = Math.imul(key.readInt32LE(at), MURMUR_FACTOR)
+    hash = Math.imul(hash, MURMUR_FACTOR) ^ Math.imul(word ^ (word >>> 24), MURMUR_FACTOR)
+  }
+  if (whole < key.length) hash = Math.imul(hash ^ key.readUIntLE(whole, key.length - whole), MURMUR_FACTOR)
+  hash = Math.imul(hash ^ (hash >>> 13), MURMUR_FACTOR)
+  return ((hash ^ (hash >>> 15)) & 0x7fffffff) % partitions
+}
+
+/** Java; librdkafka with its Python, .NET and Go clients; Sarama and kafka-go. */
+const PARTITIONERS: readonly Partitioner[] = [
+  partitionByMurmur2,
+  (key, partitions) => crc32(key) % partitions,
+  (key, partitions) =>
+    Math.abs(key.reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), 0x811c9dc5 | 0) % partitions),
+]
+
+const MAX_SAMPLED_PARTITIONS = 16
+const MAX_SAMPLED_KEYS = 64
+
+const decodeSegment = (bytes: Buffer): readonly DecodedRecord[] => [...walkBatches(bytes)].flatMap(decodeRecords)
+
+/**
+ * The partitioner that explains where the latest keys of a topic are. `none`: no known one does. `any`: the topic does
+ * not show it, because it has one partition or no keys.
+ */
+export const detectPartitioner = async (
+  partitions: readonly (readonly CombinedSegment[])[],
+  signal: AbortSignal,
+): Promise<Partitioner | 'none' | 'any'> => {
+  const { length } = partitions
+  let fitting = PARTITIONERS
+  let sampled = 0
+  const filled = [...partitions.entries()].filter(([, segments]) => segments.length > 0)
+  for (const [partition, segments] of length > 1 ? filled.slice(0, MAX_SAMPLED_PARTITIONS) : [])
+    await withBorrowedBuffer((segments.at(-1) as CombinedSegment).read(signal), (bytes) => {
+      const keys = decodeSegment(bytes)
+        .flatMap(({ key }) => (key === null || key.length === 0 ? [] : [key]))
+        .slice(-MAX_SAMPLED_KEYS)
+      sampled += keys.length
+      fitting = fitting.filter((partitioner) => keys.every((key) => partitioner(key, length) === partition))
+    })
+  return sampled === 0 ? 'any' : (fitting[0] ?? 'none')
+}
+
+export interface CombinedSegment {
+  readonly segment: Omit<ArchiveSegment, 'path'>
+  /** 0 for a segment that comes unchanged from an archive, which knows the size. */
+  readonly largestBatch: number
+  read(signal: AbortSignal): Promise<BorrowedBuffer>
+}
+
+export const toUnchangedSegment = (stored: StoredSegment): CombinedSegment => ({
+  segment: stored.segment,
+  largestBatch: 0,
+  read: (signal) => readStoredSegment(stored, signal),
+})
+
+const MAX_BATCH_BYTES = 512 * KIB
+
+/** Batches in which the records have their own offsets. */
+const encodeSegment = (records: readonly DecodedRecord[], codec: number): Buffer => {
+  // Consecutive offsets have the same distance from their index.
+  const runs = groupBy(records.entries(), ([at, { offset }]) => offset - BigInt(at))
+  const options = { codec: canCompressWith(codec) ? codec : CODEC_GZIP, maxBytes: MAX_BATCH_BYTES }
+  const batches = [...runs.values()].flatMap((run) =>
+    encodeBatches(
+      run.map(([, record]) => record),
+      options,
+    ),
+  )
+  for (const { batch, baseOffset } of batches) batch.writeBigInt64BE(baseOffset, BATCH_FIELD_OFFSET.baseOffset)
+  return Buffer.concat(batches.map(({ batch }) => batch))
+}
+
+/** The records of a stored segment that go into each partition, with their offsets there. Must be repeatable. */
+type SegmentRouter = (records: readonly DecodedRecord[]) => ReadonlyMap<number, readonly DecodedRecord[]>
+
+const describeSegment = (bytes: Buffer): Omit<CombinedSegment, 'read'> => {
+  const batches = [...walkBatches(bytes)]
+  return {
+    segment: {
+      baseOffset: String(batches[0]?.baseOffset),
+      lastOffset: String(batches.at(-1)?.lastOffset),
+      records: sumBy(batches, ({ count }) => count),
+      batches: batches.length,
+      minTimestamp: batches.reduce(
+        (least, { firstTimestamp }) => Math.min(least, firstTimestamp),
+        Number.MAX_SAFE_INTEGER,
+      ),
+      maxTimestamp: batches.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
+      bytes: bytes.length,
+    },
+    largestBatch: batches.reduce((most, batch) => Math.max(most, batch.bytes.length), 0),
+  }
+}
+
+/** All partitions ask for their share of a stored segment at about the same time, so kdr keeps the latest ones. */
+const MAX_CACHED_BYTES = 64 * MIB
+
+type RoutedSegment = ReadonlyMap<number, Buffer>
+
+/** `rewrite` returns the new segment of each partition that gets records. */
+export const createSegmentRewriter = () => {
+  const cache = new Map<StoredSegment, Promise<RoutedSegment>>()
+  const route = (stored: StoredSegment, router: SegmentRouter, signal: AbortSignal): Promise<RoutedSegment> => {
+    const cached = cache.get(stored)
+    if (cached !== undefined) return cached
+    const routing = withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) => {
+      const [first] = walkBatches(bytes)
+      const routed = [...router(decodeSegment(bytes))].filter(([, records]) => records.length > 0)
+      return new Map(routed.map(([partition, records]) => [partition, encodeSegment(records, first?.codec ?? 0)]))
+    })
+    routing.catch(() => cache.delete(stored))
+    cache.set(stored, routing)
+    let size = sumBy(cache.keys(), ({ segment }) => segment.bytes)
+    for (const oldest of cache.keys()) {
+      if (size <= MAX_CACHED_BYTES) break
+      size -= oldest.segment.bytes
+      cache.delete(oldest)
+    }
+    return routing
+  }
+  return async (stored: StoredSegment, router: SegmentRouter, signal: AbortSignal) => {
+    // A restore changes the batches that it sends, so it gets a copy.
+    const readShare = async (partition: number, reading: AbortSignal): Promise<BorrowedBuffer> => ({
+      bytes: Buffer.from((await route(stored, router, reading)).get(partition) ?? []),
+      release: () => {},
+    })
+    const segments = new Map<number, CombinedSegment>()
+    for (const [partition, bytes] of await route(stored, router, signal))
+      segments.set(partition, { ...describeSegment(bytes), read: (reading) => readShare(partition, reading) })
+    return segments
+  }
+}
+
+export type SegmentRewriter = ReturnType<typeof createSegmentRewriter>
+
+/** The records of a partition from an offset on and up to a time, at their old offsets. */
+export const cutPartitionAtTime = async (
+  rewrite: SegmentRewriter,
+  { segments, partition }: StoredPartition,
+  { from, toTime }: { readonly from: bigint; readonly toTime: Instant },
+  signal: AbortSignal,
+): Promise<{ readonly kept: readonly CombinedSegment[]; readonly inOrder: boolean }> => {
+  const kept: CombinedSegment[] = []
+  let firstRemoved: bigint | null = null
+  const router: SegmentRouter = (all) => {
+    const records = all.filter(({ offset }) => offset >= from)
+    firstRemoved ??= records.find(({ timestamp }) => timestamp > toTime)?.offset ?? null
+    return new Map([[partition, records.filter(({ timestamp }) => timestamp <= toTime)]])
+  }
+  for (const stored of segments) {
+    const { baseOffset, lastOffset, maxTimestamp } = stored.segment
+    if (BigInt(lastOffset) < from) continue
+    if (BigInt(baseOffset) >= from && maxTimestamp <= toTime) kept.push(toUnchangedSegment(stored))
+    else kept.push(...(await rewrite(stored, router, signal)).values())
+  }
+  const last = BigInt(kept.at(-1)?.segment.lastOffset ?? -1)
+  return { kept, inOrder: firstRemoved === null || last < firstRemoved }
+}
+
+export interface AppendRequest {
+  readonly source: StoredPartition
+  /** The partition of a record in the recovered topic; null: the record is left out. */
+  readonly choosePartition: (record: DecodedRecord) => number | null
+  /** The next offset of each partition. `appendPartition` advances them. */
+  readonly ends: bigint[]
+  /** Called once for each record, in the order of the new offsets. */
+  readonly onRecord: (sourceOffset: bigint, partition: number, offset: bigint) => void
+}
+
+/** Moves the records of one stored partition to the ends of the recovered topic. */
+export const appendPartition = async (
+  rewrite: SegmentRewriter,
+  { source, choosePartition, ends, onRecord }: AppendRequest,
+  signal: AbortSignal,
+): Promise<readonly (readonly [partition: number, segment: CombinedSegment])[]> => {
+  const appended: (readonly [number, CombinedSegment])[] = []
+  for (const stored of source.segments) {
+    const starts = new Map<number, bigint>()
+    const router: SegmentRouter = (records) => {
+      const routed = new Map<number, readonly DecodedRecord[]>()
+      for (const [partition, share] of groupBy(records, choosePartition)) {
+        if (partition === null) continue
+        const start = starts.get(partition) ?? ends[partition] ?? 0n
+        if (!starts.has(partition)) {
+          starts.set(partition, start)
+          ends[partition] = start + BigInt(share.length)
+          for (const [at, { offset }] of share.entries()) onRecord(offset, partition, start + BigInt(at))
+        }
+        routed.set(
+          partition,
+          share.map((record, at) => ({ ...record, offset: start + BigInt(at) })),
+        )
+      }
+      return routed
+    }
+    appended.push(...(await rewrite(stored, router, signal)))
+  }
+  return appended
+}

@@ -1,0 +1,156 @@
+// What kdr recover topic and kdr recover offsets add to a run: their options, their store, and their report.
+import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
+import { compact } from '../../collections.ts'
+import type { EventSink } from '../../engine/events.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import { decodeJournalValue } from '../../engine/journal-values.ts'
+import { usageError } from '../../errors.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Scenario } from '../../scenarios/scenario.ts'
+import {
+  DATA_REPORT_STEP_ID,
+  type DataRecoveryOptions,
+  type OffsetsReport,
+  type RecoveryStore,
+  type TopicReport,
+} from '../../steps/data/context.ts'
+import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
+import { formatInstant, type Instant, plural } from '../../units.ts'
+import { VERSION } from '../../version.ts'
+import type { CommonOptions } from '../flags.ts'
+import type { Invocation } from '../invocation.ts'
+import { formatLabelledValues, joinWithLimit, wrapText } from '../output/text.ts'
+import {
+  chooseBackupStore,
+  chooseStoreByLocation,
+  loadDecryptionKeys,
+  loadEncryptionKeys,
+  openBackupStore,
+  toBackupName,
+} from '../wiring/backup-store.ts'
+import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
+import { applyRestoreStatus } from './session.ts'
+
+interface DataRecoveryFlags extends CommonOptions {
+  readonly group?: string
+  readonly backup?: string
+  readonly toTime?: Instant
+}
+
+const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
+
+/** Asks no cluster. Throws `usageError`, and `no-store`. */
+export const buildDataOptions = (
+  invocation: Invocation<DataRecoveryFlags>,
+  { id, subject }: Scenario,
+): DataRecoveryOptions => {
+  const { group, backup, toTime = null } = invocation.options
+  const name = subject === 'group' ? group : invocation.args[1]
+  const usage = subject === 'group' ? `kdr recover ${id} --group billing` : `kdr recover ${id} orders`
+  if (name === undefined || name === '') throw usageError(`the name of the ${subject} is missing`, usage)
+  if (subject === 'topic' && !TOPIC_NAME_PATTERN.test(name))
+    throw usageError(`${name} is not the name of a topic`, `name one topic, without wildcards: ${usage}`)
+  if (backup !== undefined && toTime !== null)
+    throw usageError('--backup and --to-time contradict each other', 'use one of them')
+  if (toTime !== null && toTime > Date.now())
+    throw usageError(
+      `--to-time ${formatInstant(toTime)} is in the future`,
+      'a time without a zone is local; Z means UTC',
+    )
+  const { where } = chooseBackupStore(invocation, backup)
+  return { store: where, name, backup: backup === undefined ? null : toBackupName(backup), toTime }
+}
+
+/** Opens the store at the first call. `where` is the store as the run's options name it. */
+export const createLazyRecoveryStore = (invocation: Invocation, where: string) => {
+  let opening: Promise<RecoveryStore> | null = null
+  const open = async (): Promise<RecoveryStore> => {
+    const chosen = chooseStoreByLocation(invocation, where)
+    return {
+      keyring: await loadDecryptionKeys(chosen),
+      store: await openBackupStore(chosen, { create: false }),
+      saveOptions: async () => ({
+        encryption: await loadEncryptionKeys(chosen),
+        kdrVersion: VERSION,
+        holder: formatStoreLockHolder((await openLocalState(invocation.env)).actor),
+      }),
+    }
+  }
+  return {
+    openStore: (): Promise<RecoveryStore> => {
+      opening ??= open().catch((error: unknown) => {
+        opening = null
+        throw error
+      })
+      return opening
+    },
+    close: async (): Promise<void> => (await opening?.catch(() => null))?.store.close(),
+  }
+}
+
+type ReportRows = readonly (readonly [label: string, value: string])[]
+
+const describeGroups = ({ groups }: TopicReport): string =>
+  joinWithLimit(
+    groups.map(({ group, repeats }) =>
+      repeats === 0 ? group : `${group} (reads ${plural(repeats, 'appended record')} again)`,
+    ),
+  )
+
+const listTopicRows = (report: TopicReport): ReportRows => {
+  const { topic, backups, saved, restored, appended, removed, unsaved, groups } = report
+  const readCopy = `kdr backup restore ${saved} all --topic ${topic} --topic-prefix saved. --no-groups`
+  return compact<ReportRows[number]>([
+    ['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`],
+    appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
+    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${readCopy}`],
+    saved !== null && ['saved', `the replaced topic, as ${saved}`],
+    ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
+    ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeGroups(report)],
+  ])
+}
+
+const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
+  ['as of', `${source.at}, from ${source.name}`],
+  ['offsets', joinWithLimit(offsets.map((at) => `${formatPartition(at)} ${at.offset} (was ${at.before ?? 'none'})`))],
+]
+
+/** Collects the report from the events of a run, also from those of its journal before a resume. */
+export const createDataRecoveryReporter = (columns: number) => {
+  let own: TopicReport | OffsetsReport | null = null
+  let restore: RestoreReport | null = null
+  const sink: EventSink = (event) => {
+    if (event.type !== 'step.settled' || event.target === null) return
+    if (event.step === DATA_REPORT_STEP_ID) own = decodeJournalValue(event.target) as TopicReport | OffsetsReport
+    if (event.step === RESTORE_REPORT_STEP_ID) restore = decodeJournalValue(event.target) as RestoreReport
+  }
+  const getReport = () => {
+    if (own === null || restore === null) return own
+    return {
+      ...own,
+      status: restore.status === 'incomplete' ? restore.status : own.status,
+      notRestored: restore.notRestored,
+    }
+  }
+  const lines = (): readonly string[] => {
+    const report = getReport()
+    if (report === null) return []
+    const [title, rows] =
+      'topic' in report
+        ? [`Topic ${report.topic}`, listTopicRows(report)]
+        : [`Offsets of group ${report.group}`, listOffsetRows(report)]
+    const remarks = [...report.warnings, ...(restore?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`)]
+    return [
+      '',
+      `${title}${report.status === 'incomplete' ? ', INCOMPLETE' : ''}`,
+      ...formatLabelledValues(rows, columns),
+      ...remarks.flatMap((remark) => wrapText(remark, columns, '  - ', '    ')),
+    ]
+  }
+  return {
+    sink,
+    lines,
+    json: (run: object) => ({ ...run, recovery: getReport() }),
+    applyStatus: (result: RunResult): RunResult => applyRestoreStatus(result, getReport()),
+  }
+}

@@ -1,0 +1,69 @@
+// Prepares the drills of a topic and of a group's offsets. A group has read half of the ledger. As in an incident, the
+// scheduled backup runs once more after the fault, so the newest backup is the wrong one.
+import type { RunDeps } from '../engine/interaction.ts'
+import { valueOr } from '../model/known.ts'
+import { formatPartition, PartitionMap } from '../model/partitions.ts'
+import type { Survey } from '../model/survey.ts'
+import type { RecoveryOptions } from '../scenarios/scenario.ts'
+import { takeSavedSurvey } from '../survey/saved-survey.ts'
+import type { DrillLedger } from './ledger.ts'
+import { type BackedUpDrill, createDrillBackup, DRILL_SURVEY_TIMEOUT_MS, type DrillBackups } from './prepare.ts'
+
+const DRILL_GROUP = '__kdr_drill_readers'
+
+/** The records that a producer writes to the recreated topic, before and after its backup. */
+const RECORDS_AFTER_FAULT = 10
+
+export const prepareDataDrill =
+  (deps: RunDeps<RecoveryOptions>, backups: DrillBackups, subject: 'topic' | 'offsets') =>
+  async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill<RecoveryOptions>> => {
+    const { clock, kafka, backup } = deps.ports
+    const { signal } = deps.interrupt
+    const { topic } = ledger
+    const [store] = backups.stores
+    const backUp = (type: 'full' | 'auto') => createDrillBackup(deps, backups, { type, topics: ['*', topic], store })
+    const listPartitions = async () =>
+      ((await backup.topics([topic], signal)).topics[0]?.partitions ?? []).map(({ partition }) => ({
+        topic,
+        partition,
+      }))
+    await backUp('full')
+    // Records after the last backup of a deleted topic are lost, and this drill must lose none.
+    await ledger.stop()
+    await ledger.settle(clock.deadline(DRILL_SURVEY_TIMEOUT_MS, signal))
+    const ends = await kafka.offsets({ kind: 'high-watermark' }, await listPartitions(), signal)
+    const offsets = ends.map(({ partition, offset }) => ({
+      topic,
+      partition,
+      offset: valueOr(offset, 0n) / 2n,
+      leaderEpoch: -1,
+      metadata: '',
+    }))
+    await deps.write.restore.commitOffsets(DRILL_GROUP, offsets, signal)
+    await backUp('auto')
+    const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
+    const data = { store: store.location, name: subject === 'topic' ? topic : DRILL_GROUP, backup: null, toTime: null }
+    return {
+      deps: { ...deps, options: { ...deps.options, data } },
+      before,
+      victim: { topic, group: DRILL_GROUP },
+      afterFault: async () => {
+        if ((await listPartitions()).length === 0) return
+        if (subject === 'topic') await ledger.append(RECORDS_AFTER_FAULT, signal)
+        await backUp('auto')
+        if (subject === 'topic') await ledger.append(RECORDS_AFTER_FAULT, signal)
+      },
+      check: async (deadline) => {
+        const now = new PartitionMap(
+          ((await backup.groupOffsets([DRILL_GROUP], deadline))[0]?.offsets ?? []).map((at) => [at, at.offset]),
+        )
+        return offsets
+          .filter((at) => now.get(at) !== at.offset)
+          .map(
+            (at) =>
+              `the group continues in ${formatPartition(at)} at ${now.get(at) ?? 'no offset'} instead of ${at.offset}`,
+          )
+      },
+      clear: () => backups.remove(),
+    }
+  }

@@ -1,0 +1,90 @@
+// Recovers one topic. kdr saves what the topic has now, and joins the old records and the saved ones into one backup in
+// memory. From then on, these are the steps of a restore.
+import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
+import { phase, type RunbookPart } from '../../engine/step.ts'
+import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
+import {
+  cacheTopicCombiner,
+  combineTopicRecords,
+  findTopicIncident,
+  reportTopicRecovery,
+} from '../../steps/data/find-topic.ts'
+import { planTopicRestore, replaceLiveTopic, saveLiveTopic } from '../../steps/data/replace-topic.ts'
+import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
+import { commitGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
+import type { RestoreContext } from '../../steps/restore/context.ts'
+import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
+import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
+import { chooseBackupChain } from '../../steps/restore/plan.ts'
+import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
+import { createRestoredTopics } from '../../steps/restore/topics.ts'
+import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
+import { buildInspectionPhase } from '../phases.ts'
+import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
+
+export const buildTopicSteps = ({
+  openStore,
+}: ScenarioSources): ((options: RecoveryOptions) => readonly RunbookPart[]) => {
+  const combine = cacheTopicCombiner(openStore)
+  return ({ data = NO_DATA_OPTIONS }) => {
+    const incident = findTopicIncident(data, openStore)
+    const records = combineTopicRecords(data, incident, { openStore, combine })
+    const options = {
+      ...DEFAULT_RESTORE_OPTIONS,
+      store: data.store,
+      name: data.backup ?? 'latest',
+      topics: [data.name],
+    }
+    const open: RestoreContext['open'] = async (world, signal) => {
+      const request = { toTime: data.toTime, saved: records.value().saved?.name ?? null }
+      return { archives: [(await combine(world, incident.value(), request, signal)).archive], lossy: null }
+    }
+    const chosen = chooseBackupChain(options, open)
+    const from = { options, open, chosen, plan: planTopicRestore(incident, { options, open }) }
+    const clients = findRunningClients(from)
+    const withoutClients = refuseRunningClients(from, clients)
+    const groups = translateGroupOffsets(from, clients)
+    return [
+      buildInspectionPhase(
+        incident.step,
+        saveLiveTopic(incident, openStore),
+        records.step,
+        {
+          ...chosen.step,
+          title: 'Note which records the run restores',
+          why: 'A resumed run must find the same records in the store.',
+          preview: () => ({ sentence: 'write their digest to the journal', changes: [], commands: [] }),
+        },
+        from.plan.step,
+        checkRestorePermissions(from),
+        clients.step,
+      ),
+      phase(
+        'data',
+        'Restore the records',
+        ...[
+          replaceLiveTopic(from, incident, records),
+          createRestoredTopics(from),
+          enterLoadMode(from),
+          preserveOffsets(from),
+          loadRecords(from),
+        ].map(withoutClients),
+        compareRestoredRecords(from),
+      ),
+      phase(
+        'finish',
+        'Settings and consumer groups',
+        restoreTopicConfigs(from),
+        groups.step,
+        commitGroupOffsets(groups),
+      ),
+      phase(
+        'verify',
+        'Verify',
+        verifyRestoredTopics(from),
+        reportRestore(from, groups),
+        reportTopicRecovery(incident, records),
+      ),
+    ]
+  }
+}

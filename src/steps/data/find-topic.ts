@@ -1,0 +1,400 @@
+// The decisions of a topic's recovery: which backups it takes and what none of them has, what the recovered topic
+// consists of, and the report at the end.
+import {
+  createNextStartFinder,
+  getBackupStatus,
+  isGapBackupFault,
+  type TopicBackup,
+} from '../../backup/format/manifest.ts'
+import { isSavedCopy } from '../../backup/read/catalog.ts'
+import { loadManifestPair } from '../../backup/read/read-archive.ts'
+import {
+  type CombinedTopic,
+  type CombineRequest,
+  type CombineSummary,
+  combineTopic,
+} from '../../backup/recover/combined-archive.ts'
+import {
+  chooseTopicSources,
+  type FirstRecord,
+  listUsableBackups,
+  MAX_COMPARED_PARTITIONS,
+  type OpenedStore,
+  type TopicPart,
+  type TopicSources,
+} from '../../backup/recover/incarnations.ts'
+import { listSavedSurveys, readSavedSurvey } from '../../backup/saved-surveys.ts'
+import { findLastSurveyBeforeLoss } from '../../backup/survey-history.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
+import { encodeJournalValue } from '../../engine/journal-values.ts'
+import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { KdrError, onKdrError } from '../../errors.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { decodeRecords } from '../../model/batches/records.ts'
+import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { listKnownValues } from '../../model/known.ts'
+import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { formatInstant, hours, type Instant, MIB, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import { retryWhileUnknown } from '../polling.ts'
+import { TOPICS_UNREADABLE } from '../restore/context.ts'
+import {
+  DATA_REPORT_STEP_ID,
+  type DataRecoveryOptions,
+  type RecoveryStoreOpener,
+  type TopicReport,
+  type UnsavedPeriod,
+} from './context.ts'
+
+export interface LiveTopic {
+  readonly shape: TopicBackup
+  readonly extents: readonly OffsetExtent[]
+}
+
+/** The topic in a survey with partitions and contents; null: it does not exist. */
+export const findLiveTopic = ({ contents, partitions }: Survey, name: string): StepResolution<LiveTopic | null> => {
+  if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}`, hint: 'kdr diagnose' }
+  const topic = contents.value.topics.get(name)
+  if (topic === undefined) return { target: null }
+  const extents = listKnownValues(topic.partitions)
+  const row = partitions.known ? partitions.value.topic(name) : undefined
+  if (extents.length < topic.partitions.length || !topic.overrides.known || row === undefined)
+    return { unknown: `the id, the offsets or the settings of ${name} could not be read`, hint: 'kdr diagnose' }
+  const { replicationFactor } = topic
+  const configs = Object.fromEntries(topic.overrides.value)
+  return {
+    target: {
+      shape: { name, id: row.id, internal: false, partitions: extents.length, replicationFactor, configs },
+      extents,
+    },
+  }
+}
+
+export const countOffsets = (extents: readonly OffsetExtent[]): number =>
+  sumBy(extents, ({ start, end }) => Number(end - start))
+
+export const isInLoadMode = ({ shape }: LiveTopic): boolean =>
+  hasLoadModeConfigs(new Map(Object.entries(shape.configs ?? {})))
+
+export interface TopicIncident {
+  readonly topic: string
+  readonly foundAt: Instant
+  readonly clusterId: string | null
+  /** The topic that the cluster had when the run began. */
+  readonly live: LiveTopic | null
+  /** Its offsets from the first record after `--to-time` on; null: no such time, or the brokers did not say. */
+  readonly afterTime: number | null
+  readonly sources: TopicSources
+  readonly unsaved: readonly UnsavedPeriod[]
+  readonly laterOffsets: readonly SavedGroup[]
+  /** By its name, it is an internal topic of a Kafka Streams application. */
+  readonly streams: boolean
+}
+
+const readLiveFirstRecords = async (world: ReadWorld, { shape, extents }: LiveTopic, signal: AbortSignal) => {
+  const firsts: FirstRecord[] = []
+  const filled = [...extents.entries()].filter(([, { start, end }]) => end > start)
+  for (const [partition, { start }] of filled.slice(0, MAX_COMPARED_PARTITIONS)) {
+    const fetched = await world.backup.fetchRaw(
+      { topic: shape.name, partition },
+      start,
+      { maxBytes: MIB, rack: null },
+      signal,
+    )
+    try {
+      if (fetched.error !== null && fetched.error !== 'OFFSET_OUT_OF_RANGE')
+        throw new KdrError(`kdr could not read ${shape.name}-${partition}: ${fetched.error}`, {
+          code: 'record-not-read',
+          exit: 'unknown',
+        })
+      // Compaction may have removed the record at the log start offset.
+      const batches = [...walkBatches(Buffer.from(fetched.batches))].filter(({ control }) => !control)
+      const record = batches
+        .slice(0, 2)
+        .flatMap(decodeRecords)
+        .find(({ offset }) => offset >= start)
+      if (record !== undefined) firsts.push({ partition, record })
+    } finally {
+      fetched.release()
+    }
+  }
+  return firsts
+}
+
+const countOffsetsAfter = async (
+  world: ReadWorld,
+  { shape, extents }: LiveTopic,
+  time: Instant,
+  signal: AbortSignal,
+) => {
+  const partitions = extents.map((_, partition) => ({ topic: shape.name, partition }))
+  const firsts = listKnownValues(
+    (await world.kafka.offsets({ kind: 'since', time: time + 1 }, partitions, signal)).map(({ offset }) => offset),
+  )
+  if (firsts.length < extents.length) return null
+  return sumBy(firsts.entries(), ([at, first]) =>
+    first < 0n ? 0 : Math.max(0, Number((extents[at]?.end ?? first) - first)),
+  )
+}
+
+/** What a saved survey knows of a topic after its last backup. */
+const readLaterSurvey = async (
+  { store }: OpenedStore,
+  { topic, clusterId }: Pick<TopicIncident, 'topic' | 'clusterId'>,
+  { id, backup, deletedBy }: TopicPart,
+  signal: AbortSignal,
+): Promise<{ readonly atLeast: number; readonly groups: readonly SavedGroup[] } | null> => {
+  if (id === null || backup === null || deletedBy === null) return null
+  const surveys = (await listSavedSurveys(store, signal)).filter(
+    ({ takenAt }) => takenAt > backup.at && takenAt <= deletedBy,
+  )
+  const read = ({ name }: { readonly name: string }) =>
+    readSavedSurvey(store, name, signal).then((survey) => (survey.clusterId === clusterId ? survey : null))
+  const found = await findLastSurveyBeforeLoss({ surveys, read }, [{ name: topic, id, seenAt: backup.at }])
+  if (found === null) return null
+  const { manifest } = await loadManifestPair(store, backup.name, signal)
+  const ends = new Map(
+    manifest.partitions.filter((row) => row.topic === topic).map((row) => [row.partition, BigInt(row.end)]),
+  )
+  const rows = [...iterateSavedPartitions(found.survey)].filter((row) => row.topic.id === id)
+  const groups = (found.survey.groups ?? []).map(({ group, offsets }) => ({
+    group,
+    offsets: offsets.filter((at) => at.topic === topic),
+  }))
+  return {
+    atLeast: sumBy(rows, ({ partition, lastStable }) =>
+      Math.max(0, Number((lastStable ?? 0n) - (ends.get(partition) ?? 0n))),
+    ),
+    groups: groups.filter(({ offsets }) => offsets.length > 0),
+  }
+}
+
+/** Kafka Streams names its internal topics after the application, which is also its group. */
+const STREAMS_TOPIC_PATTERN = /-(?:changelog|repartition)$/
+
+const resolveIncident = async (
+  world: ReadWorld,
+  { name: topic, toTime, backup }: DataRecoveryOptions,
+  openStore: RecoveryStoreOpener,
+): Promise<StepResolution<TopicIncident>> => {
+  const signal = world.clock.deadline(hours(1))
+  const opened = await openStore()
+  if (KAFKA_STATE_TOPICS.has(topic))
+    return {
+      blocked: `${topic} is an internal topic of Kafka, which no backup has`,
+      hint: 'kdr recover offsets --group NAME',
+    }
+  const found = await retryWhileUnknown(world, (now) => findLiveTopic(now, topic))
+  if (!('target' in found)) return found
+  const live = found.target
+  const { clusterId, missing } = await world.backup.topics([topic], signal)
+  const hidden = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+  if (hidden !== undefined)
+    return { unknown: `kdr cannot tell whether ${topic} exists: ${hidden.error}`, hint: 'kdr doctor' }
+  const foundAt = world.clock.now()
+  const current = live && {
+    id: live.shape.id,
+    interrupted: isInLoadMode(live),
+    firsts: await readLiveFirstRecords(world, live, signal),
+  }
+  const chosen = await chooseTopicSources(
+    opened,
+    { topic, clusterId, toTime, backup, live: current, now: foundAt },
+    signal,
+  )
+  if ('blocked' in chosen) return chosen
+  const sources = chosen.target
+  const afterTime = live === null || toTime === null ? null : await countOffsetsAfter(world, live, toTime, signal)
+  // Where records were deleted from the start of a log, going back brings them back.
+  if (sources.original.backup === null && afterTime === 0 && live?.extents.every(({ start }) => start === 0n) === true)
+    return {
+      blocked: `${topic} has no record after ${formatInstant(toTime ?? 0)}: there is nothing to undo`,
+      hint: 'name an earlier time',
+    }
+  const unsaved: UnsavedPeriod[] = []
+  let laterOffsets: readonly SavedGroup[] = []
+  for (const part of [sources.original, ...sources.appended]) {
+    if (part.backup === null || part.deletedBy === null) continue
+    const survey = await readLaterSurvey(opened, { topic, clusterId }, part, signal).catch(
+      onKdrError(signal, () => null),
+    )
+    if (part === sources.original) laterOffsets = survey?.groups ?? []
+    unsaved.push({
+      from: formatInstant(part.backup.at),
+      to: formatInstant(part.deletedBy),
+      atLeast: survey?.atLeast ?? null,
+    })
+  }
+  const streams = STREAMS_TOPIC_PATTERN.test(topic)
+  return { target: { topic, foundAt, clusterId, live, afterTime, sources, unsaved, laterOffsets, streams } }
+}
+
+export const describeUnsavedPeriod = ({ from, to, atLeast }: UnsavedPeriod): string => {
+  const count =
+    atLeast === null || atLeast === 0
+      ? 'kdr cannot tell how many there were'
+      : `a saved survey shows at least ${plural(atLeast, 'offset')}`
+  return `records written from ${from} until the deletion (before ${to}) are in no backup: ${count}`
+}
+
+const listSourceBackups = ({ base, continuation, appended }: TopicSources): readonly string[] =>
+  unique([base, continuation, ...appended].flatMap((part) => part?.backup?.name ?? []))
+
+const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident): string => {
+  if (live === null) return `${topic} does not exist`
+  const later = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
+  if (sources.original.backup === null) return `${topic} has ${later} after that time`
+  const { shape, extents } = live
+  const records = plural(countOffsets(extents), 'record')
+  return `${topic} was created again, with ${plural(shape.partitions, 'partition')} and about ${records}`
+}
+
+export const findTopicIncident = (
+  options: DataRecoveryOptions,
+  openStore: RecoveryStoreOpener,
+): Decision<TopicIncident> =>
+  decide<TopicIncident>({
+    id: 'find-topic',
+    title: 'Find the last backup of the old topic',
+    why: 'The newest backup may have only the topic that a client has created since. The topic id tells them apart.',
+    budget: { expected: seconds(10), deadline: hours(1) },
+    resolve: (world) => resolveIncident(world, options, openStore),
+    preview: ({ topic, sources }, commands) => ({
+      sentence: `recover ${topic} from ${listSourceBackups(sources).join(', then ') || 'its saved copy'}`,
+      commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],
+    }),
+    summary: (incident) =>
+      compact([
+        describeIncident(incident),
+        ...listSourceBackups(incident.sources).map(
+          (name, at) => `${at === 0 ? 'its records are in' : 'and in'} ${name}`,
+        ),
+        ...incident.unsaved.map(describeUnsavedPeriod),
+        ...incident.sources.notes,
+      ]).join('; '),
+  })
+
+/** The copy of the live topic that this run has saved. */
+export interface SavedCopy {
+  readonly name: string
+  /** The offset up to which it has every record of each partition. */
+  readonly ends: readonly bigint[]
+}
+
+/** The newest one; null: there is none. */
+export const findSavedCopy = async (
+  { store }: OpenedStore,
+  { topic, clusterId, foundAt, live }: TopicIncident,
+  signal: AbortSignal,
+): Promise<SavedCopy | null> => {
+  const { backups } = await listUsableBackups(store, clusterId, signal)
+  for (const { name } of backups.filter((each) => isSavedCopy(each) && parseInstant(each.date) >= foundAt).reverse()) {
+    const { manifest } = await loadManifestPair(store, name, signal)
+    const rows = manifest.partitions.filter((row) => row.topic === topic && row.topicId === live?.shape.id)
+    const findNextStart = createNextStartFinder(manifest)
+    const ends = rows.map((row) => BigInt(row.gaps.find(isGapBackupFault)?.from ?? findNextStart(row)))
+    if (rows.length > 0) return { name, ends }
+  }
+  return null
+}
+
+export interface CombinedRecords extends CombineSummary {
+  /** null: the topic needs no copy, or a dry run has made none. */
+  readonly saved: SavedCopy | null
+}
+
+/** Combines once for each request: a rehearsal and its run share the result. */
+export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
+  let last: { readonly key: string; readonly combined: CombinedTopic } | null = null
+  return async (
+    world: Pick<ReadWorld, 'reportProgress'>,
+    { topic, sources, live, laterOffsets }: TopicIncident,
+    { toTime, saved }: Pick<CombineRequest, 'toTime' | 'saved'>,
+    signal: AbortSignal,
+  ): Promise<CombinedTopic> => {
+    const request = { topic, toTime, sources, saved, live: live?.shape ?? null, laterOffsets }
+    const key = JSON.stringify(encodeJournalValue(request))
+    const progress = (done: number, total: number) =>
+      world.reportProgress({
+        detail: 'reading',
+        measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
+      })
+    if (last?.key !== key) last = { key, combined: await combineTopic(await openStore(), request, progress, signal) }
+    return last.combined
+  }
+}
+
+export type TopicCombiner = ReturnType<typeof cacheTopicCombiner>
+
+const listApplicationWarnings = (
+  { topic, streams }: TopicIncident,
+  { transactional }: CombineSummary,
+): readonly string[] =>
+  compact([
+    streams &&
+      `${topic} belongs to a Kafka Streams application, whose other topics and local state stay as they are: ` +
+        'delete its state folders, and check its results or reset it (kafka-streams-application-reset)',
+    transactional &&
+      `transactions write to ${topic}, and their other topics stay as they are: ` +
+        'a transaction whose records here are lost or removed is now incomplete',
+  ])
+
+export const combineTopicRecords = (
+  { toTime }: DataRecoveryOptions,
+  incident: Decision<TopicIncident>,
+  { openStore, combine }: { readonly openStore: RecoveryStoreOpener; readonly combine: TopicCombiner },
+): Decision<CombinedRecords> =>
+  decide<CombinedRecords>({
+    id: 'combine-records',
+    title: 'Read the backup and the saved copy',
+    why: 'kdr checks every record before it deletes anything, and finds the partition of each record that it appends.',
+    budget: { expected: seconds(30), deadline: hours(24) },
+    resolve: async (world) => {
+      const found = incident.value()
+      const signal = world.clock.deadline(hours(24))
+      const saved = found.live === null ? null : await findSavedCopy(await openStore(), found, signal)
+      const { summary } = await combine(world, found, { toTime, saved: saved?.name ?? null }, signal)
+      return {
+        target: { ...summary, warnings: [...summary.warnings, ...listApplicationWarnings(found, summary)], saved },
+      }
+    },
+    summary: ({ restored, appended, removed, saved, warnings }) =>
+      compact([
+        `${plural(restored, 'record')} to restore`,
+        appended > 0 && `${appended} to append`,
+        removed > 0 && `${removed} to remove`,
+        saved === null && countOffsets(incident.value().live?.extents ?? []) > 0 && 'the saved copy is not counted yet',
+        ...warnings.map((warning) => `WARNING: ${warning}`),
+      ]).join('; '),
+  })
+
+export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: Decision<CombinedRecords>): Step =>
+  decide<TopicReport>({
+    id: DATA_REPORT_STEP_ID,
+    title: 'Say what came back, and what no backup has',
+    why: 'Records between the last backup and the deletion are lost. Their producers may be able to send them again.',
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    resolve: async () => {
+      const { topic, sources, unsaved } = incident.value()
+      const { restored, appended, removed, saved, groups, warnings: doubts } = records.value()
+      const warnings = [...doubts, ...unsaved.filter(({ atLeast }) => (atLeast ?? 0) > 0).map(describeUnsavedPeriod)]
+      const status = getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: 1 })
+      const backups = listSourceBackups(sources)
+      return {
+        target: {
+          topic,
+          status,
+          backups,
+          saved: saved?.name ?? null,
+          restored,
+          appended,
+          removed,
+          unsaved,
+          groups,
+          warnings,
+        },
+      }
+    },
+    summary: ({ topic, restored, appended }) => `${plural(restored + appended, 'record')} for ${topic}`,
+  }).step

@@ -1,0 +1,287 @@
+// Sets the offsets of a consumer group back to those of a backup or a saved survey. No topic is touched.
+import { getBackupStatus } from '../../backup/format/manifest.ts'
+import { compareByPartition, maxOffset } from '../../backup/offsets.ts'
+import { chooseOffsetSnapshot, type OffsetSnapshot, type PastOffset } from '../../backup/recover/offset-history.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
+import {
+  act,
+  type Decision,
+  decide,
+  inspect,
+  type Step,
+  type StepProgress,
+  type StepResolution,
+} from '../../engine/step.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { runningClientsGuard } from '../../judgement/guards/clients.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { known } from '../../model/known.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { GroupOffset } from '../../ports/kafka-backup.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { projectAccessAndGroups } from '../../survey/projection.ts'
+import { formatInstant, hours, minutes, plural, seconds } from '../../units.ts'
+import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
+import { getAccessPart } from '../restore/context.ts'
+import {
+  DATA_REPORT_STEP_ID,
+  type DataRecoveryOptions,
+  type OffsetsReport,
+  type RecoveryStoreOpener,
+} from './context.ts'
+
+interface OffsetChange extends GroupOffset {
+  /** null: the group has no offset there. */
+  readonly before: bigint | null
+}
+
+interface OffsetPlan {
+  readonly group: string
+  readonly isShareGroup: boolean
+  readonly source: OffsetsReport['source']
+  readonly because: string
+  readonly offsets: readonly OffsetChange[]
+  readonly warnings: readonly string[]
+}
+
+const readTopicIds = async (world: ReadWorld, offsets: readonly { readonly topic: string }[], signal: AbortSignal) => {
+  const { topics, missing, clusterId } = await world.backup.topics(unique(offsets.map(({ topic }) => topic)), signal)
+  const hidden = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+  return { clusterId, hidden, topics: new Map(topics.map((topic) => [topic.name, topic])) }
+}
+
+/** The offsets that still lead to the same records, and why the others do not. */
+const checkPastOffsets = async (
+  world: ReadWorld,
+  { offsets: past, name }: OffsetSnapshot,
+  signal: AbortSignal,
+): Promise<StepResolution<{ readonly valid: readonly PastOffset[]; readonly warnings: readonly string[] }>> => {
+  const { topics, hidden } = await readTopicIds(world, past, signal)
+  if (hidden !== undefined)
+    return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: 'kdr doctor' }
+  const warnings = new Set<string>()
+  const same = past.filter(({ topic, partition, topicId }) => {
+    const now = topics.get(topic)
+    const isSame =
+      now !== undefined &&
+      partition < now.partitions.length &&
+      (now.id === null || topicId === null || now.id === topicId)
+    const state =
+      now === undefined
+        ? 'no longer exists'
+        : `was created again after ${name}, so its old offsets lead to other records`
+    if (!isSame) warnings.add(`${topic} ${state}: kdr sets no offset there; see kdr recover topic ${shellQuote(topic)}`)
+    else if (now.id === null || topicId === null)
+      warnings.add(`without topic ids, kdr cannot tell whether ${topic} was created again`)
+    return isSame
+  })
+  const [starts, ends] = await Promise.all([
+    world.kafka.offsets({ kind: 'log-start' }, same, signal),
+    world.kafka.offsets({ kind: 'high-watermark' }, same, signal),
+  ])
+  const valid: PastOffset[] = []
+  for (const [index, at] of same.entries()) {
+    const [start, end] = [starts[index]?.offset, ends[index]?.offset]
+    const partition = formatPartition(at)
+    if (start?.known !== true || end?.known !== true)
+      return { unknown: `the offsets of ${partition} could not be read`, hint: 'kdr diagnose' }
+    if (at.offset > end.value)
+      warnings.add(`${partition} ends at ${end.value}, before the old offset ${at.offset}: kdr sets no offset there`)
+    else valid.push({ ...at, offset: maxOffset(at.offset, start.value) })
+    if (at.offset < start.value)
+      warnings.add(
+        `the records ${at.offset} to ${start.value - 1n} of ${partition} have expired: ` +
+          `the group continues at ${start.value}`,
+      )
+  }
+  return { target: { valid, warnings: [...warnings] } }
+}
+
+const resolveOffsetPlan = async (
+  world: ReadWorld,
+  { name: group, toTime, backup }: DataRecoveryOptions,
+  openStore: RecoveryStoreOpener,
+): Promise<StepResolution<OffsetPlan>> => {
+  const signal = world.clock.deadline(hours(1))
+  const opened = await openStore()
+  const groups = getAccessPart(await world.survey(), 'groups')
+  if (!groups.known) return { unknown: `consumer groups could not be read: ${groups.why}`, hint: 'kdr doctor' }
+  const existing = groups.value.get(group)
+  if (existing?.unreadable !== undefined)
+    return { unknown: `the offsets of ${group} could not be read: ${existing.unreadable}`, hint: 'kdr doctor' }
+  const committed = Array.from(existing?.offsets ?? [], ([at, position]) => ({ ...at, ...position }))
+  const { clusterId, topics } = await readTopicIds(world, committed, signal)
+  const current = committed.map((at) => ({ ...at, topicId: topics.get(at.topic)?.id ?? null }))
+  const chosen = await chooseOffsetSnapshot(opened, { group, clusterId, toTime, backup, current }, signal)
+  if ('blocked' in chosen) return chosen
+  const { snapshot, because, skipped } = chosen
+  const checked = await checkPastOffsets(world, snapshot, signal)
+  if (!('target' in checked)) return checked
+  const { valid, warnings } = checked.target
+  if (valid.length === 0)
+    return { blocked: `no offset of group ${group} in ${snapshot.name} is still valid: ${joinTruncated(warnings, 3)}` }
+  const now = new PartitionMap(committed.map((at) => [at, at]))
+  const offsets = valid.toSorted(compareByPartition).map(({ topic, partition, offset, metadata }): OffsetChange => {
+    const before = now.get({ topic, partition })?.offset ?? null
+    return { topic, partition, offset, metadata: metadata ?? '', leaderEpoch: -1, before }
+  })
+  if (offsets.every(({ offset, before }) => offset === before))
+    return {
+      blocked: [`group ${group} already has the offsets of ${snapshot.name}`, ...warnings.slice(0, 3)].join('; '),
+      hint: 'name a time before the reset with --to-time',
+    }
+  const past = new PartitionMap(snapshot.offsets.map((at) => [at, at]))
+  const added = committed.filter((at) => past.get(at) === undefined)
+  const kept =
+    added.length > 0 &&
+    `${snapshot.name} has no offset in ${joinTruncatedBy(added, formatPartition)}: these stay as they are`
+  const isShareGroup = existing?.isShareGroup === true || snapshot.offsets.some((at) => at.isShareGroup === true)
+  const source = { kind: snapshot.kind, name: snapshot.name, at: formatInstant(snapshot.at) }
+  return {
+    target: {
+      group,
+      isShareGroup,
+      source,
+      because,
+      offsets,
+      warnings: compact([...warnings, kept, ...skipped.slice(0, 3)]),
+    },
+  }
+}
+
+export const chooseOffsets = (options: DataRecoveryOptions, openStore: RecoveryStoreOpener): Decision<OffsetPlan> =>
+  decide<OffsetPlan>({
+    id: 'choose-offsets',
+    title: 'Find the offsets from before the reset',
+    why: 'The newest backup may already have the reset offsets. An offset is valid only in the same topic, by its id.',
+    budget: { expected: seconds(10), deadline: hours(1) },
+    resolve: (world) => resolveOffsetPlan(world, options, openStore),
+    preview: ({ group, source }, commands) => ({
+      sentence: `take the offsets of group ${group} from ${source.name}`,
+      commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--group', group])],
+    }),
+    summary: ({ source, because, warnings }) =>
+      [`the ${source.kind} of ${source.at} is ${because}`, ...warnings.map((warning) => `WARNING: ${warning}`)].join(
+        '; ',
+      ),
+  })
+
+/** The planned offsets that the group lacks in this survey; null: the groups could not be read. */
+const listUnsetOffsets = (now: Survey, { group, offsets }: OffsetPlan): readonly OffsetChange[] | null => {
+  const groups = getAccessPart(now, 'groups')
+  if (!groups.known) return null
+  const committed = groups.value.get(group)?.offsets
+  return offsets
+    .map((at) => ({ ...at, before: committed?.get(at)?.offset ?? null }))
+    .filter(({ offset, before }) => offset !== before)
+}
+
+const checkOffsetsSet = (now: Survey, plan: OffsetPlan): StepProgress => {
+  const unset = listUnsetOffsets(now, plan)
+  if (unset === null) return { state: 'unknown', detail: 'consumer groups could not be read' }
+  if (unset.length > 0)
+    return { state: 'not-started', detail: `no old offset in ${joinTruncatedBy(unset, formatPartition, 3)}` }
+  return { state: 'done', detail: `${plan.group} has its old offsets in ${plural(plan.offsets.length, 'partition')}` }
+}
+
+const MAX_SHOWN_OFFSETS = 12
+
+const describeMoves = (offsets: readonly OffsetChange[]): readonly string[] => {
+  const sumMoves = (sign: number) =>
+    sumBy(offsets, ({ offset, before }) => Math.max(0, sign * Number(offset - (before ?? offset))))
+  const [back, forward] = [sumMoves(-1), sumMoves(1)]
+  return compact([
+    ...offsets
+      .slice(0, MAX_SHOWN_OFFSETS)
+      .map((at) => `${formatPartition(at)}: from ${at.before ?? 'no offset'} to ${at.offset}`),
+    offsets.length > MAX_SHOWN_OFFSETS && `and ${offsets.length - MAX_SHOWN_OFFSETS} more partitions`,
+    back > 0 && `the group goes back by ${plural(back, 'offset')}, and reads those records`,
+    forward > 0 && `the group goes forward by ${plural(forward, 'offset')}, which it had read by then`,
+  ])
+}
+
+export const setOffsets = (plan: Decision<OffsetPlan>): Step =>
+  act<{ readonly group: string; readonly offsets: readonly OffsetChange[] }>({
+    id: 'set-offsets',
+    title: 'Commit the old offsets',
+    why:
+      'Kafka accepts them only while the group is stopped. ' +
+      'kdr keeps the present ones as a file for --reset-offsets --from-file.',
+    effect: 'change',
+    aspects: ['rights'],
+    guards: [runningClientsGuard((_, { group }) => ({ topics: [], groups: [group] }))],
+    budget: { expected: seconds(5), deadline: minutes(5) },
+    resolve: async (world) => {
+      const offsets = listUnsetOffsets(await world.survey(), plan.value())
+      if (offsets === null) return { unknown: 'consumer groups could not be read', hint: 'kdr doctor' }
+      return offsets.length === 0
+        ? { nothing: 'the group already has these offsets' }
+        : { target: { group: plan.value().group, offsets } }
+    },
+    preview: (target, commands) => ({
+      sentence: `set ${plural(target.offsets.length, 'offset')} of group ${target.group}`,
+      changes: describeMoves(target.offsets),
+      // Kafka's tool sets share groups only by time.
+      commands: plan.value().isShareGroup ? [] : [formatResetOffsetsCommand(commands, target)],
+    }),
+    act: async (world, { group, offsets }, signal) => {
+      const lines = offsets.flatMap(({ topic, partition, before }) =>
+        before === null ? [] : [`${topic},${partition},${before}\n`],
+      )
+      world.saveEvidence('offsets-before.csv', lines.join(''))
+      const { restore } = world.change
+      await (plan.value().isShareGroup
+        ? restore.setShareGroupOffsets(group, offsets, signal)
+        : restore.commitOffsets(group, offsets, signal))
+    },
+    expect: (now, { group, offsets }) =>
+      projectAccessAndGroups(now, (rights) => {
+        if (!rights.groups.known) return rights
+        const committed = new PartitionMap(rights.groups.value.get(group)?.offsets)
+        for (const at of offsets) committed.set(at, at)
+        return {
+          ...rights,
+          groups: known(new Map(rights.groups.value).set(group, { state: 'Empty', offsets: committed }), 'projected'),
+        }
+      }),
+    done: (now) => checkOffsetsSet(now, plan.value()),
+  })
+
+export const verifyOffsets = (plan: Decision<OffsetPlan>): Step =>
+  inspect<{ readonly partitions: number }>({
+    id: 'verify-offsets',
+    title: 'Read the offsets again',
+    why: 'The coordinator of the group must return the old offsets.',
+    proves: 'recovery',
+    examined: (_, { partitions }) => toEvidence(partitions, 'committed offset'),
+    aspects: ['rights'],
+    budget: { expected: seconds(2), deadline: minutes(1) },
+    resolve: async () => ({ target: { partitions: plan.value().offsets.length } }),
+    preview: ({ partitions }) => `compare ${plural(partitions, 'committed offset')}`,
+    done: (now) => checkOffsetsSet(now, plan.value()),
+  })
+
+export const reportOffsets = (plan: Decision<OffsetPlan>): Step =>
+  decide<OffsetsReport>({
+    id: DATA_REPORT_STEP_ID,
+    title: 'Say where the group continues',
+    why: 'The group reads again what it had processed between that time and the reset.',
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    resolve: async () => {
+      const { group, source, warnings } = plan.value()
+      const offsets = plan.value().offsets.map(({ topic, partition, before, offset }) => ({
+        topic,
+        partition,
+        before: before === null ? null : String(before),
+        offset: String(offset),
+      }))
+      const status = getBackupStatus({
+        status: warnings.length === 0 ? 'complete' : 'incomplete',
+        topics: offsets.length,
+      })
+      return { target: { group, status, source, offsets, warnings } }
+    },
+    summary: ({ group, source }) => `the offsets that ${group} had at ${source.at}`,
+  }).step

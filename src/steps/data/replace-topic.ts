@@ -1,0 +1,302 @@
+// Takes the live topic out of the way of its recovery: kdr saves it in the store, plans the restore as if it were gone,
+// and replaces it only while the saved copy has every record.
+import { createBackup } from '../../backup/create/create-backup.ts'
+import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
+import { maxOffset } from '../../backup/offsets.ts'
+import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/catalog.ts'
+import type { RestorePlan } from '../../backup/restore/plan.ts'
+import { compact, sumBy } from '../../collections.ts'
+import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { runningClientsGuard } from '../../judgement/guards/clients.ts'
+import type { GroupContents } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { mapKnown } from '../../model/known.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
+import type { RestoreContext } from '../restore/context.ts'
+import { resolveRestorePlan } from '../restore/plan.ts'
+import { toNewTopics } from '../restore/topics.ts'
+import type { RecoveryStoreOpener } from './context.ts'
+import {
+  type CombinedRecords,
+  countOffsets,
+  findLiveTopic,
+  findSavedCopy,
+  isInLoadMode,
+  type LiveTopic,
+  type SavedCopy,
+  type TopicIncident,
+} from './find-topic.ts'
+
+const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
+
+/** The offsets of the topic after the end of its copy. */
+const countUnsaved = ({ extents }: LiveTopic, ends: SavedCopy['ends']): number =>
+  sumBy(extents.entries(), ([at, { start, end }]) => Math.max(0, Number(end - maxOffset(start, ends[at] ?? 0n))))
+
+/** A scheduled backup may hold the lock of the store for long. */
+const STORE_LOCK_TIMEOUT_MS = minutes(30)
+
+const saveCopy = async (world: WriteWorld, openStore: RecoveryStoreOpener, topic: string, signal: AbortSignal) => {
+  const { store, saveOptions } = await openStore()
+  const { backup, kafka, clock } = world
+  const options: CreateBackupOptions = {
+    ...(await saveOptions()),
+    type: 'full',
+    chainId: `${SAVED_COPY_CHAIN_PREFIX}${clock.randomHex(8)}`,
+    topics: [topic],
+    schemasTopic: '',
+    compression: 'auto',
+    bytesPerSecond: null,
+    rack: null,
+    parallel: 8,
+  }
+  const report: BackupEventListener = (event) => {
+    if (event.type === 'note') world.reportProgress({ detail: event.text })
+    else world.reportProgress({ detail: `saving: ${plural(event.progress.records, 'record')}` })
+  }
+  const stopping = AbortSignal.any([signal, world.interruptSignal])
+  return retry(
+    clock,
+    () => createBackup(options, { backup, kafka, clock, store, schemas: async () => null }, report, stopping),
+    {
+      when: (error) => hasCode(error, 'store-locked'),
+      every: seconds(1),
+      timeout: STORE_LOCK_TIMEOUT_MS,
+      signal: stopping,
+      onWait: firstTimeOnly((error) => world.reportProgress({ detail: `waiting: ${errorMessage(error)}` })),
+    },
+  )
+}
+
+export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: RecoveryStoreOpener): Step => {
+  let saved: string | null = null
+  return act<{ readonly topic: string }>({
+    id: 'save-topic',
+    title: 'Save the topic as it is now',
+    why: 'Its records and the offsets of its groups are in no backup yet. kdr deletes nothing that the store lacks.',
+    effect: 'probe',
+    guards: [runningClientsGuard((_, { topic }) => ({ topics: [topic], groups: [] }))],
+    budget: { expected: minutes(1), deadline: hours(24) },
+    resolve: async (world) => {
+      const found = incident.value()
+      const now = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), found.topic)
+      if (!('target' in now)) return now
+      const live = now.target
+      if (live === null || live.shape.id !== found.live?.shape.id) return { nothing: 'there is no topic to save' }
+      if (countOffsets(live.extents) === 0 && found.sources.original.backup !== null)
+        return { nothing: 'the topic is empty' }
+      const copy = await findSavedCopy(await openStore(), found, world.clock.deadline(minutes(10)))
+      if (copy !== null && countUnsaved(live, copy.ends) === 0) return { nothing: `it is saved as ${copy.name}` }
+      return { target: { topic: found.topic } }
+    },
+    preview: ({ topic }) => ({
+      sentence: `back up ${topic} into the store`,
+      commands: [`kdr backup create --topic ${shellQuote(topic)}`],
+    }),
+    act: async (world, { topic }, signal) => {
+      const { name, records } = await saveCopy(world, openStore, topic, signal)
+      saved = `${plural(records, 'record')} saved as ${name}`
+    },
+    expect: (now) => now,
+    done: () => (saved === null ? { state: 'not-started', detail: 'not saved' } : { state: 'done', detail: saved }),
+  })
+}
+
+const withoutTopic = (now: Survey, name: string): Survey =>
+  projectTopics(now, [{ name, partitions: 0, replicationFactor: 0 }], () => null)
+
+/** Kafka deletes the offsets of groups with their topic. */
+const withoutOffsets = (now: Survey, name: string): Survey => {
+  const keepOthers = ({ offsets }: GroupContents) =>
+    new PartitionMap([...offsets].filter(([{ topic }]) => topic !== name))
+  return projectAccessAndGroups(now, (rights) => ({
+    ...rights,
+    groups: mapKnown(
+      rights.groups,
+      (all) => new Map(Array.from(all, ([id, group]) => [id, { ...group, offsets: keepOthers(group) }])),
+    ),
+  }))
+}
+
+export const planTopicRestore = (
+  incident: Decision<TopicIncident>,
+  { options, open }: Pick<RestoreContext, 'options' | 'open'>,
+): Decision<RestorePlan> =>
+  decide<RestorePlan>({
+    id: 'plan-topic',
+    title: 'Check whether the cluster can take the topic',
+    why: 'kdr looks for full disks, limits and missing brokers before it deletes anything.',
+    budget: { expected: seconds(5), deadline: hours(1) },
+    resolve: async (world) => {
+      const { topic, live } = incident.value()
+      const survey: ReadWorld['survey'] = async () =>
+        withoutTopic(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS]), topic)
+      const planned = await resolveRestorePlan({ ...world, survey }, options, open)
+      if (!('target' in planned) || live === null) return planned
+      const topics = planned.target.topics.map((each) => ({
+        ...each,
+        was: 'replace' as const,
+        replaces: live.shape.id,
+      }))
+      return { target: { ...planned.target, topics } }
+    },
+    summary: ({ partitions, records, notes }) =>
+      [`${plural(partitions.length, 'partition')}, ${plural(records, 'record')}`, ...notes].join('; '),
+  })
+
+interface ReplacedTopic {
+  readonly topic: string
+  readonly id: string | null
+  /** How far kdr has saved each partition; none for a topic that appeared during the run. */
+  readonly ends: SavedCopy['ends']
+}
+
+const runAgainHint = (topic: string): string =>
+  `stop the producers of ${topic} and end their transactions, ` +
+  'then run the same kdr recover topic again: it saves these records too'
+
+const unsavedRecordsGuard: Guard<ReplacedTopic> = {
+  name: 'SAVED',
+  check: (now, { topic, id, ends }) => {
+    const found = findLiveTopic(now, topic)
+    if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
+    const unsaved = found.target === null ? 0 : countUnsaved(found.target, found.target.shape.id === id ? ends : [])
+    if (unsaved === 0) return null
+    return buildRefusal(
+      'SAVED',
+      `${topic} has ${plural(unsaved, 'record')} that the saved copy lacks`,
+      [topic],
+      runAgainHint(topic),
+    )
+  },
+}
+
+/** Whether kdr has created this topic for the load. */
+const isRecreatedByKdr = (live: LiveTopic, replaced: string | null): boolean =>
+  isInLoadMode(live) && (live.shape.id === null ? countOffsets(live.extents) === 0 : live.shape.id !== replaced)
+
+const checkReplaced = (now: Survey, { topic, id }: ReplacedTopic): StepProgress => {
+  const found = findLiveTopic(now, topic)
+  if (!('target' in found)) return { state: 'unknown', detail: `${topic} could not be read` }
+  if (found.target === null) return { state: 'done', detail: `${topic} is deleted` }
+  if (isRecreatedByKdr(found.target, id))
+    return { state: 'done', detail: `${topic} is empty and ready for its records` }
+  return { state: 'not-started', detail: `${topic} is not replaced yet` }
+}
+
+/** A client may create the topic again at once, so kdr waits for its id to go and not for its name. */
+const deleteTopicById = async (world: WriteWorld, { topic, id }: ReplacedTopic, signal: AbortSignal): Promise<void> => {
+  const ended = new AbortController()
+  const waiting = AbortSignal.any([signal, ended.signal])
+  const readId = async () => (await world.backup.topics([topic], waiting)).topics[0]?.id
+  try {
+    await Promise.race([
+      world.change.restore.deleteTopics([topic], waiting),
+      poll(world.clock, readId, { until: (now) => now !== undefined && now !== id, every: 100, signal: waiting }),
+    ])
+  } finally {
+    ended.abort()
+  }
+}
+
+/** How often kdr races a client that creates the topic, with auto.create.topics.enable. */
+const MAX_REPLACE_ATTEMPTS = 5
+
+const replaceTopic = async (world: WriteWorld, restore: RestoreContext, target: ReplacedTopic, signal: AbortSignal) => {
+  const { topic } = target
+  let replaced = target
+  for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS; attempt += 1) {
+    // The survey of the guards has watched for producers, so it is more than a second old.
+    const now = await surveyUntil(world, (survey) => 'target' in findLiveTopic(survey, topic), {
+      aspects: LIVE_TOPIC_ASPECTS,
+      timeout: seconds(20),
+      signal,
+    })
+    const refusal = unsavedRecordsGuard.check(now, replaced)
+    if (refusal !== null) throw new KdrError(refusal.because, { code: 'records-unsaved', hint: runAgainHint(topic) })
+    const found = findLiveTopic(now, topic)
+    const live = 'target' in found ? found.target : null
+    if (live !== null) {
+      if (live.shape.id !== replaced.id) replaced = { topic, id: live.shape.id, ends: [] }
+      await deleteTopicById(world, replaced, signal)
+    }
+    const refused = (
+      await world.change.restore.createTopics(toNewTopics(restore, restore.plan.value().topics), signal)
+    ).get(topic)
+    if (refused === undefined) return
+    if (!refused.includes('TOPIC_ALREADY_EXISTS'))
+      throw new KdrError(`topic ${topic} was not created: ${refused}`, { code: 'topic-not-created' })
+    replaced = { topic, id: null, ends: [] }
+    await world.clock.sleep(seconds(1), signal)
+  }
+  throw new KdrError(`a client creates ${topic} again each time that kdr deletes it (auto.create.topics.enable)`, {
+    code: 'topic-not-created',
+    hint: 'stop every client that knows the topic, then run kdr runs resume',
+  })
+}
+
+const describeReplacement = (
+  { live, afterTime, sources }: TopicIncident,
+  { saved, appended, removed }: CombinedRecords,
+): readonly string[] => {
+  if (saved !== null)
+    return compact([
+      `its records are saved as ${saved.name}`,
+      appended > 0 && `kdr appends ${plural(appended, 'record')} to the restored ones`,
+      removed > 0 && `kdr removes ${plural(removed, 'record')}: only the saved copy keeps them`,
+    ])
+  const offsets = countOffsets(live?.extents ?? [])
+  if (offsets === 0 && sources.original.backup !== null) return ['it has no records']
+  return compact([
+    `kdr saves its ${plural(offsets, 'record')} first`,
+    afterTime === null
+      ? sources.original.backup !== null && 'it appends them to the restored ones'
+      : `it removes about ${plural(afterTime, 'record')}`,
+  ])
+}
+
+export const replaceLiveTopic = (
+  restore: RestoreContext,
+  incident: Decision<TopicIncident>,
+  records: Decision<CombinedRecords>,
+): Step =>
+  act<ReplacedTopic>({
+    id: 'replace-topic',
+    title: 'Delete the topic and create it again',
+    why: 'Records keep their order only in an empty topic. kdr creates it at once, before a client can.',
+    effect: 'delete',
+    aspects: LIVE_TOPIC_ASPECTS,
+    guards: [unsavedRecordsGuard],
+    budget: { expected: seconds(10), deadline: minutes(15) },
+    challenge: ({ topic }) => topic,
+    resolve: async (world) => {
+      const { topic, live: first } = incident.value()
+      const found = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), topic)
+      if (!('target' in found)) return found
+      const live = found.target
+      if (live === null) return { nothing: 'the topic does not exist' }
+      const { id } = live.shape
+      if (isRecreatedByKdr(live, first?.shape.id ?? null)) return { nothing: 'kdr has already created the topic' }
+      // Until the copy exists, its ends are those that it is expected to have.
+      const ends = records.value().saved?.ends ?? first?.extents.map(({ end }) => end) ?? []
+      return { target: { topic, id, ends: id === first?.shape.id ? ends : [] } }
+    },
+    preview: ({ topic }, commands) => ({
+      sentence: `delete ${topic} and create it again`,
+      changes: describeReplacement(incident.value(), records.value()),
+      commands: [commands.kafka('kafka-topics', ['--delete', '--topic', topic])],
+    }),
+    // Only a copy that kdr has read again counts.
+    act: (world, target, signal) =>
+      replaceTopic(world, restore, records.value().saved === null ? { ...target, ends: [] } : target, signal),
+    expect: (now, { topic }) => withoutOffsets(withoutTopic(now, topic), topic),
+    done: checkReplaced,
+  })

@@ -79,11 +79,23 @@ const findUnlistedProblem = async (
   return problem === undefined ? null : formatArchiveProblem(problem)
 }
 
+/** Tells other processes of the damage that `listReplacedArchives` has found, so that a restore reads the members. */
+const recordDamagedMerges = async (
+  { store, clock, cache, signal }: MergeContext,
+  backups: readonly BackupManifest[],
+) => {
+  for (const { name, manifest } of backups.filter((one) => cache.verified.get(one.manifest.sha256) === false)) {
+    await recordVerification(store, { backup: name, at: clock.now(), outcome: 'corrupt' }, { links: [name] }, signal)
+    cache.verified.delete(manifest.sha256)
+  }
+}
+
 /** Deletes the temporary files of killed merges. A merge that was killed after its last byte counts after all. */
 const finishKilledMerges = async (context: MergeContext): Promise<void> => {
   const { store, clock, cache, report, signal } = context
   await store.removeUnfinished({ olderThan: clock.now(), ours: MERGED_FILE_PATTERN }, signal)
   const { backups, loose } = await scanBackupStore(store, signal, cache)
+  await recordDamagedMerges(context, backups)
   const parts = loose.filter(({ name }) => MERGED_FILE_PATTERN.test(name))
   const replaced = new Set(backups.flatMap(({ merged }) => merged?.replaces.map(({ name }) => name) ?? []))
   for (const { name, kind } of await classifyUnlistedArchives(store, parts, signal)) {

@@ -17,7 +17,7 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
-import { scanBackupStore } from '../read/catalog.ts'
+import { type CatalogCache, scanBackupStore } from '../read/catalog.ts'
 import { type ChainLinks, isMendedBy, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
@@ -226,8 +226,9 @@ export const readStoreInventory = async (
   store: BackupStoreReader,
   signal: AbortSignal,
   replaced: readonly BackupRemoval[] = [],
+  cache?: CatalogCache,
 ): Promise<StoreInventory> => {
-  const { damaged, ...listing } = await scanBackupStore(store, signal)
+  const { damaged, ...listing } = await scanBackupStore(store, signal, cache)
   const going = new Set(replaced.flatMap(({ name, objects }) => [name, ...objects]))
   const backups = listing.backups.filter(({ name }) => !going.has(name))
   const loose = listing.loose.filter(({ name }) => !going.has(name))

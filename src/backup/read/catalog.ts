@@ -190,6 +190,8 @@ export const scanBackupStore = async (
     if (why !== null) damaged.push({ name, why })
     else if (corrupt.has(name))
       damaged.push({ name, why: `kdr backup verify ${shellQuote(name)} has found damage`, verified: true })
+    else if (cache.verified.get(found.manifest.sha256) === false)
+      damaged.push({ name, why: 'kdr has read it again after its merge, and has found damage', verified: true })
   }
   return { backups: backups.sort(compareByDate), damaged, loose: filterUnlistedParts(objects) }
 }

@@ -143,11 +143,15 @@ describe('a merged archive', () => {
 })
 
 describe('replaced archives', () => {
-  it('stay if their replacement was damaged later', async () => {
-    const { merged } = await mergeOneMinute()
+  it('stay if their replacement was damaged later, and are merged again', async () => {
+    const { names, merged } = await mergeOneMinute()
     await damage(merged.name)
     world.cache = createCatalogCache()
     expect(await world.deleteReplaced()).toEqual([])
+    expect(await world.merge()).toHaveLength(1)
+    world.now += minutes(2)
+    expect(await world.deleteReplaced()).toHaveLength(5)
+    expect((await world.restore(names[5]!)).records).toEqual({ 'orders-0': digestBatches(orders.batches) })
   })
 
   it('stay for a restore of this machine, and for a day for one with a lease', async () => {
@@ -274,7 +278,9 @@ describe('the next backup', () => {
           row.topic === 'orders' ? { ...row, offset: { known: false, why: 'no leader', by: 'fake' } } : row,
         ),
       )
-    world.clock.sleep = async (ms) => void (world.now += ms)
+    world.clock.sleep = async (ms) => {
+      world.now += ms
+    }
     orders.epoch = 1
     if (truncated) orders.epochEnds.set(0, 3n)
     const [, unread] = await backUp(2)

@@ -211,7 +211,7 @@ interface PruneTask {
 const makePrunePlan = async ({ localState, store, policy, now, cache, signal }: PruneTask): Promise<PrunePlan> => {
   const inUse = listBackupsInUse(localState.store, store.location, now)
   const replaced = await listReplacedArchives(store, { now, inUse, cache }, signal)
-  return planPrune(await readStoreInventory(store, signal, replaced), { ...policy, inUse }, now)
+  return planPrune(await readStoreInventory(store, signal, replaced, cache), { ...policy, inUse }, now)
 }
 
 const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {

@@ -61,11 +61,11 @@ interface MergeContext extends MergePorts {
 const MERGE_LOCK_KEY = 'merges'
 /** The locks of a killed merge are free after this time, also on another machine. */
 const LEASE_MS = minutes(1)
-/** A full backup from the cluster holds the lock of the store for hours. A finished merge is worth the wait. */
-const STORE_LOCK_TIMEOUT_MS = hours(24)
+/** A full backup from the cluster holds the lock of the store for hours. A merged full backup is worth the wait. */
+const STORE_LOCK_TIMEOUT_MS = { full: hours(24), incremental: hours(1) }
 
-const underStoreLock = <T>({ store, clock, options, signal }: MergeContext, work: () => Promise<T>): Promise<T> => {
-  const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS }
+const underStoreLock = <T>({ store, clock, options, signal }: MergeContext, type: MergePlan['type'], work: () => Promise<T>): Promise<T> => {
+  const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS[type] }
   return withStoreLock(store, { holder: options.holder, lease: LEASE_MS, wait }, signal, work)
 }
 
@@ -102,7 +102,7 @@ const finishKilledMerges = async (context: MergeContext): Promise<void> => {
     if (kind !== 'whole' || replaced.has(name)) continue
     const file = await rebuildManifestFile(store, name, signal).catch(onCode(null, 'archive-corrupt'))
     if (file === null || (await findUnlistedProblem(context, file, null)) !== null) continue
-    await underStoreLock(context, () => writeRebuiltManifest(store, file, signal))
+    await underStoreLock(context, 'incremental', () => writeRebuiltManifest(store, file, signal))
     report({ type: 'note', text: `${name} was merged when kdr was killed: kdr has verified and listed it` })
   }
 }
@@ -220,7 +220,7 @@ const buildFinalManifest = (
 /** Verifies the stored archive, then writes its manifest file. */
 const publish = async (
   context: MergeContext,
-  { members }: MergePlan,
+  { type, members }: MergePlan,
   file: { readonly name: string; readonly text: Buffer },
   keyring: ArchiveKeyring | null,
 ): Promise<void> => {
@@ -231,7 +231,7 @@ const publish = async (
       code: 'archive-unreadable',
       hint: 'the backups that kdr wanted to merge are unchanged; check the disk or the server of the store',
     })
-  await underStoreLock(context, async () => {
+  await underStoreLock(context, type, async () => {
     // Prune deletes a chain from its end.
     const last = (members.at(-1) as BackupManifest).name
     if (!(await hasObject(store, toManifestFileName(last), signal)))

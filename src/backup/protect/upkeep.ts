@@ -66,6 +66,7 @@ export class StoreUpkeep {
         signal,
       ).catch((error: unknown) => void errors.push(error))
       signal.throwIfAborted()
+      if (hasCode(errors.at(-1), 'store-locked')) break
       if (merged === null || merged === undefined) continue
       status.counts.merges += 1
       const text = `merged ${plural(plan.members.length, 'archive')} into ${merged.name}, ${formatBytes(merged.bytes)}`

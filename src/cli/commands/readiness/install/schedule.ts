@@ -191,13 +191,13 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
 ]
 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
-const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule, command = 'backup'): readonly string[] => {
-  const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-${command}.service`]
+const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule, job: string, command: string): readonly string[] => {
+  const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-${job}.service`]
   const ownArgs = `${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "${command}"`
   const isOwn = `grep -qF -- ${shellQuote(ownArgs)} ${first}`
   return [
     'unit=kdr',
-    `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-${command}.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +
+    `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-${job}.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +
       `then unit=${own}; fi`,
   ]
 }
@@ -237,7 +237,7 @@ const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJo
 /** A script for sh as root. */
 export const formatSystemdScript = (schedule: HostSchedule, user: string): readonly string[] => [
   ...formatNoteComment(schedule),
-  ...formatUnitPrefixScript(schedule),
+  ...formatUnitPrefixScript(schedule, schedule.jobs[0]?.name ?? '', schedule.jobs[0]?.args[0] ?? ''),
   ...schedule.jobs.flatMap((job) => formatUnitFiles(schedule, job, user)),
   'systemctl daemon-reload',
   `systemctl enable --now ${schedule.jobs.map(({ name }) => `$unit-${name}.timer`).join(' ')}`,
@@ -260,7 +260,7 @@ export const formatProtectServiceScript = (
   const { head, service } = formatServiceUnit(schedule, args, user, 'simple')
   return [
     ...formatNoteComment(schedule),
-    ...formatUnitPrefixScript(schedule, 'protect'),
+    ...formatUnitPrefixScript(schedule, 'protect', 'protect'),
     ...formatUnitHeredoc('$unit-protect.service', [
       ...head,
       'Wants=network-online.target',

@@ -64,7 +64,11 @@ const LEASE_MS = minutes(1)
 /** A full backup from the cluster holds the lock of the store for hours. A merged full backup is worth the wait. */
 const STORE_LOCK_TIMEOUT_MS = { full: hours(24), incremental: hours(1) }
 
-const underStoreLock = <T>({ store, clock, options, signal }: MergeContext, type: MergePlan['type'], work: () => Promise<T>): Promise<T> => {
+const underStoreLock = <T>(
+  { store, clock, options, signal }: MergeContext,
+  type: MergePlan['type'],
+  work: () => Promise<T>,
+): Promise<T> => {
   const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS[type] }
   return withStoreLock(store, { holder: options.holder, lease: LEASE_MS, wait }, signal, work)
 }

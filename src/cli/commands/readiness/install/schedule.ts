@@ -191,7 +191,11 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
 ]
 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
-const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule, job: string, command: string): readonly string[] => {
+const formatUnitPrefixScript = (
+  { cluster, selector }: HostSchedule,
+  job: string,
+  command: string,
+): readonly string[] => {
   const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-${job}.service`]
   const ownArgs = `${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "${command}"`
   const isOwn = `grep -qF -- ${shellQuote(ownArgs)} ${first}`

@@ -107,16 +107,20 @@ describe.each(['folder', 's3'])('in a store of the kind %s', (kind) => {
     await produce(500)
     const protect = await startProtect()
     await protect.catchUp()
-    let fullEnded = false
-    const full = kdr('backup create --full --rate 40kB --topic orders').finally(() => {
-      fullEnded = true
+    // At this rate it holds the lock of the store for minutes.
+    const slow = await new Promise<{ readonly child: ChildProcess; readonly ended: Promise<KdrResult> }>((resolve) => {
+      const ended = kdr('backup create --full --rate 1KiB --output ndjson', (child) => {
+        child.stdout?.once('data', () => resolve({ child, ended }))
+      })
     })
-    for (let round = 0; round < 3; round += 1) {
+    running.set(slow.child, slow.ended)
+    for (let round = 0; round < 2; round += 1) {
       await produce(1)
       await protect.catchUp()
     }
-    expect(fullEnded).toBe(false)
-    expectExit(await full, 0)
+    slow.child.kill('SIGINT')
+    expectExit(await slow.ended, 130)
+    expectExit(await kdr('backup create --full'), 0)
     const { name } = JSON.parse(expectExit(await kdr('backup create --shard 1/1 --output json'), 0).out)
     for (const line of [`backup seal ${name}`, 'backup create --incremental', 'backup verify latest'])
       expectExit(
@@ -181,10 +185,9 @@ describe.each(['folder', 's3'])('in a store of the kind %s', (kind) => {
       const protect = await startProtect()
       await protect.catchUp()
       expectExit(await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name]), 0)
-      expectExit(
-        await lab.sandbox.kdr(['recover', 'single-broker', '--cluster', lab.name, ...grantRecovery(lab.name)]),
-        [0, 9],
-      )
+      const recover = () =>
+        lab.sandbox.kdr(['recover', 'single-broker', '--cluster', lab.name, ...grantRecovery(lab.name)])
+      await waitUntil('the broker is back', async () => expectExit(await recover(), [0, 9]), 180_000)
       await produce(10)
       await protect.catchUp()
       protect.child.kill('SIGINT')

@@ -1,6 +1,7 @@
 // What kdr recover topic and kdr recover offsets add to a run: their options, their store, and their report.
+// Also the report of kdr recover complete-loss.
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
-import { compact } from '../../collections.ts'
+import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
@@ -15,6 +16,8 @@ import {
   type TopicReport,
 } from '../../steps/data/context.ts'
 import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
+import type { GroupRestorePlan } from '../../steps/restore/consumer-groups.ts'
+import type { ChosenBackup } from '../../steps/restore/context.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
 import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
@@ -151,6 +154,35 @@ export const createDataRecoveryReporter = (columns: number) => {
     sink,
     lines,
     json: (run: object) => ({ ...run, recovery: getReport() }),
+    applyStatus: (result: RunResult): RunResult => applyRestoreStatus(result, getReport()),
+  }
+}
+
+/**
+ * For a rebuilt cluster: names what applications lack, with exit 20. Gaps of the backup itself do not count, because
+ * the operator has accepted their loss at a gate.
+ */
+export const createRebuildReporter = (columns: number) => {
+  let restore: RestoreReport | null = null
+  let isBackupIncomplete = false
+  let areGroupsBehind = false
+  const sink: EventSink = (event) => {
+    if (event.type !== 'step.settled' || event.target === null) return
+    const read = <T>() => decodeJournalValue(event.target) as T
+    if (event.step === RESTORE_REPORT_STEP_ID) restore = read<RestoreReport>()
+    if (event.step === 'choose-backup') isBackupIncomplete = read<ChosenBackup>().status === 'incomplete'
+    if (event.step === 'map-groups') areGroupsBehind = read<GroupRestorePlan>().behind.length > 0
+  }
+  const getReport = () =>
+    restore?.status === 'incomplete' && (areGroupsBehind || !isBackupIncomplete) ? restore : null
+  return {
+    sink,
+    lines: (): readonly string[] => {
+      const items = getReport()?.notRestored ?? []
+      const lines = items.flatMap(({ what, why }) => wrapText(`${what}: ${why}`, columns, '  - ', '    '))
+      return lines.length === 0 ? [] : ['', 'The cluster is back, but the restore is INCOMPLETE', ...lines]
+    },
+    json: (run: object) => ({ ...run, ...omitUndefined({ notRestored: getReport()?.notRestored }) }),
     applyStatus: (result: RunResult): RunResult => applyRestoreStatus(result, getReport()),
   }
 }

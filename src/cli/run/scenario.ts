@@ -102,8 +102,10 @@ export const buildResumedOptions = async (
 }
 
 /** The report that a scenario adds to the result of its run; undefined: it has none. */
-export const openScenarioReport = async ({ terminal }: Invocation, { subject }: Scenario) =>
-  subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
+export const openScenarioReport = async ({ terminal }: Invocation, { subject, rebuilds }: Scenario) => {
+  if (rebuilds === true) return (await import('./data-recovery.ts')).createRebuildReporter(terminal.columns)
+  return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
+}
 
 /** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
 export const withScenarioRunbook = async <T>(

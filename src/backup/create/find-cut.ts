@@ -96,7 +96,7 @@ const applyIncludedCommits = (
 /** Step 6. `consumed`: an included transaction has read the partition up to this offset. */
 const planPartitionEnd = (
   plan: PartitionReadPlan,
-  { parts, plainEnd }: PartitionTransactionScan,
+  { parts, plainEnd, leaderEpoch }: PartitionTransactionScan,
   included: TransactionCut['included'],
   consumed: bigint,
 ): PartitionReadPlan => {
@@ -113,7 +113,8 @@ const planPartitionEnd = (
   )
   const end = maxOffset(firstLeftOut, plan.start)
   const leftOut = others.map(({ producerId, from, to }) => ({ producerId, from, to }))
-  return { ...plan, end, highWatermark: reach, tail: lastRecord > end ? { end: lastRecord, leftOut } : null }
+  const tail = lastRecord > end ? { end: lastRecord, leftOut } : null
+  return { ...plan, end, highWatermark: reach, tail, leaderEpoch: Math.max(plan.leaderEpoch, leaderEpoch) }
 }
 
 const planEnds = (

@@ -34,6 +34,8 @@ export class PartitionTransactionScan implements TopicPartition {
   readonly commits: { readonly commit: OffsetCommitRecord; readonly part: TransactionPart | null }[] = []
   /** The offset after the last record outside a transaction that was there in the plan round. */
   plainEnd = 0n
+  /** That of the last batch: a new leader may have taken over since the plan round. */
+  leaderEpoch = -1
   /** Why kdr could not read up to the last high watermark; null if it could. */
   problem: string | null = null
   #position: bigint
@@ -123,6 +125,7 @@ export class PartitionTransactionScan implements TopicPartition {
       }
     }
     this.#position = batch.lastOffset + 1n
+    this.leaderEpoch = batch.leaderEpoch
   }
 
   #extendPart(batch: BatchView, written: RoundInterval): GrowingPart {

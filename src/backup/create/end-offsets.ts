@@ -274,18 +274,21 @@ const describeOpenTransactions = async (
   })
 }
 
-/**
- * The open transactions that keep records out. Empty if they have all ended meanwhile. A transaction that ends between
- * two requests seems to hang, so kdr looks twice.
- */
-export const findBlockingTransactions = async (
+/** A running transaction seems to hang if its records have old timestamps and its coordinator does not show it. */
+const HANGING_CONFIRM_MS = seconds(3)
+
+/** The open transactions that keep records out. Empty if they have all ended meanwhile. */
+export const findBlockingTransactions = (
   ports: EndOffsetPorts,
   plans: readonly PartitionReadPlan[],
   signal: AbortSignal,
-): Promise<readonly BlockingTransaction[]> => {
-  const open = await describeOpenTransactions(ports, plans, signal)
-  return open.some(({ hanging }) => hanging) ? describeOpenTransactions(ports, plans, signal) : open
-}
+): Promise<readonly BlockingTransaction[]> =>
+  poll(ports.clock, () => describeOpenTransactions(ports, plans, signal), {
+    until: (open) => !open.some(({ hanging }) => hanging),
+    every: HANGING_CONFIRM_MS / 6,
+    timeout: HANGING_CONFIRM_MS,
+    signal,
+  })
 
 /** Why a hanging transaction makes the backup incomplete. */
 export const formatHangingReason = ({

@@ -36,6 +36,8 @@ const MAX_WAIT_MS: Millis = 50
 const IDLE_TIMEOUT_MS: Millis = 4000
 /** How long kdr looks for a leader; within this time it asks a hung broker twice. */
 const FIND_LEADER_TIMEOUT_MS: Millis = 8000
+/** A broker never sends a batch that is larger than the quota of a whole window. */
+const THROTTLE_TIMEOUT_MS: Millis = 300_000
 /** A broker that has just started does not know every topic yet. */
 const UNKNOWN_TOPIC_GRACE_MS: Millis = 2000
 const RETRY_INTERVAL_MS: Millis = 100
@@ -115,7 +117,9 @@ export class RawFetcher {
     let first: string | undefined
     const fetchOrFail = async (): Promise<RawFetchResult | TransientFetchFailure> => {
       let attempt: FetchAttempt = 'again'
-      while (attempt === 'again') attempt = await this.#try(at, offset, options, signal)
+      while (attempt === 'again' && performance.now() - began < THROTTLE_TIMEOUT_MS)
+        attempt = await this.#try(at, offset, options, signal)
+      if (attempt === 'again') attempt = transientFailure('the quota of kdr (consumer_byte_rate) allows no fetch')
       if (!('why' in attempt)) return attempt
       first ??= attempt.why
       return attempt.error === UNKNOWN_TOPIC_ERROR && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS

@@ -646,6 +646,14 @@ describe('an open transaction', () => {
     expect((await contentOf(result.name)).kept).toEqual({ 't-0': range(0, 10) })
   })
 
+  it('does not hang if it ends soon, although its records are old and no coordinator shows it', async () => {
+    const { producers } = cluster.kafka
+    const ends = clock.now() + 1000
+    cluster.kafka.producers = async (rows) =>
+      (await producers(rows)).map((row) => (clock.now() < ends ? row : { ...row, producers: known([], 'fake') }))
+    expect(await open(3_600_000)).toMatchObject({ status: 'complete', openTransactions: [] })
+  })
+
   it('is in the next backup after its end', async () => {
     await open(60_000)
     const partition = makeFakePartition(

@@ -88,6 +88,8 @@ const measureRows = async (machine, { sizes, rows }) => {
     console.error(
       `${size} partitions take about ${Math.round(size / 1000)} min on two cores, and up to 10 GB of memory`,
     )
+  // The parts without a cluster read huge files. Their memory does not count for a cluster of any size.
+  machine.peaks.clear()
   const opening = openLab(machine)
   for (const row of once) await note(row, undefined, opening)
   for (const partitions of often.length > 0 ? sizes : []) {

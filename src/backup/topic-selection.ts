@@ -85,7 +85,7 @@ export const selectTopicsToBackUp = (
 }
 
 /** Whether the operator wants a topic. Thousands of plain names cost no more than one. */
-const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topics'>): ((name: string) => boolean) => {
+export const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topics'>): ((name: string) => boolean) => {
   const names = new Set(globs)
   const patterns = globs.filter((glob) => !isLiteralTopicName(glob)).map(topicGlobToRegExp)
   return (name) => globs.length === 0 || names.has(name) || patterns.some((pattern) => pattern.test(name))

@@ -17,6 +17,8 @@ export interface RestoreOptions {
   readonly topicPrefix: string | null
   /** Restores only records up to this time. */
   readonly toTime: Instant | null
+  /** A backup of an earlier chain, for topics that `toTime` cannot take from this one; missing if none needs it. */
+  readonly earlier?: string
   /** For topics that already have records: refuse the restore, or delete and recreate them. */
   readonly existing: 'refuse' | 'recreate'
   /** `auto` preserves the offsets if kdr can do so exactly. */
@@ -61,18 +63,21 @@ export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 't
 /** One archive of a chain. */
 export type RestoreArchive = BackupArchive
 
+/** For `toTime`, these topics come from an earlier archive. */
+export interface RewoundTopics {
+  readonly name: string
+  readonly date: string
+  readonly topics: readonly string[]
+  /** They have transactions or state, and all groups come from there, too. Else they were deleted since. */
+  readonly stateful: boolean
+}
+
 export interface RestoreChain {
   /** The full backup first, the requested one last. */
   readonly archives: readonly RestoreArchive[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
   readonly lossy: string | null
-  /** For `toTime`, these topics come from an earlier archive. `groups`: the groups do, too. */
-  readonly rewound?: {
-    readonly name: string
-    readonly date: string
-    readonly topics: readonly string[]
-    readonly groups: boolean
-  }
+  readonly rewound?: readonly RewoundTopics[]
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
   readonly unrewound?: readonly string[]
 }

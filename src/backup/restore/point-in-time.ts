@@ -1,20 +1,19 @@
 // What `--to-time` restores of a chain. Most topics are filtered by the timestamps of their records. That gives no
 // moment of the cluster for topics with state: a transaction has several timestamps, Kafka Streams gives a result the
 // time of its input, and compaction removes the versions of that time. These topics, and then the groups, come from the
-// last backup before that time.
+// last backup before that time. A topic that was deleted or recreated after that time comes from its last backup.
 import * as v from 'valibot'
-import { unique } from '../../collections.ts'
+import { groupBy, unique } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { corruptArchiveError } from '../format/errors.ts'
 import { parseStrictJson, rfc3339TimeSchema } from '../format/json.ts'
 import { CUT_ENTRY_PATH } from '../format/layout.ts'
-import type { BackupMetadata, PartitionBackup } from '../format/manifest.ts'
-import { createPartitionFinder } from '../format/manifest-index.ts'
-import { createLazyArray } from '../format/packed-rows.ts'
+import type { ArchiveReference, PartitionBackup } from '../format/manifest.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import { isRepartitionTopic, selectTopicsToRestore } from '../topic-selection.ts'
+import { createTopicMatcher, isRepartitionTopic, selectTopicsToRestore } from '../topic-selection.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
+import { pinTopics, type TopicPins } from './pin-topics.ts'
 
 type Archives = RestoreChain['archives']
 
@@ -22,7 +21,7 @@ type Archives = RestoreChain['archives']
 export const hasConsistentCut = ({ manifest }: RestoreArchive): boolean =>
   manifest.entries.some(({ path }) => path === CUT_ENTRY_PATH)
 
-const readCutTime = async (archive: RestoreArchive, signal: AbortSignal): Promise<Instant> => {
+export const readCutTime = async (archive: RestoreArchive, signal: AbortSignal): Promise<Instant> => {
   if (!hasConsistentCut(archive)) return parseInstant(archive.manifest.backup_date)
   const fail = (what: string) => corruptArchiveError({ where: `${archive.manifest.name}: ${CUT_ENTRY_PATH}`, what })
   const json = parseStrictJson(String(await archive.entry(CUT_ENTRY_PATH, signal)), fail)
@@ -103,80 +102,99 @@ const findArchiveBefore = async (
   return at
 }
 
-/** Whether the later archives only add records to these topics: none was deleted, recreated or read again. */
-const areTopicsContinued = ([moment, ...later]: Archives, topics: ReadonlySet<string>): boolean => {
-  const rows = moment?.manifest.partitions.filter(({ topic }) => topics.has(topic)) ?? []
-  return later.every(({ manifest }) => {
-    const findRow = createPartitionFinder(manifest.partitions)
-    const restarted = manifest.restarts?.some(({ topic }) => topics.has(topic)) === true
-    return !restarted && rows.every((row) => findRow(row)?.topicId === row.topicId)
-  })
+const mapTopicIds = ({ manifest }: RestoreArchive): ReadonlyMap<string, string | null> => {
+  const ids = new Map<string, string | null>()
+  for (const { topic, topicId } of manifest.partitions) ids.set(topic, topicId)
+  return ids
 }
 
-const NO_RECORDS = { records: 0, bytes: 0, minTimestamp: -1, maxTimestamp: -1, holes: 0, gaps: [], segments: [] }
-
-/** The archive as if these topics had not changed since `moment`. */
-const freezeTopics = (archive: RestoreArchive, moment: RestoreArchive, topics: ReadonlySet<string>): RestoreArchive => {
-  const { partitions } = archive.manifest
-  const findInMoment = createPartitionFinder(moment.manifest.partitions)
-  const toRow = (at: number): PartitionBackup => {
-    const row = partitions[at] as PartitionBackup
-    const end = findInMoment(row)?.end ?? '0'
-    return topics.has(row.topic) ? { ...row, ...NO_RECORDS, start: end, end, highWatermark: end } : row
+/** The topics of that time that were deleted or recreated later, each with its last archive. */
+const findReplacedTopics = (archives: Archives, time: Instant, isSelected: (topic: string) => boolean): TopicPins => {
+  const before = archives.findLastIndex(({ manifest }) => parseInstant(manifest.backup_date) <= time)
+  const pins = new Map<string, number>()
+  if (before < 0) return pins
+  const living = new Map([...mapTopicIds(archives[before] as RestoreArchive)].filter(([topic]) => isSelected(topic)))
+  for (const [step, archive] of archives.slice(before + 1).entries()) {
+    const ids = mapTopicIds(archive)
+    // Such a topic was recreated before that time.
+    const early = listTopicsWith(step === 0 ? [archive] : [], (row) => row.records > 0 && row.minTimestamp <= time)
+    for (const [topic, id] of living)
+      if (early.has(topic)) living.set(topic, ids.get(topic) ?? null)
+      else if (ids.get(topic) !== id) {
+        living.delete(topic)
+        pins.set(topic, before + step)
+      }
   }
-  return { ...archive, manifest: { ...archive.manifest, partitions: createLazyArray(partitions.length, toRow) } }
+  return pins
 }
 
-/** The archive with the groups of `moment`, as far as it has their topics. */
-const withGroupsOf = (archive: RestoreArchive, moment: RestoreArchive): RestoreArchive => {
-  const { consumer_groups, consumer_groups_count, inconsistent = [] } = moment.manifest
-  const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
-    const [own, { groups }] = await Promise.all([archive.metadata(signal), moment.metadata(signal)])
-    return { ...own, groups }
-  }
-  const manifest = { ...archive.manifest, consumer_groups, consumer_groups_count, inconsistent }
-  return { ...archive, manifest, metadata: readMetadata }
+/** The topics with state that have changed since the last archive before that time, and that archive; -1: none. */
+const findTopicsToRewind = async (
+  archives: Archives,
+  time: Instant,
+  selected: ReadonlySet<string>,
+  signal: AbortSignal,
+) => {
+  const application = await findApplicationTopics(archives, selected, signal)
+  const at = await findArchiveBefore(archives, time, application.all, signal)
+  const later = archives.slice(at + 1)
+  const filtered = listTopicsWith(later, ({ maxTimestamp }) => maxTimestamp > time)
+  const compacted = [...listTopicsWith(later, hasHoles)].filter(
+    (topic) => selected.has(topic) && filtered.has(topic) && !application.all.has(topic),
+  )
+  const changed = at < 0 ? filtered : listTopicsWith(later, ({ records }) => records > 0)
+  const hasChanged = [...(at < 0 ? application.all : application.written)].some((topic) => changed.has(topic))
+  return { at, topics: [...(hasChanged ? application.written : []), ...compacted] }
 }
 
-/** The chain as a restore with these options reads it. Its records are still to be filtered by `toTime`. */
+/** `earlier`: the chain of `options.earlier`. The records of the result are still to be filtered by `toTime`. */
 export const limitChainToTime = async (
   chain: RestoreChain,
+  earlier: Archives,
   options: RestoreOptions,
   signal: AbortSignal,
 ): Promise<RestoreChain> => {
-  const { archives } = chain
-  const [{ toTime }, last] = [options, archives.at(-1)]
+  const [{ toTime }, last] = [options, chain.archives.at(-1)]
   if (toTime === null || last === undefined || chain.lossy !== null || options.what === 'metadata') return chain
+  const archives = [...earlier, ...chain.archives]
+  const leftOut = new Set(last.manifest.left_out.map(({ topic }) => topic))
+  const matches = createTopicMatcher(options)
+  const replaced = findReplacedTopics(archives, toTime, (topic) => matches(topic) && !leftOut.has(topic))
   const { topics } = selectTopicsToRestore((await last.metadata(signal)).topics, options)
   // Later schemas do no harm, and later records of other topics need them.
-  const selected = new Set(topics.flatMap(({ source }) => (source.internal ? [] : [source.name])))
-  const application = await findApplicationTopics(archives, selected, signal)
-  const at = await findArchiveBefore(archives, toTime, application.all, signal)
-  const later = archives.slice(at + 1)
-  const [holey, filtered] = [listTopicsWith(later, hasHoles), listTopicsWith(later, (row) => row.maxTimestamp > toTime)]
-  const compacted = [...holey].filter(
-    (topic) => selected.has(topic) && filtered.has(topic) && !application.all.has(topic),
+  const selected = new Set([
+    ...topics.flatMap(({ source }) => (source.internal ? [] : [source.name])),
+    ...replaced.keys(),
+  ])
+  const rewind = await findTopicsToRewind(archives, toTime, selected, signal)
+  const missing = new Set(archives[rewind.at]?.manifest.left_out.map(({ topic }) => topic) ?? rewind.topics)
+  const rewinds = rewind.topics.length > 0 && !rewind.topics.some((topic) => missing.has(topic))
+  const stateful = rewinds ? rewind.topics : []
+  const pins = new Map([...replaced, ...stateful.map((topic) => [topic, rewind.at] as const)])
+  const unrewound = rewinds || rewind.topics.length === 0 ? {} : { unrewound: rewind.topics }
+  if (pins.size === 0) return { ...chain, ...unrewound }
+  const rewound = [...groupBy(pins, ([topic, at]) => `${at} ${stateful.includes(topic)}`).values()].map((same) => {
+    const [topic, at] = same[0] as [string, number]
+    const { name, backup_date: date } = (archives[at] as RestoreArchive).manifest
+    return { name, date, topics: same.map(([one]) => one), stateful: stateful.includes(topic) }
+  })
+  const pinned = await pinTopics(
+    { archives, chainStart: earlier.length, pins, groupsAt: rewinds ? rewind.at : null },
+    signal,
   )
-  const moment = archives[at]
-  if (moment === undefined) {
-    const cutOff = [...application.all].some((topic) => filtered.has(topic)) ? application.written : []
-    const unrewound = [...cutOff, ...compacted]
-    return unrewound.length === 0 ? chain : { ...chain, unrewound }
-  }
-  const changed = listTopicsWith(later, ({ records }) => records > 0)
-  const rewinds = [...application.written].some((topic) => changed.has(topic))
-  const frozen = new Set([...(rewinds ? application.written : []), ...compacted])
-  if (frozen.size === 0) return chain
-  const rewound = {
-    name: moment.manifest.name,
-    date: moment.manifest.backup_date,
-    topics: [...frozen],
-    groups: rewinds,
-  }
-  const earlier = archives.slice(0, at + 1)
-  if (!areTopicsContinued(archives.slice(at), rewinds ? new Set(moment.manifest.topics) : frozen))
-    return { ...chain, archives: earlier, rewound: { ...rewound, topics: moment.manifest.topics, groups: true } }
-  const kept = later.map((archive) => freezeTopics(archive, moment, frozen))
-  const newest = kept.pop() as RestoreArchive
-  return { ...chain, archives: [...earlier, ...kept, rewinds ? withGroupsOf(newest, moment) : newest], rewound }
+  return { ...chain, archives: pinned, rewound, ...unrewound }
+}
+
+type ArchiveReferences = readonly ArchiveReference[]
+
+/** Opens what a restore with these options reads. `chosen`: the archives that an earlier call has returned. */
+export const openRestoreChain = async (
+  open: (name: string, chosen: ArchiveReferences) => Promise<RestoreChain>,
+  options: RestoreOptions,
+  chosen: ArchiveReferences,
+  signal: AbortSignal,
+): Promise<RestoreChain> => {
+  const split = chosen.findIndex(({ name }) => name === options.earlier) + 1
+  const earlier = options.earlier === undefined ? [] : (await open(options.earlier, chosen.slice(0, split))).archives
+  return limitChainToTime(await open(options.name, chosen.slice(split)), earlier, options, signal)
 }

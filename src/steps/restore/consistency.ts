@@ -1,5 +1,5 @@
 // Says for which applications a restore may not be one moment of the cluster.
-import type { NotRestoredItem, RestoreChain } from '../../backup/restore/options.ts'
+import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { findTransactionalTopics, hasConsistentCut } from '../../backup/restore/point-in-time.ts'
 import { compact } from '../../collections.ts'
@@ -13,14 +13,14 @@ interface RestoreConsistency {
 }
 
 const NO_EARLIER_BACKUP_REASON =
-  'it has transactions or state, and the chain has no backup of it from before --to-time: ' +
-  'filtered by timestamps, it may be in a state that the cluster never had; restore an earlier backup'
+  'it has transactions or state, and kdr has no backup of it from before --to-time: ' +
+  'filtered by timestamps, it may be in a state that the cluster never had'
 
-const describeRewind = ({ name, date, topics, groups }: NonNullable<RestoreChain['rewound']>): NotRestoredItem => ({
+const describeRewind = ({ name, date, topics, stateful }: RewoundTopics): NotRestoredItem => ({
   what: `records of ${joinTruncated(topics)} after ${date}`,
-  why:
-    `timestamps cannot cut transactions or state, so these topics${groups ? ' and all groups' : ''} ` +
-    `come from ${name}, the last backup before --to-time`,
+  why: stateful
+    ? `timestamps cannot cut transactions or state, so these topics and all groups come from ${name}, before --to-time`
+    : `these topics were deleted since: kdr restores them from their last backup, ${name}`,
 })
 
 const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
@@ -31,13 +31,13 @@ const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
 })
 
 export const judgeRestoreConsistency = async (
-  { archives, lossy, rewound, unrewound = [] }: RestoreChain,
+  { archives, lossy, rewound = [], unrewound = [] }: RestoreChain,
   plan: RestorePlan,
   signal: AbortSignal,
 ): Promise<RestoreConsistency> => {
   const restored = new Set(plan.partitions.map(({ topic }) => topic))
-  const cut =
-    rewound?.groups === true ? archives.find(({ manifest }) => manifest.name === rewound.name) : archives.at(-1)
+  const moment = rewound.find(({ stateful }) => stateful)?.name
+  const cut = archives.find(({ manifest }) => manifest.name === moment) ?? archives.at(-1)
   const unchecked =
     cut === undefined || lossy !== null || hasConsistentCut(cut)
       ? []
@@ -50,7 +50,7 @@ export const judgeRestoreConsistency = async (
     inconsistent: applications.map(({ what }) => what),
     notRestored: compact([
       ...applications.map(({ what, why }) => ({ what: `a consistent state of ${what}`, why })),
-      rewound && describeRewind(rewound),
+      ...rewound.map(describeRewind),
       unchecked.length > 0 && describeOlderArchive(unchecked),
     ]),
   }

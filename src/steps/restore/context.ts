@@ -8,7 +8,7 @@ import {
   type RestoreOptions,
 } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
-import { limitChainToTime } from '../../backup/restore/point-in-time.ts'
+import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listRestoreTargetNames } from '../../backup/topic-selection.ts'
@@ -50,7 +50,7 @@ export interface RestoreContext {
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
   return (options) => (world, signal, chosen) => {
-    const key = JSON.stringify([options.name, options.toTime, options.topics])
+    const key = JSON.stringify([options.name, options.earlier, options.toTime, options.topics])
     const before = opened.get(key)
     if (before !== undefined) return before
     const since = world.clock.monotonic()
@@ -61,13 +61,11 @@ export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptio
         measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
       })
     }
-    const opening = source
-      .open(options.name, progress, signal, chosen)
-      .then((chain) => limitChainToTime(chain, options, signal))
-      .catch((error) => {
-        opened.delete(key)
-        throw error
-      })
+    const open = (name: string, route: ChosenBackup['archives']) => source.open(name, progress, signal, route)
+    const opening = openRestoreChain(open, options, chosen ?? [], signal).catch((error) => {
+      opened.delete(key)
+      throw error
+    })
     opened.set(key, opening)
     return opening
   }

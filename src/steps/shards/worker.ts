@@ -1,7 +1,7 @@
 // A worker of a sharded restore (--shard 2/4, or a pod): steps 4 to 7 of the protocol in coordinator.ts.
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import { limitChainToTime } from '../../backup/restore/point-in-time.ts'
+import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
 import { LOAD_STALL_TIMEOUT_MS } from '../../backup/restore/sender.ts'
 import {
   acquireRestoreShard,
@@ -164,7 +164,12 @@ const loadShard = async (
   const { ports, shard, of, run, report } = options
   const { name, toTime } = plan.options
   const world = options.createWorld(unique(partitions.map(({ target }) => target)))
-  const chain = await limitChainToTime(await options.open(name, signal, plan.archives), plan.options, signal)
+  const chain = await openRestoreChain(
+    (one, route) => options.open(one, signal, route),
+    plan.options,
+    plan.archives,
+    signal,
+  )
   if (!hasSameArchives(chain, plan.archives))
     throw new KdrError(`${name} is not the backup that run ${plan.run} restores`, {
       code: 'archive-changed',

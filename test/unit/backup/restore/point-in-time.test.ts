@@ -13,15 +13,18 @@ import { openBackupChain } from '../../../../src/backup/read/chain.ts'
 import {
   type ArchiveSource,
   DEFAULT_RESTORE_OPTIONS,
+  type RestoreArchive,
   type RestoreChain,
 } from '../../../../src/backup/restore/options.ts'
 import type { RestorePlan } from '../../../../src/backup/restore/plan.ts'
-import { limitChainToTime } from '../../../../src/backup/restore/point-in-time.ts'
+import { openRestoreChain } from '../../../../src/backup/restore/point-in-time.ts'
 import { listStoredPartitions } from '../../../../src/backup/restore/stored-partitions.ts'
-import { chooseChainForTime } from '../../../../src/cli/commands/backup/restore/earlier-chain.ts'
+import { findMetadataProblems } from '../../../../src/backup/verify/check-manifest.ts'
+import { withEarlierChain } from '../../../../src/cli/commands/backup/restore/earlier-chain.ts'
 import { judgeRestoreConsistency } from '../../../../src/steps/restore/consistency.ts'
 import {
   FakeCluster,
+  type FakeTopic,
   makeBatch,
   makeFakePartition,
   makeTransactionMarker,
@@ -101,12 +104,15 @@ const judge = (chain: RestoreChain) => {
 
 /** The records of each topic before they are filtered by time, and the offset of the group. */
 const restore = async (name: string, toTime: number) => {
-  const chain = await limitChainToTime(await source.open(name, () => {}, signal), optionsOf(name, toTime), signal)
-  const stored = listStoredPartitions(chain.archives, [...cluster.topics.keys()])
-  const metadata = await chain.archives.at(-1)?.metadata(signal)
+  const options = await withEarlierChain(store, source, optionsOf(name, toTime), signal)
+  const chain = await openRestoreChain((one) => source.open(one, () => {}, signal), options, [], signal)
+  const { manifest, metadata: readMetadata } = chain.archives.at(-1) as RestoreArchive
+  const metadata = await readMetadata(signal)
+  expect(findMetadataProblems(manifest, metadata)).toEqual([])
+  const stored = listStoredPartitions(chain.archives, manifest.topics)
   return {
     records: Object.fromEntries(stored.map(({ topic, records }) => [topic, records])),
-    offset: metadata?.groups[0]?.offsets[0]?.offset,
+    offset: metadata.groups[0]?.offsets[0]?.offset,
     ...(await judge(chain)),
   }
 }
@@ -152,31 +158,45 @@ describe('--to-time', () => {
     expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 0 }, offset: '10', inconsistent: [] })
   })
 
-  it('takes a topic that was compacted since from the earlier backup, but not the groups', async () => {
+  it('takes a topic that was compacted since from the earlier backup, and the groups that may feed it', async () => {
     const { last, time } = await backUpAround((round) => {
       write('in')
       write('table', round === 0 ? 'plain' : 'hole')
     })
-    expect(await restore(last, time)).toMatchObject({ records: { in: 20, table: 10 }, offset: '20', inconsistent: [] })
+    expect(await restore(last, time)).toMatchObject({ records: { in: 20, table: 10 }, offset: '10', inconsistent: [] })
   })
 
-  it('takes everything from the earlier backup if a topic was deleted since', async () => {
-    const { last, time } = await backUpAround((round) => {
-      write('in')
-      write('out', 'transaction')
-      if (round === 0) write('app-old-changelog')
-      else cluster.topics.delete('app-old-changelog')
-    })
-    expect(await restore(last, time)).toMatchObject({ records: { in: 10, out: 10 }, offset: '10', inconsistent: [] })
-  })
+  it.each(['auto', 'full'] as const)(
+    'brings back topics that were deleted or recreated before a backup of type %s',
+    async (type) => {
+      const { last, time } = await backUpAround((round) => {
+        for (const topic of round === 0 ? [] : ['in', 'gone']) cluster.topics.delete(topic)
+        for (const topic of round === 0 ? ['in', 'gone', 'other'] : ['in', 'in', 'other']) write(topic)
+        if (round > 0) (cluster.topics.get('in') as FakeTopic).id = 'the second id'
+      }, type)
+      expect(await restore(last, time)).toMatchObject({
+        records: { in: 10, gone: 10, other: 20 },
+        offset: '10',
+        inconsistent: [],
+        notRestored: [{ why: expect.stringContaining('were deleted since') }],
+      })
+    },
+  )
 
-  it('names the topics if the chain began later, and latest then means the earlier chain', async () => {
-    const { first, last, time } = await backUpAround(() => {
+  it('takes only topics with state from an earlier chain', async () => {
+    const { last, time } = await backUpAround(() => {
       write('in')
       write('out', 'transaction')
     }, 'full')
-    expect(await restore(last, time)).toMatchObject({ inconsistent: ['topic out'] })
-    expect(await chooseChainForTime(store, source, optionsOf(last, time), signal)).toBe(first)
+    expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 10 }, offset: '10', inconsistent: [] })
+  })
+
+  it('names the topics with state if no backup is earlier', async () => {
+    const { first } = await backUpAround(() => {
+      write('in')
+      write('out', 'transaction')
+    })
+    expect(await restore(first, 1000)).toMatchObject({ inconsistent: ['topic out'] })
   })
 })
 

@@ -57,7 +57,7 @@ import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/
 import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
-import { chooseChainForTime } from './earlier-chain.ts'
+import { withEarlierChain } from './earlier-chain.ts'
 
 export const spec = defineCommand({
   arguments: {
@@ -426,15 +426,14 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   }
   if (isCoordinator || shard === undefined) {
     const { toTime } = restore
-    const own =
-      given !== 'latest' || toTime === null
-        ? name
+    const pinned =
+      toTime === null
+        ? restore
         : await withStore(chosen, async (store) => {
             const source = await createArchiveSource(chosen, store, { whole: false, dryRun: true })
-            return chooseChainForTime(store, source, { ...restore, toTime }, interruption.signal)
+            return withEarlierChain(store, source, restore, interruption.signal)
           })
     const takesLatest = toBackupName(given) === 'latest' && restore.what !== 'metadata' && toTime === null
-    const pinned = { ...restore, name: own }
     const checked = takesLatest ? await withEarlierTopics(chosen, pinned, interruption.signal) : pinned
     return startRestore(invocation, chosen, checked, options.dryRun === true)
   }

@@ -1,0 +1,109 @@
+// Shows a restore the archives of a chain as if some topics had not changed since an earlier archive. The result has
+// the same archives with other manifests and metadata; the store stays as it is.
+import { groupBy, omitUndefined, unique } from '../../collections.ts'
+import type { BackupMetadata, PartitionBackup } from '../format/manifest.ts'
+import { createLazyArray } from '../format/packed-rows.ts'
+import type { RestoreArchive } from './options.ts'
+
+/** By topic, the index of the last archive that counts. If that archive lacks the topic, it stays empty. */
+export type TopicPins = ReadonlyMap<string, number>
+
+interface PinRequest {
+  readonly archives: readonly RestoreArchive[]
+  /** Archives before this index are of an earlier chain. They count only for topics that are pinned to one of them. */
+  readonly chainStart: number
+  readonly pins: TopicPins
+  /** The archive with the offsets of all groups; null: each topic has those of its last archive. */
+  readonly groupsAt: number | null
+}
+
+const NO_RECORDS = { records: 0, bytes: 0, minTimestamp: -1, maxTimestamp: -1, holes: 0, gaps: [], segments: [] }
+
+/** The archive that describes a pinned topic, and the rows that every archive after its pin has for it. */
+const freezeTopic = (archives: readonly RestoreArchive[], topic: string, pin: number) => {
+  const hasTopic = ({ manifest }: RestoreArchive): boolean => manifest.topics.includes(topic)
+  const existed = hasTopic(archives[pin] as RestoreArchive)
+  const source = existed ? pin : archives.findLastIndex(hasTopic)
+  const own = (archives[source] as RestoreArchive).manifest.partitions.filter((row) => row.topic === topic)
+  const rows = own.map((row): PartitionBackup => {
+    const end = existed ? row.end : '0'
+    return { ...row, ...NO_RECORDS, start: end, end, highWatermark: end }
+  })
+  return { topic, pin, source, rows }
+}
+
+type FrozenTopic = ReturnType<typeof freezeTopic>
+
+const pinManifest = ({ archives, chainStart, pins }: PinRequest, frozen: readonly FrozenTopic[], at: number) => {
+  const { manifest } = archives[at] as RestoreArchive
+  const counts = (topic: string): boolean => {
+    const pin = pins.get(topic) ?? archives.length
+    return at <= pin && (at >= chainStart || pin < chainStart)
+  }
+  const own: number[] = []
+  for (const [index, { topic }] of manifest.partitions.entries()) if (counts(topic)) own.push(index)
+  const earlier = frozen.filter(({ pin }) => pin < at)
+  const added = earlier.flatMap(({ rows }) => rows)
+  const rowAt = (index: number) =>
+    (index < own.length ? manifest.partitions[own[index] as number] : added[index - own.length]) as PartitionBackup
+  const restarts = manifest.restarts?.filter(({ topic }) => counts(topic))
+  return {
+    ...manifest,
+    ...omitUndefined({ restarts }),
+    topics: [...manifest.topics.filter(counts), ...earlier.map(({ topic }) => topic)],
+    partitions: createLazyArray(own.length + added.length, rowAt),
+  }
+}
+
+/** The groups of several archives as one list. The first has every group, the others only add offsets. */
+const joinGroups = <Group extends { readonly group: string; readonly offsets: readonly { readonly topic: string }[] }>(
+  lists: readonly { readonly groups: readonly Group[]; readonly topics: ReadonlySet<string> }[],
+): readonly Group[] => {
+  const kept = lists.flatMap(({ groups, topics }, at) =>
+    groups
+      .map((group) => ({ ...group, offsets: group.offsets.filter(({ topic }) => topics.has(topic)) }))
+      .filter(({ offsets }) => at === 0 || offsets.length > 0),
+  )
+  return Array.from(groupBy(kept, ({ group }) => group).values(), (same) => ({
+    ...(same[0] as Group),
+    offsets: same.flatMap(({ offsets }) => offsets),
+  }))
+}
+
+const pinMetadata = async (
+  { archives, pins, groupsAt }: PinRequest,
+  frozen: readonly FrozenTopic[],
+  signal: AbortSignal,
+): Promise<BackupMetadata> => {
+  const newest = archives.length - 1
+  const read = (at: number) => (archives[at] as RestoreArchive).metadata(signal)
+  const own = await read(newest)
+  const topics = own.topics.filter(({ name }) => !pins.has(name))
+  for (const { topic, source } of frozen)
+    topics.push(...(await read(source)).topics.filter(({ name }) => name === topic))
+  const ids = new Map(topics.map(({ name, id }) => [name, id]))
+  const lists = []
+  for (const at of groupsAt === null ? unique([newest, ...pins.values()]) : [groupsAt]) {
+    const metadata = await read(at)
+    // Offsets count only in the very topic that is restored.
+    const same = metadata.topics.filter(
+      ({ name, id }) => ids.get(name) === id && (groupsAt ?? pins.get(name) ?? newest) === at,
+    )
+    lists.push({ metadata, topics: new Set(same.map(({ name }) => name)) })
+  }
+  const groups = joinGroups(lists.map(({ metadata, topics }) => ({ groups: metadata.groups, topics })))
+  const shareGroups = joinGroups(lists.map(({ metadata, topics }) => ({ groups: metadata.shareGroups ?? [], topics })))
+  return { ...own, topics, groups, shareGroups }
+}
+
+export const pinTopics = async (request: PinRequest, signal: AbortSignal): Promise<readonly RestoreArchive[]> => {
+  const { archives, pins, groupsAt } = request
+  const frozen = Array.from(pins, ([topic, pin]) => freezeTopic(archives, topic, pin))
+  const pinned = archives.map((archive, at) => ({ ...archive, manifest: pinManifest(request, frozen, at) }))
+  const metadata = await pinMetadata(request, frozen, signal)
+  const newest = pinned.pop() as (typeof pinned)[number]
+  const { inconsistent = [] } = (archives[groupsAt ?? archives.length - 1] as RestoreArchive).manifest
+  const names = metadata.groups.filter(({ offsets }) => offsets.length > 0).map(({ group }) => group)
+  const manifest = { ...newest.manifest, consumer_groups: names, inconsistent }
+  return [...pinned, { ...newest, manifest, metadata: async () => metadata }]
+}

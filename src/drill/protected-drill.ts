@@ -9,7 +9,6 @@ import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
 import type { Survey } from '../model/survey.ts'
 import { suppressUnhandledRejection } from '../ports/async.ts'
-import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { RecoveryOptions } from '../scenarios/scenario.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
@@ -38,18 +37,16 @@ const waitForIncrement = async ({ ports, interrupt: { signal } }: RunDeps<Recove
   })
 }
 
-/** `save` and `faults` are for the drill's request. The caller must call `stop`, however the drill ends. */
+/** `save` is for the drill's request. The caller must call `stop`, however the drill ends. */
 export const createProtectedDrill = (
   deps: RunDeps<RecoveryOptions>,
   { stores: [store], kdrVersion, application, deployment, remove }: DrillBackups,
-  faults: FaultInjector,
   log: (line: string) => void,
 ) => {
   const { clock, kafka, backup } = deps.ports
   const { signal } = deps.interrupt
   const stopping = new AbortController()
   let running: Promise<void> = Promise.resolve()
-  let afterFault = async (): Promise<void> => {}
   const stop = (): Promise<void> => {
     stopping.abort()
     return running.catch(() => {})
@@ -84,8 +81,8 @@ export const createProtectedDrill = (
     await clock.sleep(moment.at + schedule.every - FAULT_LEAD_MS - clock.now(), signal)
     const before = await takeSurvey(signal)
     await writeSavedSurvey(store, before, signal)
-    const saved = { deps, before, clear: () => stop().then(remove) }
-    afterFault = async () => {
+    // Only the loss shows which backup is the last one.
+    const afterFault = async (): Promise<void> => {
       await ledger.stop()
       const { name, date } = await findBackup(store, 'latest', signal)
       ledger.markBackupStart(parseInstant(date))
@@ -93,12 +90,8 @@ export const createProtectedDrill = (
       const rebuild = { ...toRebuildOptions(application), deployment, goneNodes: [], backup: restore }
       saved.deps = { ...deps, options: { ...deps.options, rebuild } }
     }
+    const saved = { deps, before, afterFault, clear: () => stop().then(remove) }
     return saved
   }
-  const inject: FaultInjector['inject'] = async (...args) => {
-    const broken = await faults.inject(...args)
-    await afterFault()
-    return broken
-  }
-  return { save, stop, faults: { ...faults, inject } }
+  return { save, stop }
 }

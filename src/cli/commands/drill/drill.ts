@@ -136,8 +136,7 @@ const runDrillOn = async (
   })
   const deps = await buildDrillDeps(invocation, drillCluster, session, scenario, prepares === 'backups')
   const onPhase = (line: string) => printDrillProgress(invocation, session, line)
-  const protect =
-    backups && invocation.options.protect ? createProtectedDrill(deps, backups, drillCluster.faults, onPhase) : null
+  const protect = backups && invocation.options.protect ? createProtectedDrill(deps, backups, onPhase) : null
   const report = await runDrill({
     deps,
     ...(prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, drillCluster.saveFile) } : {}),
@@ -153,7 +152,7 @@ const runDrillOn = async (
     kafka: drillCluster.kafka,
     before: drillCluster.phases,
     onPhase,
-    ...(protect && { save: protect.save, faults: protect.faults }),
+    ...(protect && { save: protect.save }),
   }).finally(protect?.stop)
   session.close()
   if (terminal.format === 'text')

@@ -50,7 +50,8 @@ export const decompressSegment = async (
   bytes: number,
 ): Promise<Buffer> => {
   if (codec === null) return content
-  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: MIB }
+  // zlib allocates a whole chunk, and a chain may have thousands of small segments.
+  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MIB, bytes + 64) }
   const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
   try {
     return transform === undefined ? decompressZstdInJs(content, bytes) : await runZlib(transform, content, limits)

@@ -221,7 +221,7 @@ export interface ArchivePartFile {
  * From this offset to its end, the partition lacks transactions that committed after the backup's cut. The next backup
  * starts here, and its records replace the segments from here on.
  */
-export interface PartitionOverlap extends TopicPartition {
+interface PartitionOverlap extends TopicPartition {
   readonly from: string
 }
 

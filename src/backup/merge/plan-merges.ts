@@ -50,7 +50,7 @@ const findWindow = (archive: MergeCandidate, now: Instant): string | null => {
 }
 
 /** Whether `before` is the last backup of a topic: the next one lacks it, or begins it again. */
-export const isLastBackupOfTopic = (before: ArchiveOutline, next: ArchiveOutline): boolean =>
+const isLastBackupOfTopic = (before: ArchiveOutline, next: ArchiveOutline): boolean =>
   next.restartsTopics || (before.topics !== next.topics && [...before.topics].some((topic) => !next.topics.has(topic)))
 
 const isMergeable = ({ backupManifest: { type, merged, bytes } }: MergeCandidate): boolean =>

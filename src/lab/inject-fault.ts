@@ -11,6 +11,8 @@ import { KdrError } from '../errors.ts'
 import { isGroupRunning } from '../model/contents.ts'
 import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
 import { type Fault, type FaultVictim, getFaultRecipe, type NodeFaultAction } from '../ports/faults.ts'
+import { isStillBeingDeleted } from '../ports/kafka-backup.ts'
+import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
 import {
   chooseFaultTargets,
@@ -241,10 +243,16 @@ const deleteLabTopic = async (
   const replicationFactor = (await kafka.topics([name], signal)).topics[0]?.partitions[0]?.replicas.length
   if (replicationFactor === undefined) throw nothingToBreakError(`the lab has no topic ${name}`)
   await kafka.deleteTopics([name], signal)
-  const [refused] = recreate
-    ? await kafka.createTopics([{ name, partitions: 1, replicationFactor, configs: {} }], signal)
-    : []
-  if (refused !== undefined) throw new KdrError(`${name} was not created again: ${refused[1]}`, { code: 'not-broken' })
+  if (!recreate) return name
+  const create = async () =>
+    (await kafka.createTopics([{ name, partitions: 1, replicationFactor, configs: {} }], signal)).get(name)
+  const refused = await poll(systemClock, create, {
+    until: (why) => !isStillBeingDeleted(why),
+    every: 200,
+    timeout: FAULT_TIMEOUT_MS,
+    signal,
+  })
+  if (refused !== undefined) throw new KdrError(`${name} was not created again: ${refused}`, { code: 'not-broken' })
   return name
 }
 

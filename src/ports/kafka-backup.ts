@@ -159,6 +159,10 @@ export interface KafkaBackupReader {
   fetchRaw(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult>
 }
 
+/** With ZooKeeper, the name of a deleted topic stays taken for a moment after the brokers have stopped listing it. */
+export const isStillBeingDeleted = (refusal: string | undefined): boolean =>
+  refusal?.includes('marked for deletion') === true
+
 export interface NewTopic {
   readonly name: string
   readonly partitions: number

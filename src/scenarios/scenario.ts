@@ -105,7 +105,7 @@ export interface ScenarioSources {
 }
 
 /** For pages without a chosen backup: steps that would read one have no preview. */
-export const NO_ARCHIVES: ArchiveSource = { open: () => Promise.reject(new UndecidedError('the choice of a backup')) }
+const NO_ARCHIVES: ArchiveSource = { open: () => Promise.reject(new UndecidedError('the choice of a backup')) }
 export const NO_SCENARIO_SOURCES: ScenarioSources = {
   archives: NO_ARCHIVES,
   openStore: () => Promise.reject(new UndecidedError('the choice of a store')),

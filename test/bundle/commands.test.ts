@@ -99,6 +99,8 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`recover schema-registry ${CONFIG} --schemas survey.json --dry-run`, 21, 'is not a schema manifest'],
   [`verify ${CONFIG}`, 1, 'kafka1 is stopped'],
   [`assess ${CONFIG}`, 7, 'no broker answered'],
+  [`recover offsets --group billing ${CONFIG} --dry-run`, 7, 'consumer groups could not be read'],
+  ['drill topic --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated --protect', 0, 'kdr protect lost the records of'],
   ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],

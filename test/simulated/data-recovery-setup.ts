@@ -1,4 +1,5 @@
 // A simulated cluster with a topic, a group and a store, and the runs that recover the topic or the group's offsets.
+import { compareByPartition } from '../../src/backup/offsets.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
 import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { groupBy } from '../../src/collections.ts'
@@ -32,7 +33,7 @@ export const numbered = (prefix: string, count: number): readonly string[] =>
   Array.from({ length: count }, (_, at) => `${prefix}${at}`)
 
 export class Shop {
-  simulation: Simulation = openSimulation({ topics: TOPICS, groups: [] })
+  simulation: Simulation = openSimulation({ mode: 'kraft', topics: TOPICS, groups: [] })
   readonly store = createMemoryStore()
 
   async countPartitions(): Promise<number> {
@@ -100,6 +101,22 @@ export class Shop {
       metadata: 'state',
     }))
     await this.simulation.write.restore.commitOffsets(group, offsets, signal)
+  }
+
+  async setShareOffsets(starts: readonly number[]): Promise<void> {
+    const offsets = starts.map((start, partition) => ({
+      topic: 'orders',
+      partition,
+      offset: BigInt(start),
+      leaderEpoch: -1,
+      metadata: null,
+    }))
+    await this.simulation.write.restore.setShareGroupOffsets('workers', offsets, signal)
+  }
+
+  async readShareOffsets(): Promise<readonly number[]> {
+    const found = (await this.simulation.ports.backup.shareGroupOffsets(signal)).get('workers')
+    return found?.known === true ? found.value.toSorted(compareByPartition).map(({ offset }) => Number(offset)) : []
   }
 
   /** The keys that the group would read next, sorted. */

@@ -54,6 +54,15 @@ it('goes back to a time', async () => {
   expect(await shop.listUnread('billing')).toEqual(unread)
 })
 
+it('sets a share group back', async () => {
+  const { shop } = await openReading()
+  await shop.setShareOffsets([1, 2, 3])
+  await shop.backUp()
+  await shop.setShareOffsets([7, 7, 7])
+  await shop.recover(offsetsScenario, { name: 'workers' })
+  expect(await shop.readShareOffsets()).toEqual([1, 2, 3])
+})
+
 it('refuses a running group', async () => {
   const { shop } = await openReading()
   await shop.break('reset-offsets')

@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
 import { findBackup, isSavedCopy, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { loadManifestPair } from '../../src/backup/read/read-archive.ts'
-import { findEarlierIncarnations } from '../../src/backup/recover/earlier-topics.ts'
+import { findEarlierIncarnations } from '../../src/backup/recover/earlier-incarnations.ts'
 import { chooseTopicSources } from '../../src/backup/recover/incarnations.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
 import { runDrill } from '../../src/drill/drill.ts'
@@ -148,6 +148,37 @@ describe('a topic that a client has created again', () => {
     await shop.send(NEW)
     expect((await shop.recover(topicScenario)).report).toMatchObject({ status, appended: 12 })
     if (status === 'complete') expect(await shop.readKeys()).toEqual(placeKeys([...OLD, ...NEW], partitioner))
+  })
+
+  it('has its share groups at their next record', async () => {
+    const shop = new Shop()
+    await shop.send(OLD)
+    const ends = placeKeys(OLD).map(({ length }) => length)
+    await shop.setShareOffsets(ends)
+    await shop.backUp()
+    await shop.break('recreate-topic')
+    await shop.send(NEW)
+    await shop.setShareOffsets([8])
+    await shop.recover(topicScenario)
+    expect(await shop.readShareOffsets()).toEqual(placeKeys([...OLD, ...NEW.slice(0, 8)]).map(({ length }) => length))
+  })
+
+  it('keeps the records of a producer that wrote during the load', async () => {
+    const shop = await openRecreated()
+    const { write } = shop.simulation
+    let writes = 1
+    const produceRaw: typeof write.restore.produceRaw = async (...request) => {
+      if (writes-- > 0) await shop.send(NEWER)
+      return write.restore.produceRaw(...request)
+    }
+    const stopped = await shop.recover(
+      topicScenario,
+      {},
+      { write: { ...write, restore: { ...write.restore, produceRaw } } },
+    )
+    expect(stopped.hint).toContain('kdr recover topic')
+    const result = await shop.recover(topicScenario)
+    expect(await shop.readKeys(), result.why).toEqual(placeKeys([...OLD, ...NEW, ...NEWER]))
   })
 
   it('is previewed without a change to the cluster or the store', async () => {

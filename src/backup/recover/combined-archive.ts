@@ -391,7 +391,11 @@ const buildArchive = (
     ...omitUndefined({ inconsistent: source?.inconsistent }),
   }
   // A resumed run compares this digest: it must find the same records.
-  const shape = [manifest.name, request.saved, partitions.map(({ start, records }) => [start, records])]
+  const shape = [
+    request.sources.base?.backup?.name,
+    request.saved,
+    partitions.map(({ start, records }) => [start, records]),
+  ]
   const sha256 = createHash('sha256').update(JSON.stringify(shape)).digest('hex')
   return {
     manifest,

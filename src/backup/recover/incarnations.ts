@@ -182,7 +182,7 @@ export interface TopicSources {
   readonly notes: readonly string[]
 }
 
-export interface TopicSearch {
+interface TopicSearch {
   readonly topic: string
   readonly clusterId: string | null
   readonly toTime: Instant | null

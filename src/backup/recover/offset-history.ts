@@ -31,7 +31,7 @@ export interface OffsetSnapshot extends SnapshotName {
   readonly offsets: readonly PastOffset[]
 }
 
-export interface OffsetSearch {
+interface OffsetSearch {
   readonly group: string
   readonly clusterId: string | null
   readonly toTime: Instant | null
@@ -87,7 +87,7 @@ const createComparison = (current: readonly PastOffset[]) => {
   }
 }
 
-export type OffsetChoice =
+type OffsetChoice =
   | { readonly snapshot: OffsetSnapshot; readonly because: string; readonly skipped: readonly string[] }
   | { readonly blocked: string; readonly hint: string }
 

@@ -181,7 +181,7 @@ export const cutPartitionAtTime = async (
   return { kept, inOrder: firstRemoved === null || last < firstRemoved }
 }
 
-export interface AppendRequest {
+interface AppendRequest {
   readonly source: StoredPartition
   /** The partition of a record in the recovered topic; null: the record is left out. */
   readonly choosePartition: (record: DecodedRecord) => number | null

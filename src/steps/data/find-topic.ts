@@ -325,7 +325,7 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
   }
 }
 
-export type TopicCombiner = ReturnType<typeof cacheTopicCombiner>
+type TopicCombiner = ReturnType<typeof cacheTopicCombiner>
 
 const listApplicationWarnings = (
   { topic, streams }: TopicIncident,

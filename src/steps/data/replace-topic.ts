@@ -15,6 +15,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { mapKnown } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { isStillBeingDeleted } from '../../ports/kafka-backup.ts'
 import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
@@ -228,11 +229,16 @@ const replaceTopic = async (world: WriteWorld, restore: RestoreContext, target: 
       if (live.shape.id !== replaced.id) replaced = { topic, id: live.shape.id, ends: [] }
       await deleteTopicById(world, replaced, signal)
     }
-    const refused = (
-      await world.change.restore.createTopics(toNewTopics(restore, restore.plan.value().topics), signal)
-    ).get(topic)
+    const planned = toNewTopics(restore, restore.plan.value().topics)
+    const create = async () => (await world.change.restore.createTopics(planned, signal)).get(topic)
+    const refused = await poll(world.clock, create, {
+      until: (why) => !isStillBeingDeleted(why),
+      every: 200,
+      timeout: minutes(2),
+      signal,
+    })
     if (refused === undefined) return
-    if (!refused.includes('TOPIC_ALREADY_EXISTS'))
+    if (!refused.includes('TOPIC_ALREADY_EXISTS') || isStillBeingDeleted(refused))
       throw new KdrError(`topic ${topic} was not created: ${refused}`, { code: 'topic-not-created' })
     replaced = { topic, id: null, ends: [] }
     await world.clock.sleep(seconds(1), signal)

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { EXIT_CODES } from '../../../src/errors.ts'
-import { SCENARIOS } from '../../../src/scenarios/index.ts'
+import { ALL_SCENARIOS } from '../../../src/scenarios/index.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
 let kdr: KdrRunner
@@ -278,7 +278,7 @@ describe('the launcher', () => {
   })
 })
 
-it.each(SCENARIOS)('prints the offline page of $id without a cluster', async ({ id, title }) => {
+it.each(ALL_SCENARIOS)('prints the offline page of $id without a cluster', async ({ id, title }) => {
   const { code, out, err } = await kdr(['show', id, '--offline'])
   expect({ code, err }).toEqual({ code: 0, err: '' })
   expect(out.startsWith(`# ${title}\n`)).toBe(true)

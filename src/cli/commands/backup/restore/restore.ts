@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../../../backup/read/catalog.ts'
-import { findEarlierIncarnations } from '../../../../backup/recover/earlier-topics.ts'
+import { findEarlierIncarnations } from '../../../../backup/recover/earlier-incarnations.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../../../backup/restore/options.ts'
 import { listRestoreTargetNames } from '../../../../backup/topic-selection.ts'
 import type { EventSink } from '../../../../engine/events.ts'

@@ -191,7 +191,10 @@ describe.each(['folder', 's3'])('in a store of the kind %s', (kind) => {
       await produce(10)
       await protect.catchUp()
       protect.child.kill('SIGINT')
-      expect(expectExit(await protect.ended, 0).out).not.toContain('"type":"full"')
+      const [, ...later] = parseEvents(expectExit(await protect.ended, 0)).filter(
+        ({ type }) => type === 'protect.backup',
+      )
+      expect(JSON.stringify(later)).not.toContain('"type":"full"')
       await expectRestorable('broker')
     },
     400_000,

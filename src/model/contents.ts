@@ -181,6 +181,8 @@ export interface WrittenTopic {
 export interface RunningClients {
   readonly groups: readonly RunningGroup[]
   readonly written: readonly WrittenTopic[]
+  /** Topics with a partition that has a leader, but whose offsets kdr could not read: a producer may write there. */
+  readonly unwatched: readonly string[]
 }
 
 /** Whether a topic still has the settings of an interrupted restore. No other program sets all of these together. */

@@ -1,6 +1,6 @@
 // The clients that use a cluster right now: groups with members, and producers. Kafka lists no producers, so kdr
 // watches whether the log end offsets move, and looks for open transactions.
-import { inChunks } from '../collections.ts'
+import { inChunks, unique } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
 import { type ClusterContents, hasLoadModeConfigs, type RunningClients, type WrittenTopic } from '../model/contents.ts'
 import { formatPartition } from '../model/partitions.ts'
@@ -16,14 +16,35 @@ type ClientPorts = Pick<ReadPorts, 'kafka' | 'backup' | 'clock'>
 type WatchedPartition = TopicPartition & { readonly end: bigint }
 
 /** A topic that never had a record has no producer. One with the settings of a load has kdr as its producer. */
-const listWatchedPartitions = ({ topics }: ClusterContents): readonly WatchedPartition[] =>
-  [...topics].flatMap(([topic, { partitions, overrides }]) => {
+const listWatchedPartitions = ({ topics }: ClusterContents) => {
+  const unread: TopicPartition[] = []
+  const watched = [...topics].flatMap(([topic, { partitions, overrides }]): readonly WatchedPartition[] => {
     if (overrides.known && hasLoadModeConfigs(overrides.value)) return []
-    const rows = partitions.flatMap((extent, partition) =>
-      extent.known ? [{ topic, partition, end: extent.value.end }] : [],
-    )
+    const rows: WatchedPartition[] = []
+    for (const [partition, extent] of partitions.entries())
+      if (extent.known) rows.push({ topic, partition, end: extent.value.end })
+      else unread.push({ topic, partition })
     return rows.some(({ end }) => end > 0n) ? rows : []
   })
+  return { watched, unread }
+}
+
+/** No producer can write to a partition without a leader, and replacing its topic is a cure. */
+const listUnwatchedTopics = async (
+  { backup }: ClientPorts,
+  unread: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  if (unread.length === 0) return []
+  const names = unique(unread.map(({ topic }) => topic))
+  const listing = await backup.topics(names, signal).catch(unlessAborted(signal, () => null))
+  const offline = new Set(
+    listing?.topics.flatMap(({ name, partitions }) =>
+      partitions.filter(({ leader }) => leader < 0).map(({ partition }) => formatPartition({ topic: name, partition })),
+    ),
+  )
+  return unique(unread.filter((at) => !offline.has(formatPartition(at))).map(({ topic }) => topic))
+}
 
 /** A transaction that no coordinator knows hangs: its producer is gone, and deleting the topic is a cure. */
 const findOpenTransactions = async (
@@ -48,10 +69,9 @@ const findWrittenTopics = async (
   contents: ClusterContents,
   timeLeft: Millis,
   signal: AbortSignal,
-): Promise<readonly WrittenTopic[]> => {
-  const watched = listWatchedPartitions(contents)
-  if (watched.length === 0) return []
-  await ports.clock.sleep(Math.min(WATCH_PRODUCERS_MS, Math.max(0, timeLeft / 2)), signal)
+): Promise<Omit<RunningClients, 'groups'>> => {
+  const { watched, unread } = listWatchedPartitions(contents)
+  if (watched.length > 0) await ports.clock.sleep(Math.min(WATCH_PRODUCERS_MS, Math.max(0, timeLeft / 2)), signal)
   const moved: WrittenTopic[] = []
   const unstable: TopicPartition[] = []
   for (const some of inChunks(watched, LIST_OFFSETS_CHUNK_SIZE)) {
@@ -63,10 +83,12 @@ const findWrittenTopics = async (
       const [end, stable] = [ends[at]?.offset, stableEnds[at]?.offset]
       if (end?.known === true && end.value > row.end) moved.push({ topic: row.topic, by: 'a producer' })
       if (stable?.known === true && stable.value < row.end) unstable.push(row)
+      if (end?.known !== true || stable?.known !== true) unread.push(row)
     }
   }
   const all = [...moved, ...(await findOpenTransactions(ports, unstable, signal))]
-  return [...new Map(all.map((each) => [each.topic, each])).values()]
+  const written = [...new Map(all.map((each) => [each.topic, each])).values()]
+  return { written, unwatched: await listUnwatchedTopics(ports, unread, signal) }
 }
 
 /** `contents` were read just now. Only their topics are watched for producers. */
@@ -76,9 +98,9 @@ export const readRunningClients = async (
   timeLeft: Millis,
   signal: AbortSignal,
 ): Promise<RunningClients> => {
-  const [groups, written] = await Promise.all([
+  const [groups, producers] = await Promise.all([
     ports.backup.runningGroups(signal),
     findWrittenTopics(ports, contents, timeLeft, signal),
   ])
-  return { groups, written }
+  return { groups, ...producers }
 }

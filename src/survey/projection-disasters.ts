@@ -138,7 +138,7 @@ export const projectRebuiltCluster = (now: Survey): Survey => {
     brokers: asProjected(brokers),
     partitions: asProjected(PartitionTable.of([], [])),
     contents: asProjected({ brokers: brokers.length, topics: new Map(), complete: asProjected(true), defaults }),
-    clients: asProjected({ groups: [], written: [] }),
+    clients: asProjected({ groups: [], written: [], unwatched: [] }),
     rights: asProjected({ acls: none, quotas: none, users: none, settings: none, groups: asProjected(new Map()) }),
   }
 }

@@ -77,19 +77,27 @@ const adviseStop = (running: readonly RunningClient[]): string => {
   return `stop ${clients.join(' and ')}, then run the same command again${lingers}`
 }
 
+/** The topics of the scope in which kdr cannot see producers; null if there is none. */
+export const describeUnwatchedTopics = ({ clients }: Survey, { topics }: ClientScope): string | null => {
+  const unwatched = new Set(clients.known ? clients.value.unwatched : [])
+  const names = topics.filter((topic) => unwatched.has(topic))
+  if (names.length === 0) return null
+  return `kdr cannot see whether a producer writes to ${joinTruncated(names)}: the offsets could not be read`
+}
+
+const refuseUnseenClients = (because: string): GuardRefusal =>
+  buildRefusal('CLIENTS', because, [], undefined, { force: FORCE_AS_CHANGE, lacksData: true })
+
 /** CLIENTS. The runbook must have the aspects `clients`, `contents` and `rights`. */
 export const runningClientsGuard = <T>(getScope: (now: Survey, target: T) => ClientScope): Guard<T> => ({
   name: 'CLIENTS',
   check: (now, target) => {
     const scope = getScope(now, target)
     if (scope.topics.length === 0 && scope.groups.length === 0) return null
-    if (!now.clients.known)
-      return buildRefusal('CLIENTS', `kdr cannot see which clients run: ${now.clients.why}`, [], undefined, {
-        force: FORCE_AS_CHANGE,
-        lacksData: true,
-      })
+    if (!now.clients.known) return refuseUnseenClients(`kdr cannot see which clients run: ${now.clients.why}`)
     const running = listRunningClients(now, scope)
-    if (running.length === 0) return null
+    const unwatched = describeUnwatchedTopics(now, scope)
+    if (running.length === 0) return unwatched === null ? null : refuseUnseenClients(unwatched)
     const protects = unique(running.flatMap(({ topics }) => topics))
     return buildRefusal('CLIENTS', describeRunningClients(running), protects, adviseStop(running), {
       force: FORCE_AS_CHANGE,

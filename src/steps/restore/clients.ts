@@ -10,6 +10,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import {
   type ClientScope,
   describeRunningClients,
+  describeUnwatchedTopics,
   listRunningClients,
   runningClientsGuard,
 } from '../../judgement/guards/clients.ts'
@@ -75,7 +76,7 @@ const describeClients = (now: Survey, scope: ClientScope): string => {
   if (running.length > 0) return `stop these clients: ${describeRunningClients(running)}`
   const hidden = now.clients.value.groups.filter(({ topics }) => topics === null).map(({ group }) => group)
   return compact([
-    `kdr sees no client of ${plural(scope.topics.length, 'topic')}`,
+    describeUnwatchedTopics(now, scope) ?? `kdr sees no client of ${plural(scope.topics.length, 'topic')}`,
     hidden.length > 0 && `it cannot see what these groups subscribe to: ${joinTruncated(hidden)}`,
     !getAccessPart(now, 'groups').known && 'some groups may be hidden from it',
   ]).join('; ')

@@ -56,7 +56,11 @@ export const GUARDS = {
     refuses: 'deleting or loading a topic that a running consumer or producer uses',
     force: 'yes',
   },
-  SAVED: { name: 'unsaved-records', refuses: 'deleting a topic with records that its saved copy lacks', force: null },
+  SAVED: {
+    name: 'unsaved-records',
+    refuses: 'deleting a topic with records or offsets that its saved copy lacks',
+    force: null,
+  },
   'only-ours': { name: 'only-ours', refuses: 'deleting records that kdr did not write itself', force: null },
 } as const satisfies Record<string, GuardDescription>
 

@@ -76,6 +76,12 @@ export const createReadLease = (store: BackupStore, clock: Pick<Clock, 'now' | '
   }
 }
 
+/** A store that kdr also writes to, and whose reads renew a new lease. */
+export const leaseStore = (store: BackupStore, clock: Pick<Clock, 'now' | 'randomHex'>) => {
+  const { store: leased, hold } = createReadLease(store, clock)
+  return { store: { ...store, read: leased.read }, hold }
+}
+
 /** The archives of all leases that have not ended. Throws the store's errors, and exit 21 for a damaged lease. */
 export const listLeasedArchives = async (
   store: BackupStoreReader,

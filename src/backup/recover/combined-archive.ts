@@ -8,7 +8,7 @@ import { type DecodedRecord, decodeRecords } from '../../model/batches/records.t
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
-import { formatInstant, type Instant } from '../../units.ts'
+import { formatInstant, type Instant, plural } from '../../units.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
 import { CUT_ENTRY_PATH } from '../format/layout.ts'
 import {
@@ -27,13 +27,8 @@ import { maxOffset } from '../offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
-import {
-  type OpenedStore,
-  openStoredTopic,
-  type StoredTopic,
-  type TopicPart,
-  type TopicSources,
-} from './incarnations.ts'
+import { findLoadedRecords } from './compare-records.ts'
+import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
 import {
   appendPartition,
   type CombinedSegment,
@@ -44,6 +39,7 @@ import {
   type SegmentRewriter,
   toUnchangedSegment,
 } from './route-records.ts'
+import type { TopicPart, TopicSources } from './topic-sources.ts'
 
 export interface CombineRequest {
   readonly topic: string
@@ -181,23 +177,24 @@ const createPartitionChooser = async (
   }
 }
 
-/** Returns the number of records that it has appended. */
+/** Counts the records that it has appended, and those that an interrupted load has written. */
 const appendLaterTopic = async (
   context: CombineContext,
   combined: readonly CombinedPartition[],
   ends: bigint[],
   { part, stored, groups }: LaterTopic,
   progress: ReadonlyMap<string, AppendedReads>,
-): Promise<number> => {
+): Promise<{ readonly count: number; readonly loaded: number }> => {
   const { request, rewrite, warnings, signal } = context
   const choose = await createPartitionChooser(context, combined, stored)
-  const latest = combined
-    .flatMap(({ segments }) => segments)
-    .reduce((at, { segment }) => Math.max(at, segment.maxTimestamp), -1)
-  const isKept = ({ timestamp }: DecodedRecord): boolean =>
-    (request.toTime === null || timestamp <= request.toTime) && (!part.interrupted || timestamp > latest)
-  let count = 0
+  const earlier = combined.map(({ segments }) => [...segments])
+  let [count, loaded] = [0, 0]
   for (const source of stored.partitions) {
+    const loadable = stored.partitions.length === earlier.length ? (earlier[source.partition] ?? []) : earlier.flat()
+    const fromLoad = part.interrupted ? await findLoadedRecords(source, loadable, signal) : null
+    loaded += fromLoad?.count ?? 0
+    const isKept = ({ timestamp, offset }: DecodedRecord): boolean =>
+      (request.toTime === null || timestamp <= request.toTime) && fromLoad?.has(offset) !== true
     if (source.gaps.some(isGapBackupFault))
       warnings.push(`${stored.archive.manifest.name} lacks records of ${formatPartition(source)}`)
     const readers = Array.from(progress, ([name, state]) => {
@@ -229,7 +226,7 @@ const appendLaterTopic = async (
     ))
       combined[partition]?.segments.push(segment)
   }
-  return count
+  return { count, loaded }
 }
 
 /** A group continues at the first record that it has not read, in whichever incarnation that was. */
@@ -409,6 +406,12 @@ const buildArchive = (
   }
 }
 
+/** Why a backup may lack offsets of groups. */
+export const listUnreadGroupReasons = ({ incomplete }: ArchiveManifest): readonly string[] =>
+  incomplete.filter((why) =>
+    /^consumer groups or|read the offsets of (?:share )?group |read the share groups/.test(why),
+  )
+
 export interface CombinedTopic {
   readonly archive: RestoreArchive
   readonly summary: CombineSummary
@@ -453,11 +456,13 @@ export const combineTopic = async (
   )
   let [appended, removed] = [0, sumBy(saved?.partitions ?? [], ({ records }) => records)]
   for (const each of later) {
-    const count = await appendLaterTopic(context, combined, ends, each, progress)
+    const { count, loaded } = await appendLaterTopic(context, combined, ends, each, progress)
     appended += count
-    if (each.stored === saved) removed -= count
+    if (each.stored === saved) removed -= count + loaded
   }
   if (saved !== null && saved === original) removed = await countRemovedRecords(context, saved, combined, base)
+  if (removed > 0 && request.toTime === null)
+    context.warnings.push(`${plural(removed, 'record')} of the replaced topic are only in ${request.saved}`)
   const placed = [...groups.values()].map((group) =>
     placeGroup(request, combined, ends, {
       group,
@@ -471,7 +476,7 @@ export const combineTopic = async (
     described,
   )
   const groupsUnread = compact([original, ...later.map(({ stored }) => stored)]).flatMap(({ archive: { manifest } }) =>
-    manifest.incomplete.filter((why) => /\bgroups?\b/.test(why)).map((why) => `${manifest.name}: ${why}`),
+    listUnreadGroupReasons(manifest).map((why) => `${manifest.name}: ${why}`),
   )
   return {
     archive: buildArchive(request, (base ?? continuation)?.archive.manifest ?? null, metadata, combined),

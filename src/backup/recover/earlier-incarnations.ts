@@ -6,15 +6,14 @@ import { formatInstant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import type { NotRestoredItem } from '../restore/options.ts'
+import { hasAnyRecord, readFirstRecords } from './compare-records.ts'
 import {
   createKeyLookup,
-  hasAnyRecord,
   listIncarnations,
   listUsableBackups,
   NO_ID_PREFIX,
   type OpenedStore,
   openStoredTopic,
-  readFirstRecords,
   type StoredIncarnation,
 } from './incarnations.ts'
 

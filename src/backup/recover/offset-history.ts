@@ -1,14 +1,17 @@
 // The offsets of a consumer group over time, from backups and saved surveys, and the choice of the state to go back to.
 // A store may have thousands of both, so kdr reads the newest ones, fewer and fewer of the older ones, and bisects.
+import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { formatInstant, type Instant, parseInstant } from '../../units.ts'
+import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
 import { listGroupsWithOffsets } from '../format/manifest.ts'
-import { findBackup } from '../read/catalog.ts'
+import { findBackup, isSavedCopy } from '../read/catalog.ts'
 import { openArchive } from '../read/read-archive.ts'
+import { readCutTime } from '../restore/point-in-time.ts'
 import { listSavedSurveys, parseSurveyName, readSavedSurvey } from '../saved-surveys.ts'
+import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { listUsableBackups, type OpenedStore } from './incarnations.ts'
 
 export interface PastOffset extends TopicPartition {
@@ -40,25 +43,37 @@ interface OffsetSearch {
   readonly current: readonly PastOffset[]
 }
 
-/** No offsets if the group had none, or if the survey belongs to another cluster. */
+interface SnapshotContent {
+  readonly offsets: readonly PastOffset[]
+  /** A backup has no offsets in the topics that it leaves out. */
+  readonly leftOut: readonly string[]
+}
+
+const NO_CONTENT: SnapshotContent = { offsets: [], leftOut: [] }
+
+/** No offsets if the group had none, if the survey belongs to another cluster, or if the backup's cut is too late. */
 const readOffsets = async (
   { store, keyring }: OpenedStore,
-  { group, clusterId }: OffsetSearch,
+  { group, clusterId, toTime }: OffsetSearch,
   { kind, name }: SnapshotName,
   signal: AbortSignal,
-): Promise<readonly PastOffset[]> => {
+): Promise<SnapshotContent> => {
   if (kind === 'survey') {
     const survey = await readSavedSurvey(store, name, signal)
     const ids = new Map(survey.topics.map((topic) => [topic.name, topic.id]))
     const offsets = survey.clusterId === clusterId ? survey.groups?.find((each) => each.group === group)?.offsets : []
-    return (offsets ?? []).map((at) => ({ ...at, metadata: null, topicId: ids.get(at.topic) ?? null }))
+    return {
+      offsets: (offsets ?? []).map((at) => ({ ...at, metadata: null, topicId: ids.get(at.topic) ?? null })),
+      leftOut: [],
+    }
   }
   const archive = await openArchive(store, name, keyring, signal)
+  if (toTime !== null && (await readCutTime(archive, signal)) > toTime) return NO_CONTENT
   const content = await archive.metadata(signal)
   const [{ topics }, groups] = [content, listGroupsWithOffsets(content)]
   const ids = new Map(topics.map((topic) => [topic.name, topic.id]))
   const found = groups.find((each) => each.group === group)
-  return (found?.offsets ?? []).map(({ topic, partition, offset, metadata }) => ({
+  const offsets = (found?.offsets ?? []).map(({ topic, partition, offset, metadata }) => ({
     topic,
     partition,
     offset: BigInt(offset),
@@ -66,6 +81,7 @@ const readOffsets = async (
     topicId: ids.get(topic) ?? null,
     isShareGroup: found?.protocolType === SHARE_GROUP_PROTOCOL,
   }))
+  return { offsets, leftOut: listTopicsLeftOutOfBackup(archive.manifest) }
 }
 
 /** Every one of the newest snapshots is read; after them, the steps grow. */
@@ -83,44 +99,52 @@ const createComparison = (current: readonly PastOffset[]) => {
     })
   return {
     isAhead: (offsets: readonly PastOffset[]) => listDistances(offsets).some((by) => by !== null && by > 0n),
+    isBehind: (offsets: readonly PastOffset[]) => listDistances(offsets).some((by) => by !== null && by < 0n),
     differs: (offsets: readonly PastOffset[]) => listDistances(offsets).some((by) => by !== 0n),
   }
 }
 
 type OffsetChoice =
-  | { readonly snapshot: OffsetSnapshot; readonly because: string; readonly skipped: readonly string[] }
+  | { readonly snapshot: OffsetSnapshot; readonly because: string; readonly warnings: readonly string[] }
   | { readonly blocked: string; readonly hint: string }
 
 const ASK_FOR_TIME = 'name a time before the reset: --to-time 2026-11-23T03:15:00Z; kdr backup show NAME prints offsets'
 
+const describeLeftOutTopics = (name: string, { leftOut }: SnapshotContent): string | false =>
+  leftOut.length > 0 &&
+  `${name} leaves out ${plural(leftOut.length, 'topic')}, such as ${leftOut[0]}: ` +
+    'if the group reads one of them, kdr sets no offset there'
+
 const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: AbortSignal) => {
-  const { backups } = await listUsableBackups(opened.store, search.clusterId, signal)
+  const { backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
   // Of two at the same time the backup comes first: it has the metadata of the offsets.
   const all = [
-    ...backups.map(({ name, date }): SnapshotName => ({ kind: 'backup', name, at: parseInstant(date) })),
+    ...backups
+      .filter((backup) => !isSavedCopy(backup))
+      .map(({ name, date }): SnapshotName => ({ kind: 'backup', name, at: parseInstant(date) })),
     ...(await listSavedSurveys(opened.store, signal)).map(
       ({ name, takenAt }): SnapshotName => ({ kind: 'survey', name, at: takenAt }),
     ),
   ]
     .filter(({ at }) => search.toTime === null || at <= search.toTime)
     .sort((one, other) => other.at - one.at)
-  const cache = new Map<number, readonly PastOffset[]>()
+  const cache = new Map<number, SnapshotContent>()
   const skipped: string[] = []
-  const readAt = async (index: number): Promise<readonly PastOffset[]> => {
+  const readAt = async (index: number): Promise<SnapshotContent> => {
     const snapshot = all[index] as SnapshotName
     const skip = (error: unknown) => {
       const isUnreadable = error instanceof KdrError && ['corrupt', 'wrongKey', 'noSuchStore'].includes(error.exit)
       if (!isUnreadable) throw error
       skipped.push(`kdr could not read ${snapshot.name}: ${errorMessage(error)}`)
-      return []
+      return NO_CONTENT
     }
-    const offsets = cache.get(index) ?? (await readOffsets(opened, search, snapshot, signal).catch(skip))
-    cache.set(index, offsets)
-    return offsets
+    const content = cache.get(index) ?? (await readOffsets(opened, search, snapshot, signal).catch(skip))
+    cache.set(index, content)
+    return content
   }
   /** The index of the newest snapshot from `from` on that has offsets and passes the test; -1: there is none. */
-  const findNewest = async (test: (offsets: readonly PastOffset[]) => boolean, from = 0): Promise<number> => {
-    const passes = (index: number) => readAt(index).then((offsets) => offsets.length > 0 && test(offsets))
+  const findContent = async (test: (content: SnapshotContent) => boolean, from = 0): Promise<number> => {
+    const passes = (index: number) => readAt(index).then((content) => content.offsets.length > 0 && test(content))
     let newer = from - 1
     while (newer < all.length - 1) {
       const step = newer - from < DENSE_SNAPSHOTS ? 1 : Math.ceil((newer - from) * (STEP_GROWTH - 1))
@@ -137,12 +161,42 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
     }
     return -1
   }
-  const choose = async (index: number, because: string): Promise<OffsetChoice> => ({
-    snapshot: { ...(all[index] as SnapshotName), offsets: await readAt(index) },
-    because,
-    skipped,
-  })
-  return { all, skipped, readAt, findNewest, choose }
+  // A deleted group no longer shows its topics. A snapshot of the whole cluster does.
+  const whole = await findContent(({ leftOut }) => leftOut.length === 0)
+  const topics = new Set(
+    [...search.current, ...(whole < 0 ? [] : (await readAt(whole)).offsets)].map(({ topic }) => topic),
+  )
+  /** Passes over backups that leave out a topic of the group. */
+  const findNewest = (test: (offsets: readonly PastOffset[]) => boolean, from = 0): Promise<number> =>
+    findContent(({ offsets, leftOut }) => !leftOut.some((topic) => topics.has(topic)) && test(offsets), from)
+  const choose = async (index: number, because: string, doubt: string | false = false): Promise<OffsetChoice> => {
+    const [snapshot, content] = [all[index] as SnapshotName, await readAt(index)]
+    const damaged = unusable
+      .filter(({ date }) => parseInstant(date) > snapshot.at && parseInstant(date) <= (search.toTime ?? Infinity))
+      .map(({ name, why }) => `kdr cannot use the later backup ${name}: ${why}`)
+    const warnings = compact([
+      doubt,
+      topics.size === 0 && describeLeftOutTopics(snapshot.name, content),
+      ...[...skipped, ...damaged].slice(0, 3),
+    ])
+    return { snapshot: { ...snapshot, offsets: content.offsets }, because, warnings }
+  }
+  const explainNone = async (): Promise<OffsetChoice> => {
+    const when = search.toTime === null ? '' : ` from before ${formatInstant(search.toTime)}`
+    const partial = all[await findContent(() => true)]?.name
+    const what = `${partial === undefined ? '' : 'all '}offsets of group ${search.group}`
+    return {
+      blocked: [`${opened.store.location} has no backup or survey${when} with ${what}`, ...skipped.slice(0, 3)].join(
+        '; ',
+      ),
+      hint:
+        partial === undefined
+          ? 'kdr backup show latest lists the groups'
+          : `--backup ${partial} sets the offsets in the topics of that backup`,
+    }
+  }
+  const readOffsetsAt = async (index: number) => (await readAt(index)).offsets
+  return { all, readAt: readOffsetsAt, findNewest, choose, explainNone }
 }
 
 const readNamedSnapshot = async (
@@ -157,11 +211,20 @@ const readNamedSnapshot = async (
     backup === null
       ? { kind: 'survey', name: survey?.name ?? given, at: survey?.takenAt ?? 0 }
       : { kind: 'backup', name: backup.name, at: parseInstant(backup.date) }
-  const offsets = await readOffsets(opened, search, named, signal)
+  const content = await readOffsets(opened, search, named, signal)
+  const { offsets } = content
   return offsets.length === 0
     ? { blocked: `${named.name} has no offsets of group ${search.group} in this cluster`, hint: ASK_FOR_TIME }
-    : { snapshot: { ...named, offsets }, because: 'you have named it', skipped: [] }
+    : {
+        snapshot: { ...named, offsets },
+        because: 'you have named it',
+        warnings: compact([describeLeftOutTopics(named.name, content)]),
+      }
 }
+
+const describeGuess = (group: string): string =>
+  `kdr has guessed the moment of the reset: if ${group} has run since then, these offsets are from after it. ` +
+  'Check their time; --to-time names an earlier one'
 
 /**
  * Without a time, the newest backup may already have the reset offsets. So kdr takes the newest snapshot in which the
@@ -176,16 +239,9 @@ export const chooseOffsetSnapshot = async (
   if (backup !== null) return readNamedSnapshot(opened, search, backup, signal)
   const history = await openHistory(opened, search, signal)
   const newest = await history.findNewest(() => true)
-  if (newest < 0) {
-    const when = toTime === null ? '' : ` from before ${formatInstant(toTime)}`
-    const missing = `${opened.store.location} has no backup or survey${when} with offsets of group ${group}`
-    return {
-      blocked: [missing, ...history.skipped.slice(0, 3)].join('; '),
-      hint: 'kdr backup show latest lists the groups',
-    }
-  }
+  if (newest < 0) return history.explainNone()
   if (toTime !== null) return history.choose(newest, `the last one before ${formatInstant(toTime)}`)
-  const { isAhead, differs } = createComparison(search.current)
+  const { isAhead, isBehind, differs } = createComparison(search.current)
   const ahead = await history.findNewest(isAhead)
   const found = ahead >= 0 ? ahead : await history.findNewest(differs)
   if (found < 0)
@@ -204,10 +260,8 @@ export const chooseOffsetSnapshot = async (
       hint: ASK_FOR_TIME,
     }
   }
-  return history.choose(
-    found,
-    ahead >= 0
-      ? 'the last one in which the group was further than now'
-      : 'the last one with other offsets than now; if the group has run since the reset, name a time with --to-time',
-  )
+  if (ahead >= 0) return history.choose(found, 'the last one in which the group was further than now')
+  // Only a reset moves a group back. If it has moved forward more than once, each move may have been the reset.
+  const isGuess = earlier >= 0 && isBehind(await history.readAt(found))
+  return history.choose(found, 'the last one with other offsets than now', isGuess && describeGuess(group))
 }

@@ -28,7 +28,7 @@ import {
   chooseStoreByLocation,
   loadDecryptionKeys,
   loadEncryptionKeys,
-  openBackupStore,
+  openLeasedStore,
   toBackupName,
 } from '../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
@@ -71,7 +71,7 @@ export const createLazyRecoveryStore = (invocation: Invocation, where: string) =
     const chosen = chooseStoreByLocation(invocation, where)
     return {
       keyring: await loadDecryptionKeys(chosen),
-      store: await openBackupStore(chosen, { create: false }),
+      ...(await openLeasedStore(invocation, chosen)),
       saveOptions: async () => ({
         encryption: await loadEncryptionKeys(chosen),
         kdrVersion: VERSION,

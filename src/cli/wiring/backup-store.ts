@@ -143,6 +143,15 @@ export const openBackupStore = async (
   })
 }
 
+const isDryRun = ({ options }: Invocation): boolean => 'dryRun' in options && options.dryRun === true
+
+/** Opens a store that exists. `hold` keeps archives in it after a merge; a dry run takes no lease. */
+export const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore) => {
+  const store = await openBackupStore(chosen, { create: false })
+  if (isDryRun(invocation)) return { store }
+  return (await import('../../backup/read/read-leases.ts')).leaseStore(store, systemClock)
+}
+
 /** Opens a store that exists, and closes it after `use`. */
 export const withStore = async <T>(chosen: ChosenStore, use: (store: BackupStore) => Promise<T>): Promise<T> => {
   const store = await openBackupStore(chosen, { create: false })
@@ -219,9 +228,7 @@ export const createLazyArchiveSource = (
     const store = await openBackupStore(chosen, { create: false })
     return {
       store,
-      source: await createArchiveSource(chosen, store, {
-        dryRun: 'dryRun' in invocation.options && invocation.options.dryRun === true,
-      }),
+      source: await createArchiveSource(chosen, store, { dryRun: isDryRun(invocation) }),
     }
   }
   return {

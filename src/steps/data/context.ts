@@ -44,6 +44,8 @@ export interface UnsavedPeriod {
   readonly to: string
   /** The offsets that a saved survey shows after the backup; null: there is no such survey. */
   readonly atLeast: number | null
+  /** A damaged backup may have them. */
+  readonly damaged: boolean
 }
 
 /** The field `recovery` of `kdr recover topic --output json`; see docs/json.md. */

@@ -4,25 +4,21 @@ import {
   createNextStartFinder,
   getBackupStatus,
   isGapBackupFault,
+  listGroupsWithOffsets,
   type TopicBackup,
 } from '../../backup/format/manifest.ts'
 import { isSavedCopy } from '../../backup/read/catalog.ts'
-import { loadManifestPair } from '../../backup/read/read-archive.ts'
+import { loadManifestPair, openArchive } from '../../backup/read/read-archive.ts'
 import {
   type CombinedTopic,
   type CombineRequest,
   type CombineSummary,
   combineTopic,
+  listUnreadGroupReasons,
 } from '../../backup/recover/combined-archive.ts'
-import {
-  chooseTopicSources,
-  type FirstRecord,
-  listUsableBackups,
-  MAX_COMPARED_PARTITIONS,
-  type OpenedStore,
-  type TopicPart,
-  type TopicSources,
-} from '../../backup/recover/incarnations.ts'
+import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
+import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
+import { chooseTopicSources, type TopicPart, type TopicSources } from '../../backup/recover/topic-sources.ts'
 import { listSavedSurveys, readSavedSurvey } from '../../backup/saved-surveys.ts'
 import { findLastSurveyBeforeLoss } from '../../backup/survey-history.ts'
 import { compact, sumBy, unique } from '../../collections.ts'
@@ -224,18 +220,20 @@ const resolveIncident = async (
       from: formatInstant(part.backup.at),
       to: formatInstant(part.deletedBy),
       atLeast: survey?.atLeast ?? null,
+      damaged: sources.damage.length > 0,
     })
   }
   const streams = STREAMS_TOPIC_PATTERN.test(topic)
   return { target: { topic, foundAt, clusterId, live, afterTime, sources, unsaved, laterOffsets, streams } }
 }
 
-export const describeUnsavedPeriod = ({ from, to, atLeast }: UnsavedPeriod): string => {
+export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPeriod): string => {
   const count =
     atLeast === null || atLeast === 0
       ? 'kdr cannot tell how many there were'
       : `a saved survey shows at least ${plural(atLeast, 'offset')}`
-  return `records written from ${from} until the deletion (before ${to}) are in no backup: ${count}`
+  const where = damaged ? 'no backup that kdr can use' : 'no backup'
+  return `records written from ${from} until the deletion (before ${to}) are in ${where}: ${count}`
 }
 
 const listSourceBackups = ({ base, continuation, appended }: TopicSources): readonly string[] =>
@@ -271,6 +269,7 @@ export const findTopicIncident = (
           (name, at) => `${at === 0 ? 'its records are in' : 'and in'} ${name}`,
         ),
         ...incident.unsaved.map(describeUnsavedPeriod),
+        ...incident.sources.damage.map((warning) => `WARNING: ${warning}`),
         ...incident.sources.notes,
       ]).join('; '),
   })
@@ -280,11 +279,13 @@ export interface SavedCopy {
   readonly name: string
   /** The offset up to which it has every record of each partition. */
   readonly ends: readonly bigint[]
+  /** If it may lack offsets: the groups that it does have. null: it has all. */
+  readonly onlyGroups: readonly string[] | null
 }
 
 /** The newest one; null: there is none. */
 export const findSavedCopy = async (
-  { store }: OpenedStore,
+  { store, keyring }: OpenedStore,
   { topic, clusterId, foundAt, live }: TopicIncident,
   signal: AbortSignal,
 ): Promise<SavedCopy | null> => {
@@ -294,7 +295,11 @@ export const findSavedCopy = async (
     const rows = manifest.partitions.filter((row) => row.topic === topic && row.topicId === live?.shape.id)
     const findNextStart = createNextStartFinder(manifest)
     const ends = rows.map((row) => BigInt(row.gaps.find(isGapBackupFault)?.from ?? findNextStart(row)))
-    if (rows.length > 0) return { name, ends }
+    if (rows.length === 0) continue
+    if (listUnreadGroupReasons(manifest).length === 0) return { name, ends, onlyGroups: null }
+    const metadata = await (await openArchive(store, name, keyring, signal)).metadata(signal)
+    const groups = listGroupsWithOffsets(metadata).filter(({ offsets }) => offsets.length > 0)
+    return { name, ends, onlyGroups: groups.map(({ group }) => group) }
   }
   return null
 }
@@ -378,7 +383,11 @@ export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: 
     resolve: async () => {
       const { topic, sources, unsaved } = incident.value()
       const { restored, appended, removed, saved, groups, warnings: doubts } = records.value()
-      const warnings = [...doubts, ...unsaved.filter(({ atLeast }) => (atLeast ?? 0) > 0).map(describeUnsavedPeriod)]
+      const warnings = [
+        ...sources.damage,
+        ...doubts,
+        ...unsaved.filter(({ atLeast }) => (atLeast ?? 0) > 0).map(describeUnsavedPeriod),
+      ]
       const status = getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: 1 })
       const backups = listSourceBackups(sources)
       return {

@@ -116,7 +116,7 @@ const resolveOffsetPlan = async (
   const current = committed.map((at) => ({ ...at, topicId: topics.get(at.topic)?.id ?? null }))
   const chosen = await chooseOffsetSnapshot(opened, { group, clusterId, toTime, backup, current }, signal)
   if ('blocked' in chosen) return chosen
-  const { snapshot, because, skipped } = chosen
+  const { snapshot, because } = chosen
   const checked = await checkPastOffsets(world, snapshot, signal)
   if (!('target' in checked)) return checked
   const { valid, warnings } = checked.target
@@ -146,7 +146,7 @@ const resolveOffsetPlan = async (
       source,
       because,
       offsets,
-      warnings: compact([...warnings, kept, ...skipped.slice(0, 3)]),
+      warnings: compact([...chosen.warnings, ...warnings, kept]),
     },
   }
 }

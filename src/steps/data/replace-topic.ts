@@ -6,9 +6,9 @@ import { maxOffset } from '../../backup/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/catalog.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Decision, decide, type GuardRefusal, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import type { GroupContents } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -21,7 +21,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
-import type { RestoreContext } from '../restore/context.ts'
+import { getAccessPart, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { toNewTopics } from '../restore/topics.ts'
 import type { RecoveryStoreOpener } from './context.ts'
@@ -95,7 +95,8 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
       if (countOffsets(live.extents) === 0 && found.sources.original.backup !== null)
         return { nothing: 'the topic is empty' }
       const copy = await findSavedCopy(await openStore(), found, world.clock.deadline(minutes(10)))
-      if (copy !== null && countUnsaved(live, copy.ends) === 0) return { nothing: `it is saved as ${copy.name}` }
+      if (copy?.onlyGroups === null && countUnsaved(live, copy.ends) === 0)
+        return { nothing: `it is saved as ${copy.name}` }
       return { target: { topic: found.topic } }
     },
     preview: ({ topic }) => ({
@@ -164,20 +165,29 @@ const runAgainHint = (topic: string): string =>
   `stop the producers of ${topic} and end their transactions, ` +
   'then run the same kdr recover topic again: it saves these records too'
 
-const unsavedRecordsGuard: Guard<ReplacedTopic> = {
-  name: 'SAVED',
-  check: (now, { topic, id, ends }) => {
-    const found = findLiveTopic(now, topic)
-    if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
-    const unsaved = found.target === null ? 0 : countUnsaved(found.target, found.target.shape.id === id ? ends : [])
-    if (unsaved === 0) return null
-    return buildRefusal(
-      'SAVED',
-      `${topic} has ${plural(unsaved, 'record')} that the saved copy lacks`,
-      [topic],
-      runAgainHint(topic),
-    )
-  },
+const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): GuardRefusal | null => {
+  const found = findLiveTopic(now, topic)
+  if (!('target' in found)) return buildUnknownRefusal('SAVED', `the offsets of ${topic} could not be read`, [topic])
+  const unsaved = found.target === null ? 0 : countUnsaved(found.target, found.target.shape.id === id ? ends : [])
+  if (unsaved === 0) return null
+  const because = `${topic} has ${plural(unsaved, 'record')} that the saved copy lacks`
+  return buildRefusal('SAVED', because, [topic], runAgainHint(topic))
+}
+
+/** Kafka deletes offsets with their topic. A group that the copy could not read matters only if it has some there. */
+const checkOffsetsSaved = (now: Survey, topic: string, saved: SavedCopy | null): GuardRefusal | null => {
+  const kept = saved?.onlyGroups ?? null
+  if (kept === null) return null
+  const hint = 'when kdr doctor can read the groups, run the same kdr recover topic again: it saves their offsets'
+  const groups = getAccessPart(now, 'groups')
+  if (!groups.known)
+    return buildUnknownRefusal('SAVED', `the saved copy may lack offsets of groups: ${groups.why}`, [topic], hint)
+  const mayRead = ({ offsets, unreadable }: GroupContents) =>
+    unreadable !== undefined || [...offsets].some(([at]) => at.topic === topic)
+  const lacking = [...groups.value].filter(([name, group]) => !kept.includes(name) && mayRead(group))
+  if (lacking.length === 0) return null
+  const names = joinTruncated(lacking.map(([name]) => name))
+  return buildRefusal('SAVED', `the saved copy of ${topic} lacks the offsets of ${names}`, [topic], hint)
 }
 
 /** Whether kdr has created this topic for the load. */
@@ -221,7 +231,7 @@ const replaceTopic = async (world: WriteWorld, restore: RestoreContext, target: 
       timeout: seconds(20),
       signal,
     })
-    const refusal = unsavedRecordsGuard.check(now, replaced)
+    const refusal = checkRecordsSaved(now, replaced)
     if (refusal !== null) throw new KdrError(refusal.because, { code: 'records-unsaved', hint: runAgainHint(topic) })
     const found = findLiveTopic(now, topic)
     const live = 'target' in found ? found.target : null
@@ -280,7 +290,13 @@ export const replaceLiveTopic = (
     why: 'Records keep their order only in an empty topic. kdr creates it at once, before a client can.',
     effect: 'delete',
     aspects: LIVE_TOPIC_ASPECTS,
-    guards: [unsavedRecordsGuard],
+    guards: [
+      {
+        name: 'SAVED',
+        check: (now, target) =>
+          checkRecordsSaved(now, target) ?? checkOffsetsSaved(now, target.topic, records.value().saved),
+      },
+    ],
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: ({ topic }) => topic,
     resolve: async (world) => {

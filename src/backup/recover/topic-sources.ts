@@ -1,0 +1,328 @@
+// Chooses the incarnations and the backups that a recovered topic is made of: those of one incident, those from a named
+// backup on, or those up to a time.
+import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { hours, type Instant, parseInstant } from '../../units.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { findBackup, isSavedCopy } from '../read/catalog.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { readCutTime } from '../restore/point-in-time.ts'
+import { type FirstRecord, hasAnyRecord, readFirstRecords } from './compare-records.ts'
+import {
+  createKeyLookup,
+  listIncarnations,
+  listUsableBackups,
+  NO_ID_PREFIX,
+  type OpenedStore,
+  openStoredTopic,
+  type StoredIncarnation,
+  type StoredTopic,
+} from './incarnations.ts'
+
+/** One incarnation, as far as a recovery takes records from it. */
+export interface TopicPart {
+  readonly id: string | null
+  /** Its backup; null: the topic that the cluster has now, which the run saves first. */
+  readonly backup: { readonly name: string; readonly at: Instant } | null
+  /** The topic was deleted after its backup and before this time; null: the backup has all that is wanted. */
+  readonly deletedBy: Instant | null
+  /** A restore was loading it: only records that no earlier part has are its own. */
+  readonly interrupted: boolean
+}
+
+/** What the recovered topic is made of, in this order. */
+export interface TopicSources {
+  /** The backup whose records all come back; null: there is none from before `--to-time`. */
+  readonly base: TopicPart | null
+  /** With `--to-time`: a later copy of the same topic, for the records between the base and that time. */
+  readonly continuation: TopicPart | null
+  /** The last copy of that topic: it has the settings and the offsets of the groups. */
+  readonly original: TopicPart
+  /** The later incarnations, oldest first. */
+  readonly appended: readonly TopicPart[]
+  /** Backups that may have more of the topic, and why kdr cannot use them. */
+  readonly damage: readonly string[]
+  readonly notes: readonly string[]
+}
+
+interface TopicSearch {
+  readonly topic: string
+  readonly clusterId: string | null
+  readonly toTime: Instant | null
+  /** The backup that the operator has named. */
+  readonly backup: string | null
+  readonly live: {
+    readonly id: string | null
+    readonly interrupted: boolean
+    readonly firsts: readonly FirstRecord[]
+  } | null
+  readonly now: Instant
+}
+
+type SearchResult = { readonly target: TopicSources } | { readonly blocked: string; readonly hint: string }
+
+/** An incarnation that came and went within this time belongs to the same incident as the one before it. */
+const INCIDENT_WINDOW_MS = hours(24)
+
+interface Candidate {
+  readonly key: string
+  /** null: the live topic. */
+  readonly last: BackupManifest | null
+  readonly at: Instant
+  readonly interrupted: boolean
+  readonly firsts: () => Promise<readonly FirstRecord[]>
+  readonly stored: StoredTopic | null
+}
+
+const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: AbortSignal) => {
+  const { topic, live, now, toTime } = search
+  const { backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
+  const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
+  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal)
+  const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
+    const stored = await openStoredTopic(opened, last.name, topic, signal)
+    const configs = (await stored.archive.metadata(signal)).topics.find(({ name }) => name === topic)?.configs ?? {}
+    const interrupted = hasLoadModeConfigs(new Map(Object.entries(configs)))
+    return {
+      key,
+      last,
+      at: parseInstant(last.date),
+      interrupted,
+      stored,
+      firsts: () => readFirstRecords(stored, signal),
+    }
+  }
+  const current: Candidate | null = live && {
+    key: live.id ?? NO_ID_PREFIX,
+    last: null,
+    at: now,
+    interrupted: live.interrupted,
+    stored: null,
+    firsts: async () => live.firsts,
+  }
+  /** Newest first, the live topic included. */
+  async function* listCandidates(): AsyncGenerator<Candidate> {
+    if (current !== null) yield current
+    for await (const found of listIncarnations(backups, topic, lookup))
+      if (found.key !== current?.key) yield await open(found)
+  }
+  const findDeletionTime = (last: BackupManifest): Instant | null => {
+    const at = parseInstant(last.date)
+    // kdr deletes a topic only if the saved copy has all its records.
+    if (isSavedCopy(last) || (toTime !== null && at >= toTime)) return null
+    const isReadable = (other: BackupManifest) => !unusable.some(({ name }) => name === other.name)
+    const next = backups.find(
+      (other) => parseInstant(other.date) > at && other.chain.id === last.chain.id && isReadable(other),
+    )
+    return Math.min(next === undefined ? now : parseInstant(next.date), toTime ?? now)
+  }
+  const toPart = (
+    { key, last, interrupted }: Pick<Candidate, 'key' | 'last' | 'interrupted'>,
+    isLast = true,
+  ): TopicPart => ({
+    id: key.startsWith(NO_ID_PREFIX) ? null : key,
+    backup: last && { name: last.name, at: parseInstant(last.date) },
+    deletedBy: last !== null && isLast ? findDeletionTime(last) : null,
+    interrupted,
+  })
+  /** Damaged backups of this period may have more of the topic. */
+  const listDamage = (since: Instant, until = Infinity): readonly string[] =>
+    unusable
+      .filter(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
+      .slice(0, 3)
+      .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`)
+  /** Whether a recovery has saved it at its end. A scheduled backup may have come between that copy and the deletion. */
+  const wasSaved = async ({ key, at }: Candidate): Promise<boolean> => {
+    for (const copy of backups.filter(isSavedCopy))
+      if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await lookup(copy, topic)) === key) return true
+    return false
+  }
+  const hasRecordOf = async (later: Candidate, { stored }: Candidate): Promise<boolean> =>
+    stored !== null && hasAnyRecord(stored, await later.firsts(), signal)
+  const isRestoredFrom = async (later: Candidate, earlier: Candidate): Promise<boolean> =>
+    !later.interrupted && hasRecordOf(later, earlier)
+  /** The last backup with the topic that has nothing from after this time. Its start does not show that; its cut does. */
+  const findLastBefore = async (time: Instant): Promise<StoredIncarnation | undefined> => {
+    let earlier = backups.filter(({ date }) => parseInstant(date) <= time)
+    for (;;) {
+      const found: StoredIncarnation | undefined = (await listIncarnations(earlier, topic, lookup).next()).value
+      if (found === undefined) return undefined
+      const archive = await openArchive(opened.store, found.last.name, opened.keyring, signal)
+      if ((await readCutTime(archive, signal)) <= time) return found
+      earlier = earlier.slice(0, earlier.indexOf(found.last))
+    }
+  }
+  return {
+    backups,
+    lookup,
+    open,
+    listCandidates,
+    hasRecordOf,
+    isRestoredFrom,
+    wasSaved,
+    findLastBefore,
+    toPart,
+    listDamage,
+  }
+}
+
+type OpenSearch = Awaited<ReturnType<typeof openSearch>>
+
+const describeOlderTopic = (topic: string, { last }: Candidate): string =>
+  `the store has a still older topic ${topic}; to begin with that one, add --backup ${last?.name}`
+
+const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: readonly string[]): SearchResult =>
+  live === null
+    ? {
+        blocked: [`${store} has no backup of this cluster with a topic ${topic}`, ...damage].join('; '),
+        hint: `kdr backup list --store ${shellQuote(store)}; --backup NAME takes a backup of another cluster`,
+      }
+    : {
+        blocked: [`${topic} exists, and the store has no earlier topic of this name that it lacks`, ...damage].join(
+          '; ',
+        ),
+        hint:
+          `to undo bad writes: kdr recover topic ${shellQuote(topic)} --to-time TIME; ` +
+          'to finish a recovery: kdr runs resume',
+      }
+
+/** The incarnations of one incident, newest first: back to one that was restored, or that had long been there. */
+const collectIncident = async (found: OpenSearch, topic: string) => {
+  const parts: Candidate[] = []
+  // Neither the live topic nor one that an unfinished recovery has saved and deleted is the topic that was lost.
+  let lost: Candidate | undefined
+  for await (const earlier of found.listCandidates()) {
+    for (const [at, later] of parts.entries())
+      if (await found.isRestoredFrom(later, earlier)) return { parts: parts.slice(0, at + 1), notes: [] }
+    if (lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS)
+      return { parts, notes: [describeOlderTopic(topic, earlier)] }
+    parts.push(earlier)
+    if (earlier.last !== null && !earlier.interrupted && !(await found.wasSaved(earlier))) lost = earlier
+  }
+  return { parts, notes: [] }
+}
+
+const toSources = (found: OpenSearch, old: Candidate, later: readonly Candidate[], notes: readonly string[]) => ({
+  base: found.toPart(old),
+  continuation: null,
+  original: found.toPart(old),
+  appended: later.toReversed().map((each) => found.toPart(each)),
+  damage: found.listDamage(old.at),
+  notes,
+})
+
+const chooseNamedSources = async (
+  found: OpenSearch,
+  search: TopicSearch,
+  last: BackupManifest,
+): Promise<SearchResult> => {
+  const { topic, live } = search
+  const key = await found.lookup(last, topic)
+  if (key === undefined)
+    return { blocked: `${last.name} has no topic ${topic}`, hint: `kdr backup show ${shellQuote(last.name)}` }
+  const old = await found.open({ key, last })
+  const later: Candidate[] = []
+  for await (const each of found.listCandidates()) {
+    if (each.key === key && each.last !== null) break
+    if (each.at < old.at) break
+    if (key === live?.id || (await found.isRestoredFrom(each, old)))
+      return {
+        blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
+        hint: `leave out --backup; to undo bad writes: kdr recover topic ${shellQuote(topic)} --to-time TIME`,
+      }
+    later.push(each)
+  }
+  return { target: toSources(found, old, later, []) }
+}
+
+/** The backups right after a time that kdr opens to find the first one with the topic. */
+const MAX_CONTINUATION_PROBES = 4
+
+/** How many incarnations before a topic kdr compares with it. Without topic ids, each backup counts as one. */
+const MAX_COMPARED_INCARNATIONS = 8
+
+/** Whether `later` has records of an incarnation before `first`: a recovery puts the oldest one at the start. */
+const hasRecordsFromBefore = async (found: OpenSearch, later: Candidate, first: Candidate): Promise<boolean> => {
+  let compared: number | null = null
+  for await (const each of found.listCandidates()) {
+    if (compared !== null && (await found.hasRecordOf(later, each))) return true
+    if (compared !== null) compared += 1
+    else if (each.key === first.key) compared = 0
+    if (compared === MAX_COMPARED_INCARNATIONS) break
+  }
+  return false
+}
+
+const explainUnfinishedRecovery = (topic: string): SearchResult => ({
+  blocked: `a recovery of ${topic} has not finished: --to-time would mix up its parts`,
+  hint: `finish it first, with kdr runs resume or kdr recover topic ${shellQuote(topic)}`,
+})
+
+const chooseSourcesAtTime = async (
+  found: OpenSearch,
+  { topic }: TopicSearch,
+  toTime: Instant,
+): Promise<SearchResult | null> => {
+  const before = await found.findLastBefore(toTime)
+  const since: Candidate[] = []
+  for await (const each of found.listCandidates()) {
+    since.unshift(each)
+    if (each.key === before?.key) break
+  }
+  if (since.length === 0) return null
+  let original = since[0] as Candidate
+  let appended: Candidate[] = []
+  for (const next of since.slice(1)) {
+    // A topic that still existed at that time has no successor yet.
+    if ((appended.at(-1) ?? original).at >= toTime) break
+    const isAnotherIncident: boolean = toTime - original.at > INCIDENT_WINDOW_MS
+    let hasParts = false
+    for (const part of isAnotherIncident ? [] : [original, ...appended])
+      hasParts ||= await found.hasRecordOf(next, part)
+    const hasOlder: boolean = !isAnotherIncident && !hasParts && (await hasRecordsFromBefore(found, next, original))
+    if (next.interrupted && hasOlder) return explainUnfinishedRecovery(topic)
+    if (isAnotherIncident || (!next.interrupted && (hasParts || hasOlder))) {
+      original = next
+      appended = []
+    } else appended.push(next)
+  }
+  const { key } = original
+  const base = before?.key === key ? { ...original, last: before.last } : null
+  // The first copy after that time: compaction and retention have removed least from it.
+  let continuation = base === null || base.last.name !== original.last?.name ? original : null
+  for (const last of found.backups
+    .filter(({ date }) => parseInstant(date) > toTime)
+    .slice(0, MAX_CONTINUATION_PROBES)
+    .reverse())
+    if ((await found.lookup(last, topic)) === key) continuation = { ...original, last }
+  const coveredAt = appended.length === 0 && continuation?.last != null ? parseInstant(continuation.last.date) : 0
+  const target = {
+    base: base && found.toPart(base, continuation === null),
+    continuation: continuation && found.toPart(continuation, false),
+    original: found.toPart(original),
+    appended: appended.map((each) => found.toPart(each)),
+    damage: found.listDamage(
+      base === null ? 0 : parseInstant(base.last.date),
+      coveredAt > toTime ? coveredAt : undefined,
+    ),
+    notes: [],
+  }
+  return { target }
+}
+
+/** Throws the errors of the store and of damaged archives, and `no-such-backup` for a named one. */
+export const chooseTopicSources = async (
+  opened: OpenedStore,
+  search: TopicSearch,
+  signal: AbortSignal,
+): Promise<SearchResult> => {
+  const found = await openSearch(opened, search, signal)
+  const { topic, toTime, backup } = search
+  const nothingFound = () => explainNoOldTopic(search, opened.store.location, found.listDamage(0))
+  if (backup !== null) return chooseNamedSources(found, search, await findBackup(opened.store, backup, signal))
+  if (toTime !== null) return (await chooseSourcesAtTime(found, search, toTime)) ?? nothingFound()
+  const { parts, notes } = await collectIncident(found, topic)
+  const at = parts.findLastIndex(({ interrupted }) => !interrupted)
+  const old = parts[at]
+  return old?.last == null ? nothingFound() : { target: toSources(found, old, parts.slice(0, at), notes) }
+}

@@ -14,7 +14,7 @@ import {
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
-import { scanIfMerged } from './catalog.ts'
+import { scanBackupStore, scanIfMerged } from './catalog.ts'
 import {
   chooseChainToRestore,
   findArchiveOrStandIn,
@@ -72,6 +72,26 @@ export const requireLink = (child: BackupArchive, parent: BackupArchive): void =
   const problem = findLinkProblem(child, parent)
   if (problem !== null)
     throw brokenChainError(`${child.manifest.name} does not follow ${parent.manifest.name}: ${problem}`)
+}
+
+/** Throws `chain-broken` (exit 21) if the chain that a new backup continues is no longer in the store. */
+export const requireParentInStore = async (
+  store: BackupStoreReader,
+  { name, chain: { parent } }: Pick<BackupManifest, 'name' | 'chain'>,
+  signal: AbortSignal,
+): Promise<void> => {
+  if (parent === null) return
+  const { backups } = await scanBackupStore(store, signal)
+  const links = linkBackups({ backups, damaged: [] })
+  const found = links.findStandIn(parent.name)
+  const isListed = found !== undefined && getOriginal(found).sha256 === parent.sha256
+  const why = isListed ? links.broken.get(found.name) : `that backup is no longer in ${store.location}`
+  if (why !== undefined)
+    throw new KdrError(`${name} cannot continue ${parent.name}: ${why}`, {
+      code: 'chain-broken',
+      exit: 'corrupt',
+      hint: 'put the missing backup back and seal again, or make a new backup',
+    })
 }
 
 export interface ChainRoute {

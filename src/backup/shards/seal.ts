@@ -23,6 +23,7 @@ import { METADATA_ENTRY_PATHS, toPartFileName } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile, InconsistentApplication } from '../format/manifest.ts'
 import { ArchiveManifestParser } from '../format/manifest-json.ts'
 import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
+import { requireParentInStore } from '../read/chain.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { overlayManifestFile } from '../read/unlisted-archives.ts'
 import { hasObject, putSmallObject, removeIfPermitted } from '../small-objects.ts'
@@ -345,6 +346,7 @@ const sealShards = async (
 ): Promise<SealResult> => {
   const collected = await collectShards(ports.store, name, signal)
   requireSameRecipients(options, collected.plan.provisional)
+  await requireParentInStore(ports.store, collected.plan.provisional, signal)
   try {
     return { ...(await writeLastPart(options, ports, collected, signal)), unchecked: !collected.checksummed }
   } catch (error) {

@@ -109,6 +109,18 @@ it('may have more shards than partitions, and parts that stay empty', async () =
   expect(await verifyArchiveFiles(store, name, null, () => {}, signal)).toEqual([])
 })
 
+it('refuses to seal an incremental backup whose parent is gone, and keeps its shards', async () => {
+  const parent = `${await backUpSimulation(simulation, store)}.manifest.json`
+  const options = { ...OPTIONS, type: 'incremental' } as const
+  const name = await planShardedBackup(options, ports, { of: 1, lockTimeout: 0 }, () => {}, signal)
+  await read(name, 1)
+  const content = store.objects.get(parent)!
+  store.objects.delete(parent)
+  await expect(sealBackup(OPTIONS, ports, name, signal)).rejects.toMatchObject({ code: 'chain-broken' })
+  store.objects.set(parent, content)
+  expect(await sealBackup(OPTIONS, ports, name, signal)).toMatchObject({ type: 'incremental', status: 'complete' })
+})
+
 describe('until every shard is stored', () => {
   it('no backup is listed, and sealing names what is missing', async () => {
     const name = await plan(3)

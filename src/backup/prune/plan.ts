@@ -134,6 +134,11 @@ const findInUseReason = (
   return use === undefined ? null : `run ${use.run} still restores from it (kdr runs show ${shellQuote(use.run)})`
 }
 
+const findLeaseReason = ({ backups }: StoredChain, leased: ReadonlySet<string>): string | null => {
+  const read = backups.find(({ name }) => leased.has(name))
+  return read === undefined ? null : `a restore or a verification reads ${read.name}, or was killed within a day`
+}
+
 /**
  * Why kdr cannot tell what the deletion of the chain would lose; null if it can. `needed` has an unusable backup for
  * each chain id.
@@ -229,9 +234,13 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   }
   const kept = new Map(clusters.flatMap(({ own, topics }) => [...applyRetentionRules(own, topics, policy, now)]))
   const needed = findUnrestorableByChain(inventory, orphans)
+  const leased = new Set(policy.leased)
   for (const chain of chains) {
     const why =
-      findUntrustedReason(chain, now) ?? findUnreadableReason(chain, needed) ?? findInUseReason(chain, inventory, inUse)
+      findUntrustedReason(chain, now) ??
+      findUnreadableReason(chain, needed) ??
+      findInUseReason(chain, inventory, inUse) ??
+      findLeaseReason(chain, leased)
     if (why !== null) kept.set(chain, why)
   }
   const children = new Map(inventory.backups.map(({ backupManifest: { name, chain } }) => [chain.parent?.name, name]))

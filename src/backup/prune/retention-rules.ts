@@ -68,6 +68,8 @@ export interface PrunePolicy {
   /** Topics that need no copy. Otherwise a topic that was deleted long ago would keep its last chain forever. */
   readonly forget?: readonly string[]
   readonly inUse?: readonly BackupInUse[]
+  /** The archives that a kdr on any machine reads: see `listLeasedArchives`. */
+  readonly leased?: readonly string[]
 }
 
 /** A backup that `run` restores from, or would restore from after a resume. */

@@ -7,6 +7,7 @@ import { type ForgottenTopic, type PrunePlan, planPrune } from '../../../../back
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
 import { type CatalogCache, createCatalogCache } from '../../../../backup/read/catalog.ts'
+import { listLeasedArchives } from '../../../../backup/read/read-leases.ts'
 import { withStoreLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
@@ -211,7 +212,8 @@ interface PruneTask {
 const makePrunePlan = async ({ localState, store, policy, now, cache, signal }: PruneTask): Promise<PrunePlan> => {
   const inUse = listBackupsInUse(localState.store, store.location, now)
   const replaced = await listReplacedArchives(store, { now, inUse, cache }, signal)
-  return planPrune(await readStoreInventory(store, signal, replaced, cache), { ...policy, inUse }, now)
+  const inventory = await readStoreInventory(store, signal, replaced, cache)
+  return planPrune(inventory, { ...policy, inUse, leased: await listLeasedArchives(store, now, signal) }, now)
 }
 
 const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {

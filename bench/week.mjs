@@ -66,7 +66,13 @@ const writeWeek = async (week, full) => {
 
 /** Returns the most archives at any time, and the dates of the incremental ones at the end. */
 const modelWeek = () => {
-  const outline = { topics: new Set(['week']), restartsTopics: false, keys: '' }
+  const outline = {
+    topics: new Set(['week']),
+    restartsTopics: false,
+    inconsistent: false,
+    incompleteChain: false,
+    keys: '',
+  }
   const toCandidate = (backupManifest, parent) => ({ ...outline, backupManifest, parent })
   let [candidates, replaced, most, last] = [[], [], 0, null]
   for (let cut = 0; cut <= CUTS; cut += 1) {

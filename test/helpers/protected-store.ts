@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
-import { type MergeOptions, mergeArchives } from '../../src/backup/merge/merge-archives.ts'
+import { type MergeOptions, type MergePorts, mergeArchives } from '../../src/backup/merge/merge-archives.ts'
 import { planMerges } from '../../src/backup/merge/plan-merges.ts'
 import { listMergeCandidates, listReplacedArchives } from '../../src/backup/merge/replaced-archives.ts'
 import { removeBackups } from '../../src/backup/prune/remove.ts'
@@ -58,7 +58,7 @@ export class ProtectedStore {
   }
 
   /** Runs every merge that is due. Returns the new archives. */
-  async merge(change: Partial<MergeOptions> = {}) {
+  async merge(change: Partial<MergeOptions> = {}, ports: Partial<MergePorts> = {}) {
     const { store, clock, cache, encryption, keyring } = this
     const options = { encryption, keyring, kdrVersion: '0', holder: 'a test', dropExpiredBefore: null, ...change }
     const written = []
@@ -71,7 +71,7 @@ export class ProtectedStore {
           await mergeArchives(
             plan,
             { compression: 'auto', ...options },
-            { store, clock, cache, report: () => {} },
+            { store, clock, cache, report: () => {}, ...ports },
             signal,
           ),
         )

@@ -12,6 +12,8 @@ import { StoreUpkeep } from '../../src/backup/protect/upkeep.ts'
 import { ChainVerifier } from '../../src/backup/protect/verify-chain.ts'
 import { findBackup, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
+import { listStoredPartitions } from '../../src/backup/restore/stored-partitions.ts'
+import { buildLoadModeConfigs } from '../../src/backup/restore/topic-configs.ts'
 import { listThinnedSurveyFiles } from '../../src/backup/saved-surveys.ts'
 import { listVerifications } from '../../src/backup/verify/results.ts'
 import { sumBy } from '../../src/collections.ts'
@@ -19,7 +21,7 @@ import { errorMessage } from '../../src/errors.ts'
 import { unknown } from '../../src/model/known.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
-import { backUpSimulation, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
+import { backUpSimulation, FIRST_TIMESTAMP, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
 const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<ProtectSetup> = {}) => {
@@ -135,6 +137,31 @@ it('goes on with its chain after one topic was recreated', async () => {
   await recreateTopics(simulation, { people: 1 })
   expect(await protect.round()).toBeNull()
   expect(await types()).toEqual(['full', 'incremental'])
+})
+
+it('does not read a topic during its load, protects the others, and begins it again afterwards', async () => {
+  const { simulation, store, protect, write } = await open()
+  const { restore } = simulation.write
+  const configs = buildLoadModeConfigs({}, 0, null)
+  await restore.createTopics([{ name: 'loaded', partitions: 1, replicationFactor: 3, configs }], signal)
+  const countStored = async () => {
+    const chain = await openBackupChain(store, (await findBackup(store, 'latest', signal)).name, null, signal)
+    return ['loaded', 'orders'].map((topic) => sumBy(listStoredPartitions(chain, [topic]), ({ records }) => records))
+  }
+  for (const round of [1, 2]) {
+    await produceSampleRecords(simulation, 'loaded', 0, 0, 10, 10)
+    await write()
+    expect(await protect.round(seconds(20))).toMatch(/no restorable moment for topic loaded/)
+    expect(await countStored()).toEqual([0, 320 + 2 * round])
+  }
+  expect(protect.health()).toBe('unhealthy')
+  // The restore is dead, and an application writes.
+  await produceSampleRecords(simulation, 'loaded', 0, simulation.clock.now() + 1 - FIRST_TIMESTAMP, 5, 5)
+  expect(await protect.round()).toMatch(/no restorable moment for topic loaded/)
+  expect(await countStored()).toEqual([25, 324])
+  await restore.deleteRecords([{ topic: 'loaded', partition: 0, before: 10n }], signal)
+  await restore.alterTopics(new Map([['loaded', { 'compression.type': null }]]), signal)
+  expect([await protect.round(), protect.health(), await countStored()]).toEqual([null, 'healthy', [15, 324]])
 })
 
 it('holds an incomplete backup back for a minute, and never counts it', async () => {

@@ -19,10 +19,11 @@ import {
   isSelectedForBackup,
   selectTopicsToBackUp,
 } from '../topic-selection.ts'
+import { type BackupTypeChoice, chooseBackupType } from './choose-parent.ts'
 import { captureClusterMetadata } from './cluster-metadata.ts'
 import { formatHangingReason } from './end-offsets.ts'
 import { type BackupCut, findBackupCut, lacksTransactions, TRANSACTION_STATE_TOPIC } from './find-cut.ts'
-import { type BackupTypeChoice, chooseBackupType } from './incremental.ts'
+import { describeLoadingTopic, findLoadingTopics } from './loading-topics.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
 
 export interface BackupPlan {
@@ -89,9 +90,11 @@ export const planBackup = async (
   })
   const { clusterId, brokers, topics } = cluster
   const { plans, groups, open } = cut
-  const chosen = await chooseBackupType(options, ports, { clusterId, topics, plans }, signal)
+  const loading = findLoadingTopics(options.readsLoadingTopics === true ? [] : seen.metadata.topics)
+  const chosen = await chooseBackupType(options, ports, { clusterId, topics, plans, loading }, signal)
   for (const transaction of open) if (transaction.hanging) seen.incomplete.push(formatHangingReason(transaction))
   const inconsistent = [
+    ...Array.from(loading, describeLoadingTopic),
     ...cut.inconsistent,
     ...added.map((topic) => ({
       what: `topic ${topic}`,

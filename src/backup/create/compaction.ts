@@ -18,6 +18,9 @@ export const COMPACTION_CONFIG_KEYS: readonly string[] = [CLEANUP_POLICY_KEY, DE
  */
 const MIN_TOMBSTONE_LIFE_MS = seconds(15)
 
+/** How long a tombstone exists at least, with this delete.retention.ms. */
+export const getTombstoneLife = (deleteRetention: Millis): Millis => Math.max(deleteRetention, MIN_TOMBSTONE_LIFE_MS)
+
 export interface CompactionConfig {
   readonly compacted: boolean
   /** delete.retention.ms: a tombstone exists at least this long. */
@@ -44,7 +47,7 @@ const explainMissedDeletes = (cleaning: Known<CompactionConfig>, since: Instant,
       ? null
       : `kdr cannot tell whether the topic is compacted and deletes are missing: ${cleaning.why}`
   const { compacted, deleteRetention } = cleaning.value
-  if (!compacted || took <= Math.max(deleteRetention, MIN_TOMBSTONE_LIFE_MS)) return null
+  if (!compacted || took <= getTombstoneLife(deleteRetention)) return null
   return (
     `deletes may be missing: the topic is compacted, reading it took ${formatDuration(took)}, ` +
     `and Kafka keeps tombstones only ${formatDuration(deleteRetention)} (${DELETE_RETENTION_KEY})`

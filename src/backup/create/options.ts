@@ -21,6 +21,8 @@ export interface CreateBackupOptions {
   readonly type: 'full' | 'incremental' | 'auto'
   /** The id of the chain that a full backup begins; omitted: a random one. */
   readonly chainId?: string
+  /** Also reads the topics that a restore is loading, filler records included. */
+  readonly readsLoadingTopics?: true
   /** Patterns with `*` and `?`; empty for every topic. */
   readonly topics: readonly string[]
   /** The topic of the Schema Registry: kdr reads it first and marks it as internal. */

@@ -16,7 +16,7 @@ interface LogProbe {
   readonly signal: AbortSignal
 }
 
-type BatchRange = Pick<BatchView, 'baseOffset' | 'lastOffset'>
+type BatchRange = Pick<BatchView, 'baseOffset' | 'lastOffset' | 'count'>
 
 /** The valid batches from this offset on; none if the leader does not return any. */
 const fetchRanges = async (
@@ -30,7 +30,7 @@ const fetchRanges = async (
   if (fetch === null) return { batches: [], highWatermark: -1n }
   const { highWatermark } = fetch
   const { valid } = validateFetchedBatches(fetch.batches, offset, highWatermark)
-  const batches = valid.map(({ baseOffset, lastOffset }) => ({ baseOffset, lastOffset }))
+  const batches = valid.map(({ baseOffset, lastOffset, count }) => ({ baseOffset, lastOffset, count }))
   fetch.release()
   return { batches, highWatermark }
 }
@@ -68,4 +68,17 @@ export const isInActiveSegment = async (probe: LogProbe, offset: bigint): Promis
     if (last === first) return false
     position = last.baseOffset
   }
+}
+
+/** Whether each offset from `from` up to `end` has a record or a transaction marker: the log cleaner has removed none. */
+export const hasEveryOffset = async (probe: LogProbe, from: bigint, end: bigint): Promise<boolean> => {
+  for (let position = from; position < end; ) {
+    const { batches } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })
+    if (batches.length === 0) return false
+    for (const { baseOffset, lastOffset, count } of batches) {
+      if (baseOffset > position || BigInt(count) <= lastOffset - baseOffset) return false
+      position = lastOffset + 1n
+    }
+  }
+  return true
 }

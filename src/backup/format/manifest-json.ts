@@ -115,7 +115,9 @@ export const archiveManifestSchema = v.strictObject({
       hanging: v.boolean(),
     }),
   ),
-  restarts: v.exactOptional(v.array(v.strictObject({ topic: topicNameSchema, why: v.string() }))),
+  restarts: v.exactOptional(
+    v.array(v.strictObject({ topic: topicNameSchema, why: v.string(), same_log: v.exactOptional(v.literal(true)) })),
+  ),
   mends_parent: v.exactOptional(v.literal(true)),
   merged: v.exactOptional(mergeRecordSchema),
   overlaps: v.exactOptional(

@@ -238,6 +238,8 @@ export interface InconsistentApplication {
 export interface TopicRestart {
   readonly topic: string
   readonly why: string
+  /** The topic was neither recreated nor truncated: kdr has only read it again. */
+  readonly same_log?: true
 }
 
 /** What an archive is that kdr has made from other archives, not from the cluster. */

@@ -5,10 +5,10 @@
 //  3. Under the lock of the store, write its manifest file. Only from then on does it count.
 // Nothing here deletes a member: see `listReplacedArchives`.
 import { omitUndefined, sumBy } from '../../collections.ts'
-import { hasCode, KdrError, onCode } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { formatInstant, hours, type Instant, minutes } from '../../units.ts'
+import { formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { createCompressionPolicy } from '../format/compression.ts'
@@ -34,6 +34,7 @@ import { openArchiveWriter } from '../write/write-archive.ts'
 import { copyEntry, mergePartitions } from './merge-partitions.ts'
 import type { MergePlan } from './plan-merges.ts'
 import { findReplacedNames } from './replaced-archives.ts'
+import { listMergedRestarts, markLossyRestarts } from './topic-restarts.ts'
 
 export interface MergeOptions
   extends Pick<CreateBackupOptions, 'compression' | 'encryption' | 'kdrVersion' | 'holder'> {
@@ -51,6 +52,8 @@ export interface MergePorts {
   readonly clock: Clock
   readonly cache: CatalogCache
   readonly report: BackupEventListener
+  /** Called if a merge goes on waiting for the lock of the store after an hour. */
+  readonly onStalled?: (why: string) => void
 }
 
 interface MergeContext extends MergePorts {
@@ -61,16 +64,27 @@ interface MergeContext extends MergePorts {
 const MERGE_LOCK_KEY = 'merges'
 /** The locks of a killed merge are free after this time, also on another machine. */
 const LEASE_MS = minutes(1)
+const STORE_LOCK_TIMEOUT_MS = hours(1)
 /** A full backup from the cluster holds the lock of the store for hours. A merged full backup is worth the wait. */
-const STORE_LOCK_TIMEOUT_MS = { full: hours(24), incremental: hours(1) }
+const FULL_STORE_LOCK_TIMEOUT_MS = hours(24)
 
 const underStoreLock = <T>(
-  { store, clock, options, signal }: MergeContext,
+  { store, clock, options, onStalled, signal }: MergeContext,
   type: MergePlan['type'],
   work: () => Promise<T>,
 ): Promise<T> => {
-  const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS[type] }
-  return withStoreLock(store, { holder: options.holder, lease: LEASE_MS, wait }, signal, work)
+  const attempt = (timeout: Millis) =>
+    withStoreLock(
+      store,
+      { holder: options.holder, lease: LEASE_MS, wait: { clock, report: () => {}, timeout } },
+      signal,
+      work,
+    )
+  return attempt(STORE_LOCK_TIMEOUT_MS).catch((error: unknown) => {
+    if (type !== 'full' || !hasCode(error, 'store-locked')) throw error
+    onStalled?.(errorMessage(error))
+    return attempt(FULL_STORE_LOCK_TIMEOUT_MS - STORE_LOCK_TIMEOUT_MS)
+  })
 }
 
 /** The first problem of an archive that has no manifest file yet; null if it has none. */
@@ -155,21 +169,6 @@ const requireOneIdentity = (members: readonly IndexedArchive[]): void => {
   })
 }
 
-/** The topics that do not continue those of the parent: they begin again in the first member, or were gone for a while. */
-const listRestarts = async ({ store, cache, signal }: MergeContext, members: readonly IndexedArchive[]) => {
-  const { manifest: first } = members[0] as IndexedArchive
-  const known = new Set(first.topics)
-  const added = members.at(-1)?.manifest.topics.filter((topic) => !known.has(topic)) ?? []
-  if (added.length === 0 || first.chain.parent === null) return first.restarts
-  const parent = linkBackups(await scanBackupStore(store, signal, cache)).parents.get(first.name)
-  const { manifest } = await openArchive(store, parent?.name ?? first.chain.parent.name, null, signal)
-  const before = new Set(manifest.topics)
-  const again = added
-    .filter((topic) => before.has(topic))
-    .map((topic) => ({ topic, why: `${topic} was deleted and recreated` }))
-  return again.length === 0 ? first.restarts : [...(first.restarts ?? []), ...again]
-}
-
 const buildProvisionalManifest = async (
   context: MergeContext,
   plan: MergePlan,
@@ -181,7 +180,7 @@ const buildProvisionalManifest = async (
     ...last,
     ...omitUndefined({
       since_timestamp: first.since_timestamp,
-      restarts: await listRestarts(context, members),
+      restarts: await listMergedRestarts(context, members),
       mends_parent: first.mends_parent,
     }),
     backup_type: plan.type,
@@ -244,7 +243,8 @@ const publish = async (
   })
 }
 
-const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promise<BackupManifest> => {
+/** null: the plan has turned out to be wrong, and the next one is better. */
+const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promise<BackupManifest | null> => {
   const { store, clock, options, signal } = context
   const members: IndexedArchive[] = []
   for (const { name } of plan.members) {
@@ -252,6 +252,7 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
     if (before !== undefined) requireLink(archive, before)
     members.push(archive)
   }
+  if (plan.type === 'incremental' && markLossyRestarts(members, context.cache)) return null
   const last = members.at(-1) as IndexedArchive
   const encryption = await chooseEncryption(context, last)
   const copies = encryption === 'copy'
@@ -312,7 +313,7 @@ export const mergeArchives = (
       if (!(await isStillDue(context, plan))) return null
       try {
         const merged = await writeMergedArchive(context, plan)
-        ports.cache.verified.set(merged.manifest.sha256, true)
+        if (merged !== null) ports.cache.verified.set(merged.manifest.sha256, true)
         return merged
       } catch (error) {
         if (hasCode(error, 'no-such-backup')) return null

@@ -11,6 +11,8 @@ export interface MergeCandidate extends ArchiveOutline {
   readonly backupManifest: BackupManifest
   /** The name of the archive that a restore reads before it. */
   readonly parent: string | null
+  /** It is incomplete, or an earlier backup of its chain is. */
+  readonly incompleteChain: boolean
 }
 
 export interface MergePlan {
@@ -58,6 +60,17 @@ const isMergeable = ({ backupManifest: { type, merged, bytes } }: MergeCandidate
 
 type ChildrenByName = ReadonlyMap<string | null, readonly MergeCandidate[]>
 
+/** 0 for a restorable moment, 1 if only an earlier backup lacks something, else 2. */
+const rankFlaw = ({ backupManifest, inconsistent, incompleteChain }: MergeCandidate): number =>
+  inconsistent || backupManifest.status === 'incomplete' ? 2 : Number(incompleteChain)
+
+/** A merge keeps only the last moment. If an earlier one is better, the run becomes two, and the first ends with it. */
+const splitAfterBestMoment = (run: readonly MergeCandidate[]): readonly (readonly MergeCandidate[])[] => {
+  const ranks = run.map(rankFlaw)
+  const end = ranks.lastIndexOf(Math.min(...ranks)) + 1
+  return [run.slice(0, end), run.slice(end)]
+}
+
 /** Runs of incremental backups within one window. */
 const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, now: Instant) => {
   const runs: MergeCandidate[][] = []
@@ -80,7 +93,7 @@ const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, 
     if (own.push(archive) === 1) runs.push(own)
     open.set(archive.backupManifest.name, own)
   }
-  return runs.filter(({ length }) => length > 1)
+  return runs.flatMap(splitAfterBestMoment).filter(({ length }) => length > 1)
 }
 
 /** The beginning of a chain that should become a full backup: its incremental backups have outgrown the full one. */

@@ -11,9 +11,16 @@ import type { BackupRemoval } from '../prune/inventory.ts'
 import { toBackupRemoval } from '../prune/remove.ts'
 import type { BackupInUse } from '../prune/retention-rules.ts'
 import { type CatalogCache, outlineArchive, scanBackupStore } from '../read/catalog.ts'
-import { type BackupListing, type ChainLinks, findArchiveOrStandIn, linkBackups } from '../read/links.ts'
+import {
+  type BackupListing,
+  type ChainLinks,
+  findArchiveOrStandIn,
+  findIncompleteLinks,
+  linkBackups,
+} from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
+import { isShardedBackupAbandoned, listPendingShardedBackups } from '../shards/shard-files.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
 import type { MergeCandidate } from './plan-merges.ts'
 
@@ -56,6 +63,7 @@ export const listMergeCandidates = async (
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
   const replaced = findReplacedNames(listing, links)
+  const incomplete = findIncompleteLinks(listing.backups, links)
   const candidates: MergeCandidate[] = []
   for (const backupManifest of listing.backups) {
     const { name, cluster_id: cluster, manifest } = backupManifest
@@ -63,7 +71,8 @@ export const listMergeCandidates = async (
     const outline =
       cache.outlines.get(manifest.sha256) ??
       (await openArchive(store, name, null, signal).then((one) => outlineArchive(one, cache), ignoreUnreadable))
-    if (outline !== null) candidates.push({ ...outline, backupManifest, parent: links.parents.get(name)?.name ?? null })
+    const parent = links.parents.get(name)?.name ?? null
+    if (outline !== null) candidates.push({ ...outline, backupManifest, parent, incompleteChain: incomplete.has(name) })
   }
   return candidates
 }
@@ -88,6 +97,12 @@ const isIntact = async (
   }
   return verified.get(manifest.sha256) === true
 }
+
+/** While several kdr make an increment, its parent has no child in the store yet, and would look unneeded. */
+const isIncrementPending = async (store: BackupStoreReader, now: Instant, signal: AbortSignal): Promise<boolean> =>
+  (await listPendingShardedBackups(store, signal)).some(
+    (plan) => plan.name.startsWith('incremental') && !isShardedBackupAbandoned(plan, now),
+  )
 
 /** The archives that must stay: `roots`, their chains, and each merged archive that names one of them. */
 const findNeeded = (roots: readonly BackupManifest[], { backups }: BackupListing, links: ChainLinks) => {
@@ -139,6 +154,7 @@ export const listReplacedArchives = async (
     const isDue = hasMembers && parseInstant(merged.at) <= now - DELETE_AFTER_MS
     if (isDue && (await isIntact(store, archive, cache, signal))) addMembers(archive)
   }
+  if (removals.size === 0 || (await isIncrementPending(store, now, signal))) return []
   const leased = new Set(await listLeasedArchives(store, now, signal))
   // The journal of a restore has only the name of its last archive, and it may read any archive before that.
   const restored = inUse.flatMap(({ backup }) => findArchiveOrStandIn(backup, listing, links) ?? [])

@@ -7,6 +7,7 @@ import { KdrError } from '../../errors.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
+import { isLoadingReason } from '../create/loading-topics.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { openBackupChain } from '../read/chain.ts'
@@ -33,6 +34,10 @@ const RESTORED_GROUPS_TIMEOUT_MS = minutes(10)
 const SCHEMAS_MAX_AGE_MS = minutes(1)
 
 const heldBackError = (why: string): KdrError => new KdrError(why, { code: 'backup-held-back' })
+
+/** Why a backup is incomplete, apart from topics that a restore is loading: `inconsistent` names those. */
+const listReadFailures = ({ incomplete }: ArchiveManifest): readonly string[] =>
+  incomplete.filter((reason) => !isLoadingReason(reason))
 
 type BackupSource = Pick<BackupContext, 'options' | 'ports'>
 
@@ -165,8 +170,9 @@ export class BackupRounds {
       },
       approveManifest: (final) => {
         // A full backup may have taken hours, and is worth keeping as it is.
-        if (final.status !== 'complete' && final.chain.parent !== null)
-          this.#holdBackIncomplete(final.incomplete, final.chain.parent.name)
+        const reasons = listReadFailures(final)
+        if (reasons.length > 0 && final.chain.parent !== null)
+          this.#holdBackIncomplete(reasons, final.chain.parent.name)
         manifest = final
       },
     }
@@ -196,7 +202,8 @@ export class BackupRounds {
 
   /** Why a restore of this backup does not bring everything back; null if it does. */
   #findFlaw(manifest: ArchiveManifest): string | null {
-    const { name, incomplete, inconsistent: [application] = [], chain } = manifest
+    const { name, inconsistent: [application] = [], chain } = manifest
+    const incomplete = listReadFailures(manifest)
     const link = this.#view.findInheritedLack(this.#view.links.findStandIn(chain.parent?.name ?? ''), manifest)
     if (incomplete.length > 0) return `${name} is incomplete: ${incomplete[0]}`
     if (link !== null)

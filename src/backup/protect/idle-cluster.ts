@@ -8,6 +8,7 @@ import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE } from '../../survey/
 import { type Millis, minutes } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { captureClusterMetadata } from '../create/cluster-metadata.ts'
+import { getTombstoneLife } from '../create/compaction.ts'
 import { readGroupsForBackup } from '../create/consumer-groups.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
 import type { BackupContext } from '../create/options.ts'
@@ -51,11 +52,11 @@ const digestContents = ({ metadata, groups }: Pick<BackupPlan, 'metadata' | 'gro
   return hash.digest('hex')
 }
 
-/** After half the time for which a topic keeps tombstones, an increment is due: later only a full backup would be right. */
+/** After half the time for which a topic keeps tombstones, an increment is due: later the topic may have to begin again. */
 const computeMaxAge = ({ metadata }: BackupPlan): Millis =>
   metadata.topics.reduce((limit, { configs }) => {
     const retention = Number(configs?.['delete.retention.ms'] ?? Number.POSITIVE_INFINITY)
-    return configs?.['cleanup.policy']?.includes('compact') ? Math.min(limit, retention / 2) : limit
+    return configs?.['cleanup.policy']?.includes('compact') ? Math.min(limit, getTombstoneLife(retention) / 2) : limit
   }, IDLE_BACKUP_INTERVAL_MS)
 
 /** null: a transaction keeps records out of this backup, so the next one may have more although no log has grown. */

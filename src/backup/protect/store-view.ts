@@ -5,7 +5,14 @@ import type { BackupStore } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { createCatalogCache, type StoreListing, scanBackupStore } from '../read/catalog.ts'
-import { type ChainLinks, getOriginal, isMendedBy, linkBackups } from '../read/links.ts'
+import {
+  type ChainLinks,
+  findIncompleteLinks,
+  findInheritedLack,
+  getOriginal,
+  type IncompleteLinks,
+  linkBackups,
+} from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import type { RestorableMoment } from './status.ts'
@@ -35,8 +42,7 @@ export class ProtectedStoreView {
   #backups: readonly BackupManifest[] = []
   readonly #store: BackupStore
   readonly #traits = new Map<string, BackupTraits>()
-  /** For each backup, the first one of its chain that lacks something. A restore of such a chain ends with exit 20. */
-  readonly #firstIncomplete = new Map<string, string>()
+  #firstIncomplete: IncompleteLinks = new Map()
   /** A listing that began earlier must not replace a later one. */
   readonly #inTurn = createSerialQueue()
 
@@ -53,20 +59,14 @@ export class ProtectedStoreView {
     this.links = linkBackups(listing)
     this.#backups = listing.backups.filter(({ name }) => this.links.isUsable(name))
     this.mayHaveExpired = listing.loose.length > 0 || listing.backups.filter(({ type }) => type === 'full').length > 1
-    this.#firstIncomplete.clear()
-    for (const backup of this.#backups.toSorted((one, other) => one.chain.sequence - other.chain.sequence)) {
-      const first = this.findInheritedLack(this.links.parents.get(backup.name), backup)
-      if (first !== null || backup.status !== 'complete') this.#firstIncomplete.set(backup.name, first ?? backup.name)
-    }
+    this.#firstIncomplete = findIncompleteLinks(this.#backups, this.links)
     const present = new Set(this.#backups.map(({ name }) => name))
     for (const name of this.#traits.keys()) if (!present.has(name)) this.#traits.delete(name)
   }
 
   /** The first incomplete backup before `child` that no later one has mended. */
   findInheritedLack(parent: BackupManifest | undefined, child: Pick<BackupManifest, 'mends_parent'>): string | null {
-    const first = this.#firstIncomplete.get(parent?.name ?? '')
-    if (parent === undefined || first === undefined) return null
-    return first === parent.name && isMendedBy(parent, child) ? null : first
+    return findInheritedLack(this.#firstIncomplete, parent, child)?.name ?? null
   }
 
   remember(manifest: ArchiveManifest): void {
@@ -81,7 +81,7 @@ export class ProtectedStoreView {
 
   /** The first backup that makes a restore of this one incomplete; it may be this one. */
   findIncompleteLink(name: string): string | null {
-    return this.#firstIncomplete.get(this.links.findStandIn(name)?.name ?? name) ?? null
+    return this.#firstIncomplete.get(this.links.findStandIn(name)?.name ?? name)?.name ?? null
   }
 
   async #findNewest(

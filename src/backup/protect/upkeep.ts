@@ -10,8 +10,8 @@ import { listMergeCandidates, listReplacedArchives } from '../merge/replaced-arc
 import { type BackupRemoval, readStoreInventory } from '../prune/inventory.ts'
 import { planPrune } from '../prune/plan.ts'
 import { listBackupRemovals, removeBackups } from '../prune/remove.ts'
+import { listLeasedArchives } from '../read/read-leases.ts'
 import { listThinnedSurveyFiles } from '../saved-surveys.ts'
-import { isShardedBackupAbandoned, listPendingShardedBackups } from '../shards/shard-files.ts'
 import { listStoredNames, removeIfPermitted } from '../small-objects.ts'
 import { withStoreLock } from '../write/store-lock.ts'
 import type { ProtectDeletions, ProtectSetup, ProtectStatus } from './status.ts'
@@ -55,6 +55,7 @@ export class StoreUpkeep {
     } = this.#setup
     const [status, { cache }] = [this.#status, this.#view]
     const report = (event: BackupEvent) => event.type === 'note' && status.log('info', event.text)
+    const onStalled = (why: string) => status.setProblem('merge', why)
     const keepDays = deletions?.policy?.keepDays
     const dropExpiredBefore = keepDays === undefined ? null : clock.now() - days(keepDays)
     const errors: unknown[] = []
@@ -62,7 +63,7 @@ export class StoreUpkeep {
       const merged = await mergeArchives(
         plan,
         { ...options, keyring, dropExpiredBefore },
-        { store, clock, cache, report },
+        { store, clock, cache, report, onStalled },
         signal,
       ).catch((error: unknown) => void errors.push(error))
       signal.throwIfAborted()
@@ -103,15 +104,9 @@ export class StoreUpkeep {
     this.#due[what] = now + interval
   }
 
-  /** None while several kdr make an increment: its parent has no child in the store yet, and would look unneeded. */
-  async #listReplaced({ listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
+  #listReplaced({ listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
     const { store, clock } = this.#setup.ports
-    const now = clock.now()
-    const replaced = await listReplacedArchives(store, { now, inUse: listInUse(), cache: this.#view.cache }, signal)
-    const sharded = replaced.length === 0 ? [] : await listPendingShardedBackups(store, signal)
-    return sharded.some((plan) => plan.name.startsWith('incremental') && !isShardedBackupAbandoned(plan, now))
-      ? []
-      : replaced
+    return listReplacedArchives(store, { now: clock.now(), inUse: listInUse(), cache: this.#view.cache }, signal)
   }
 
   /** What kdr backup prune would delete. Its plan reads every manifest, and never deletes the only chain. */
@@ -119,9 +114,9 @@ export class StoreUpkeep {
     const { store, clock } = this.#setup.ports
     await this.#view.refresh(signal)
     if (policy === null || !this.#view.mayHaveExpired) return []
-    return listBackupRemovals(
-      planPrune(await readStoreInventory(store, signal), { ...policy, inUse: listInUse() }, clock.now()),
-    )
+    const inventory = await readStoreInventory(store, signal)
+    const leased = await listLeasedArchives(store, clock.now(), signal)
+    return listBackupRemovals(planPrune(inventory, { ...policy, inUse: listInUse(), leased }, clock.now()))
   }
 
   async #removeArchives(

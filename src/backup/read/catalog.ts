@@ -20,8 +20,10 @@ import { findCorruptBackups, listVerifications } from '../verify/results.ts'
 import {
   type BackupDamage,
   type BackupListing,
+  type ChainLinks,
   findArchiveOrStandIn,
   findBrokenChainLink,
+  findIncompleteLinks,
   findMergedInto,
   getOriginal,
   linkBackups,
@@ -53,7 +55,9 @@ const MAX_CHAINS_CHECKED = 8
 /** What a plan of merges needs from the manifest in an archive. */
 export interface ArchiveOutline {
   readonly topics: ReadonlySet<string>
+  /** A topic begins again in it, and may lack records that the archives before it have. */
   readonly restartsTopics: boolean
+  readonly inconsistent: boolean
   /** Its recipients. Archives with other ones cannot be merged with it. */
   readonly keys: string
 }
@@ -79,11 +83,14 @@ export const createCatalogCache = (): CatalogCache => ({
 
 /** Also keeps the outline in the cache. */
 export const outlineArchive = ({ backupManifest, manifest }: ParentBackup, cache: CatalogCache): ArchiveOutline => {
+  const cached = cache.outlines.get(backupManifest.manifest.sha256)
+  if (cached !== undefined) return cached
   const before = cache.lastOutline?.topics
   const isSame = before?.size === manifest.topics.length && manifest.topics.every((topic) => before.has(topic))
   const outline = {
     topics: isSame ? before : new Set(manifest.topics),
-    restartsTopics: manifest.restarts !== undefined,
+    restartsTopics: manifest.restarts?.some(({ same_log }) => same_log !== true) === true,
+    inconsistent: manifest.inconsistent !== undefined,
     keys: manifest.encryption?.recipients.toSorted().join() ?? '',
   }
   cache.lastOutline = outline
@@ -197,6 +204,29 @@ export const scanBackupStore = async (
 }
 
 /**
+ * Moves a complete chain before a newer one that lacks something, if it began after that lack. kdr protect keeps the
+ * flawed chain the newest, also while a full backup runs that should replace it.
+ */
+const preferCompleteChains = (
+  chains: readonly (readonly BackupManifest[])[],
+  links: ChainLinks,
+): ReadonlySet<readonly BackupManifest[]> => {
+  const incomplete = findIncompleteLinks(chains.length > 1 ? chains.flat() : [], links)
+  const findLack = (chain: readonly BackupManifest[]) => incomplete.get(chain.at(-1)?.name ?? '')
+  const listReplacements = (lack: BackupManifest) => {
+    // A merged archive has the date of its last member.
+    const since = parseInstant(((lack.merged && links.parents.get(lack.name)) ?? lack).date)
+    return chains.filter((one) => findLack(one) === undefined && parseInstant((one[0] as BackupManifest).date) > since)
+  }
+  return new Set(
+    chains.flatMap((chain) => {
+      const lack = findLack(chain)
+      return lack === undefined ? [chain] : [...listReplacements(lack), chain]
+    }),
+  )
+}
+
+/**
  * The last backup of each chain of this cluster, or a text that says why an incremental backup cannot continue the
  * chain.
  */
@@ -212,9 +242,11 @@ export async function* listParentCandidates(
   const own = listing.backups.filter(
     (backupManifest) => backupManifest.cluster_id === clusterId && !isSavedCopy(backupManifest),
   )
-  for (const same of [...groupBy(own.toReversed(), (one) => one.chain.id).values()].slice(0, MAX_CHAINS_CHECKED)) {
-    const backupManifest = links.findStandIn(getOriginal(same[0] as BackupManifest).name) as BackupManifest
-    const chain = listChain(backupManifest, links)
+  const chains = [...groupBy(own.toReversed(), (one) => one.chain.id).values()]
+    .slice(0, MAX_CHAINS_CHECKED)
+    .map(([last]) => listChain(links.findStandIn(getOriginal(last as BackupManifest).name) as BackupManifest, links))
+  for (const chain of preferCompleteChains(chains, links)) {
+    const backupManifest = chain.at(-1) as BackupManifest
     yield findBrokenChainLink(chain, links) ??
       chain.map(({ name }) => damage.get(name)).find((why) => why !== undefined) ??
       (await openArchive(store, backupManifest.name, null, signal).then(

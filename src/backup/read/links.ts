@@ -75,6 +75,31 @@ export const linkBackups = ({ backups, damaged }: BackupListing): ChainLinks => 
   return { parents, broken, isUsable, findStandIn: (original) => chooseBest(byOriginal.get(original)) }
 }
 
+/** For each backup, the first one of its chain that lacks something. A restore of such a chain ends with exit 20. */
+export type IncompleteLinks = ReadonlyMap<string, BackupManifest>
+
+/** The first incomplete backup before `child` that no later one has mended. */
+export const findInheritedLack = (
+  incomplete: IncompleteLinks,
+  parent: BackupManifest | undefined,
+  child: Pick<BackupManifest, 'mends_parent'>,
+): BackupManifest | undefined => {
+  const first = parent && incomplete.get(parent.name)
+  return parent !== undefined && first?.name === parent.name && isMendedBy(parent, child) ? undefined : first
+}
+
+export const findIncompleteLinks = (
+  backups: readonly BackupManifest[],
+  { parents }: Pick<ChainLinks, 'parents'>,
+): IncompleteLinks => {
+  const incomplete = new Map<string, BackupManifest>()
+  for (const backup of backups.toSorted((one, other) => one.chain.sequence - other.chain.sequence)) {
+    const first = findInheritedLack(incomplete, parents.get(backup.name), backup)
+    if (first !== undefined || backup.status !== 'complete') incomplete.set(backup.name, first ?? backup)
+  }
+  return incomplete
+}
+
 /** The archives that a restore of `last` reads, the oldest first. A broken chain begins after its missing backup. */
 export const listChain = (last: BackupManifest, { parents }: Pick<ChainLinks, 'parents'>): BackupManifest[] => {
   const chain: BackupManifest[] = []

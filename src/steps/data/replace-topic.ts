@@ -52,6 +52,7 @@ const saveCopy = async (world: WriteWorld, openStore: RecoveryStoreOpener, topic
     ...(await saveOptions()),
     type: 'full',
     chainId: `${SAVED_COPY_CHAIN_PREFIX}${clock.randomHex(8)}`,
+    readsLoadingTopics: true,
     topics: [topic],
     schemasTopic: '',
     compression: 'auto',

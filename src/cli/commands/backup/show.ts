@@ -232,7 +232,7 @@ const toBackupDetailsJson = ({
   groupOffsets: offsets,
   leftOut: manifest.left_out,
   standsFor: manifest.merged?.stands_for.name ?? null,
-  restarts: manifest.restarts ?? [],
+  restarts: manifest.restarts?.map(({ topic, why }) => ({ topic, why })) ?? [],
 })
 
 /** Throws `no-such-group` if the backup lacks the named one. */

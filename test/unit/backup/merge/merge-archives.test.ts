@@ -9,7 +9,9 @@ import { createCatalogCache, findStandInName, scanBackupStore } from '../../../.
 import { findChainRoute, openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { createReadLease } from '../../../../src/backup/read/read-leases.ts'
+import { toShardedPlanName } from '../../../../src/backup/shards/shard-files.ts'
 import { recordVerification } from '../../../../src/backup/verify/results.ts'
+import { KdrError } from '../../../../src/errors.ts'
 import { hasSameArchives } from '../../../../src/steps/restore/context.ts'
 import { days, hours, minutes, seconds } from '../../../../src/units.ts'
 import { type FakePartition, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
@@ -163,6 +165,19 @@ describe('replaced archives', () => {
     expect(await world.deleteReplaced()).toEqual([names[2], names[1]])
   })
 
+  it('stay while a sharded incremental backup may need one as its parent', async () => {
+    await mergeOneMinute()
+    const plan = toShardedPlanName('incremental_backup_20261123_000025')
+    store.objects.set(plan, Buffer.from('{}'))
+    const list: typeof store.list = async function* (...args) {
+      for await (const object of store.list(...args)) yield { ...object, modified: world.now }
+    }
+    world.store = { ...store, list }
+    expect(await world.deleteReplaced()).toEqual([])
+    store.objects.delete(plan)
+    expect(await world.deleteReplaced()).toHaveLength(5)
+  })
+
   it('are not missed by a restore that is resumed, unless it is of another moment', async () => {
     const names = await backUp(6)
     const chosen = (await world.list()).map(({ name, manifest }) => ({ name, sha256: manifest.sha256 }))
@@ -205,6 +220,25 @@ describe('a merged full backup', () => {
       ['keep', 4],
       ['keep', 2],
     ])
+    const { chains } = planPrune(inventory, { keepFull: 1, leased: [names[1]!] }, world.now)
+    expect(chains.map(({ action }) => action)).toEqual(['keep', 'keep'])
+  })
+
+  it('reports after an hour that it waits for the lock of the store', async () => {
+    await backUp(5, days(1))
+    const [began, stalls] = [world.now, [] as number[]]
+    world.clock.monotonic = () => world.now
+    world.clock.sleep = async () => {
+      world.now += minutes(10)
+    }
+    const locked = new KdrError('locked', { code: 'store-locked' })
+    world.store = {
+      ...store,
+      lease: (key, ...rest) =>
+        key === 'backups' && stalls.length === 0 ? Promise.reject(locked) : store.lease(key, ...rest),
+    }
+    const merged = await world.merge({}, { onStalled: () => stalls.push(world.now - began) })
+    expect([merged[0]?.type, stalls]).toEqual(['full', [hours(1)]])
   })
 
   it('leaves out old records that Kafka has deleted, but only for later backups', async () => {

@@ -1,0 +1,263 @@
+// Decides between a full and an incremental backup, from the store and the brokers, before kdr writes anything. It
+// collects the facts for `judgeIncrement`, for each backup that it could continue.
+import { inChunks, omitUndefined } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import type { Known } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import { formatDuration, minutes, parseInstant } from '../../units.ts'
+import {
+  type ArchiveManifest,
+  type BackupChainLink,
+  createNextStartFinder,
+  type PartitionBackup,
+} from '../format/manifest.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
+import { maxOffset } from '../offsets.ts'
+import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
+import { getOriginal } from '../read/links.ts'
+import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
+import type { PartitionReadPlan } from './end-offsets.ts'
+import {
+  findTombstoneRisk,
+  type IncrementalFacts,
+  type IncrementVerdict,
+  isRecoverableGap,
+  judgeIncrement,
+  planIncrementalReads,
+} from './incremental.ts'
+import { findTopicsToSkip, skipTopics } from './loading-topics.ts'
+import {
+  type CreateBackupOptions,
+  type CreateBackupPorts,
+  PARTITIONS_PER_EPOCH_REQUEST,
+  TOPICS_PER_CONFIG_REQUEST,
+} from './options.ts'
+import { hasEveryOffset, isOffsetReadable } from './probe-log.ts'
+
+export interface BackupTypeChoice {
+  readonly type: 'full' | 'incremental'
+  readonly plans: readonly PartitionReadPlan[]
+  readonly chain: BackupChainLink
+  readonly since: string | null
+  readonly forcedFull: string | null
+  /** For an incremental backup, why it does not continue the newest one. */
+  readonly passedOver: string | null
+  /** What the manifest says about the link to the parent. */
+  readonly link: Pick<ArchiveManifest, 'restarts' | 'mends_parent'>
+}
+
+interface BackupSourceState {
+  readonly clusterId: string | null
+  readonly topics: readonly TopicMetadata[]
+  readonly plans: readonly PartitionReadPlan[]
+  /** The topics that a restore is loading. */
+  readonly loading: ReadonlySet<string>
+}
+
+/** A possible parent, and the plans of a full backup now. */
+interface ParentComparison {
+  readonly parent: ArchiveManifest
+  readonly plans: readonly PartitionReadPlan[]
+}
+
+function* listParentEpochs({
+  parent,
+  plans,
+}: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
+  const findInParent = createPartitionFinder(parent.partitions)
+  for (const { topic, partition, problem } of plans) {
+    const before = findInParent({ topic, partition })
+    if (before !== undefined && before.end !== '0' && problem === null)
+      yield { topic, partition, epoch: before.leaderEpoch }
+  }
+}
+
+const readParentEpochEnds = async ({ kafka }: CreateBackupPorts, comparison: ParentComparison, signal: AbortSignal) => {
+  const ends = new Map<string, Known<bigint>>()
+  for (const rows of inChunks(listParentEpochs(comparison), PARTITIONS_PER_EPOCH_REQUEST))
+    for (const answer of await kafka.endOfEpoch(rows, signal)) ends.set(formatPartition(answer), answer.endOffset)
+  return ends
+}
+
+/** The compaction settings of topics with records after the parent. In the others, no delete can be missing. */
+const readCompactionConfigs = async (
+  { kafka }: CreateBackupPorts,
+  { parent, plans }: ParentComparison,
+  signal: AbortSignal,
+) => {
+  const findInParent = createPartitionFinder(parent.partitions)
+  const grown = new Set(
+    plans.flatMap((plan) => (plan.end > BigInt(findInParent(plan)?.end ?? plan.end) ? [plan.topic] : [])),
+  )
+  const found = new Map<string, Known<CompactionConfig>>()
+  for (const names of inChunks(grown, TOPICS_PER_CONFIG_REQUEST)) {
+    const answers = await kafka.configs('topic', names, COMPACTION_CONFIG_KEYS, signal)
+    for (const name of names) found.set(name, parseCompactionConfig(answers.get(name)))
+  }
+  return found
+}
+
+const PARALLEL_PROBES = 8
+
+/** The partitions of the parent for which `test` holds. It gets those that answer. */
+const probePartitions = async (
+  { parent, plans }: ParentComparison,
+  test: (before: PartitionBackup, plan: PartitionReadPlan) => Promise<boolean>,
+): Promise<ReadonlySet<string>> => {
+  const findInParent = createPartitionFinder(parent.partitions)
+  const found = new Set<string>()
+  await forEachConcurrently(plans, PARALLEL_PROBES, async (plan) => {
+    const before = plan.problem === null ? findInParent(plan) : undefined
+    if (before !== undefined && (await test(before, plan))) found.add(formatPartition(plan))
+  })
+  return found
+}
+
+/** Reading the topic again would only end with the same gaps. A gap of no offsets is a doubt, which that resolves. */
+const findUnreadablePartitions = ({ backup }: CreateBackupPorts, comparison: ParentComparison, signal: AbortSignal) =>
+  probePartitions(comparison, async ({ gaps }, at) => {
+    const open = gaps.filter((gap) => isRecoverableGap(gap, at.logStart))
+    for (const { from, to } of open)
+      if (from === to || (await isOffsetReadable({ backup, at, signal }, maxOffset(BigInt(from), at.logStart))))
+        return false
+    return open.length > 0
+  })
+
+/** Reads the new records once more. Otherwise one slow round would copy the topic, and make the next round slow. */
+const findUncompactedPartitions = (
+  { backup }: CreateBackupPorts,
+  comparison: ParentComparison,
+  facts: IncrementalFacts,
+  signal: AbortSignal,
+) => {
+  const { parent } = comparison
+  const findNextStart = createNextStartFinder(parent)
+  return probePartitions(
+    comparison,
+    async (before, at) =>
+      findTombstoneRisk(parent, before, facts) !== null &&
+      hasEveryOffset({ backup, at, signal }, BigInt(findNextStart(before)), at.end),
+  )
+}
+
+const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
+  id: backupManifest.chain.id,
+  sequence: backupManifest.chain.sequence + 1,
+  parent: getOriginal(backupManifest),
+})
+
+const NO_PARTITIONS: ReadonlySet<string> = new Set()
+
+interface CheckedParent {
+  readonly verdict: IncrementVerdict
+  /** The plans that the verdict is about. */
+  readonly plans: readonly PartitionReadPlan[]
+}
+
+/** A broker that restarts answers again within this time. */
+const MAX_DOUBT_MS = minutes(1)
+
+/** Throws `parent-unknown` if a process that makes many backups should rather try again than read a topic again. */
+const checkParent = async (
+  ports: CreateBackupPorts,
+  { manifest: parent }: ParentBackup,
+  source: BackupSourceState,
+  signal: AbortSignal,
+): Promise<CheckedParent> => {
+  const plans = skipTopics(source.plans, await findTopicsToSkip(ports, parent, source, signal))
+  const comparison = { parent, plans }
+  const epochEnds = await readParentEpochEnds(ports, comparison, signal)
+  const compactionConfigs = await readCompactionConfigs(ports, comparison, signal)
+  const unreadable =
+    parent.status === 'complete' ? NO_PARTITIONS : await findUnreadablePartitions(ports, comparison, signal)
+  const [present, now] = [new Set(source.topics.map(({ name }) => name)), ports.clock.now()]
+  const continuous = ports.cache !== undefined
+  const facts = { present, plans, epochEnds, compactionConfigs, now, continuous, loading: source.loading, unreadable }
+  let verdict = judgeIncrement(parent, facts)
+  if (continuous && verdict.restarts.some(({ same_log }) => same_log)) {
+    const uncompacted = await findUncompactedPartitions(ports, comparison, facts, signal)
+    verdict = judgeIncrement(parent, { ...facts, uncompacted })
+  }
+  const [restart] = verdict.restarts
+  const mayWait = continuous && now - parseInstant(parent.backup_date) < MAX_DOUBT_MS
+  if (
+    restart !== undefined &&
+    mayWait &&
+    [...epochEnds.values(), ...compactionConfigs.values()].some((one) => !one.known)
+  )
+    throw new KdrError(`kdr cannot continue ${parent.name} yet: ${restart.why}`, {
+      code: 'parent-unknown',
+      exit: 'unknown',
+      hint: `kdr tries again, and reads ${restart.topic} from its beginning after ${formatDuration(MAX_DOUBT_MS)}`,
+    })
+  return { verdict, plans }
+}
+
+/**
+ * Finds the backup to continue: the one with most of the requested topics, and the newest of several. `why` says why
+ * the search skipped the newest backup or found none; null if it took the newest or the store has none.
+ */
+const findParent = async (
+  ports: CreateBackupPorts,
+  clusterId: string,
+  source: BackupSourceState,
+  signal: AbortSignal,
+) => {
+  const requested = new Set(source.plans.map(({ topic }) => topic))
+  let best: (CheckedParent & { readonly parent: ParentBackup; readonly covered: number }) | null = null
+  let why: string | null = null
+  for await (const parent of listParentCandidates(ports.store, clusterId, signal, ports.cache)) {
+    if (typeof parent === 'string') {
+      why ??= parent
+      continue
+    }
+    const covered = parent.manifest.topics.filter((topic) => requested.has(topic)).length
+    if (requested.size > 0 && covered <= (best?.covered ?? 0)) continue
+    const { verdict, plans } = await checkParent(ports, parent, source, signal)
+    if (verdict.full === null) best = { parent, verdict, plans, covered }
+    else why ??= `${parent.backupManifest.name}: ${verdict.full}`
+    if (best !== null && best.covered === requested.size) break
+  }
+  return { best, why }
+}
+
+/**
+ * Chooses the type and the chain. With `auto` and no chain of these topics, `forcedFull` is null: the operator expects
+ * a full backup then.
+ */
+export const chooseBackupType = async (
+  options: Pick<CreateBackupOptions, 'type'>,
+  ports: CreateBackupPorts,
+  source: BackupSourceState,
+  signal: AbortSignal,
+): Promise<BackupTypeChoice> => {
+  const { clusterId } = source
+  const full = (forcedFull: string | null): BackupTypeChoice => {
+    const chain = { id: ports.clock.randomHex(8), sequence: 0, parent: null }
+    const plans = skipTopics(source.plans, source.loading)
+    return { type: 'full', plans, chain, since: null, forcedFull, passedOver: null, link: {} }
+  }
+  if (options.type === 'full') return full(null)
+  if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
+  const { best, why } = await findParent(ports, clusterId, source, signal)
+  if (best === null)
+    return full(
+      why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'),
+    )
+  const { parent, verdict, plans } = best
+  const { restarts, parentLacks } = verdict
+  // Only a process that goes on for months says so for metadata: the field shuts an older kdr out.
+  const mends = parentLacks === 'readable records' || (parentLacks === 'metadata' && ports.cache !== undefined)
+  return {
+    type: 'incremental',
+    plans: planIncrementalReads(parent.manifest, plans, restarts),
+    chain: buildNextLink(parent),
+    since: parent.manifest.backup_date,
+    forcedFull: null,
+    passedOver: why,
+    link: omitUndefined({ restarts: restarts.length === 0 ? undefined : restarts, mends_parent: mends || undefined }),
+  }
+}

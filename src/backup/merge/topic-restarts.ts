@@ -1,0 +1,75 @@
+// Topics that begin again within a merge. The merged archive has their records only from the last such member on.
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { ArchiveManifest, TopicRestart } from '../format/manifest.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
+import { type CatalogCache, outlineArchive, scanBackupStore } from '../read/catalog.ts'
+import { linkBackups } from '../read/links.ts'
+import { type IndexedArchive, openArchive } from '../read/read-archive.ts'
+
+type PartitionFinder = ReturnType<typeof createPartitionFinder>
+
+/** Whether the topics that begin again lack offsets that an earlier member has: expired ones, or those of a gap. */
+const losesRecords = ({ restarts = [], partitions }: ArchiveManifest, earlier: readonly PartitionFinder[]): boolean => {
+  if (restarts.length === 0) return false
+  const restarted = new Set(restarts.map(({ topic }) => topic))
+  const rows = partitions.filter(({ topic }) => restarted.has(topic))
+  return earlier.some((findRow) =>
+    rows.some((row) => {
+      const { segments = [] } = findRow(row) ?? {}
+      const [first, last] = [segments[0], segments.at(-1)]
+      if (first === undefined || last === undefined) return false
+      const [from, to] = [BigInt(first.baseOffset), BigInt(last.lastOffset)]
+      return (
+        from < BigInt(row.start) ||
+        to >= BigInt(row.end) ||
+        row.gaps.some((gap) => BigInt(gap.from) <= to && BigInt(gap.to) > from)
+      )
+    }),
+  )
+}
+
+/**
+ * A plan crosses the restarts of the same log, because it does not know the offsets. Returns whether one of them would
+ * lose records. The next plan with this cache then keeps the archive before it.
+ */
+export const markLossyRestarts = (members: readonly IndexedArchive[], cache: CatalogCache): boolean => {
+  const lastRestart = members.findLastIndex(({ manifest }) => manifest.restarts !== undefined)
+  const finders = members
+    .slice(0, Math.max(0, lastRestart))
+    .map(({ manifest }) => createPartitionFinder(manifest.partitions))
+  const lossy = members.filter(({ manifest }, at) => losesRecords(manifest, finders.slice(0, at)))
+  for (const member of lossy)
+    cache.outlines.set(member.backupManifest.manifest.sha256, {
+      ...outlineArchive(member, cache),
+      restartsTopics: true,
+    })
+  return lossy.length > 0
+}
+
+interface RestartContext {
+  readonly store: BackupStoreReader
+  readonly cache: CatalogCache
+  readonly signal: AbortSignal
+}
+
+/** The topics that do not continue those of the parent: they begin again in a member, or were gone for a while. */
+export const listMergedRestarts = async (
+  { store, cache, signal }: RestartContext,
+  members: readonly IndexedArchive[],
+): Promise<readonly TopicRestart[] | undefined> => {
+  const { manifest: first } = members[0] as IndexedArchive
+  if (first.chain.parent === null) return undefined
+  // The earliest one counts: only the first member can have a restart of another log.
+  const all = members.flatMap(({ manifest }) => manifest.restarts ?? []).reverse()
+  const restarts = new Map(all.map((restart) => [restart.topic, restart]))
+  const known = new Set(first.topics)
+  const added = members.at(-1)?.manifest.topics.filter((topic) => !known.has(topic)) ?? []
+  if (added.length > 0) {
+    const parent = linkBackups(await scanBackupStore(store, signal, cache)).parents.get(first.name)
+    const { manifest } = await openArchive(store, parent?.name ?? first.chain.parent.name, null, signal)
+    const before = new Set(manifest.topics)
+    for (const topic of added)
+      if (before.has(topic)) restarts.set(topic, { topic, why: `${topic} was deleted and recreated` })
+  }
+  return restarts.size === 0 ? undefined : [...restarts.values()]
+}

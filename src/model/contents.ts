@@ -185,7 +185,10 @@ export interface RunningClients {
   readonly unwatched: readonly string[]
 }
 
-/** Whether a topic still has the settings of an interrupted restore. No other program sets all of these together. */
+/** A value that no owner of a topic would choose. It has no effect during a load, when nothing is compacted. */
+export const LOAD_MARKER = { key: 'delete.retention.ms', value: '86400537' } as const
+
+/** Whether a topic still has the settings of an interrupted restore, also of an older kdr, which set no marker. */
 export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>): boolean =>
   overrides.get('retention.ms') === '-1' &&
   overrides.get('retention.bytes') === '-1' &&

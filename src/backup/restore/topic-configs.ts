@@ -2,6 +2,7 @@
 // records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this cluster cannot accept,
 // and records that exceed the retention of their topic: Kafka would delete them minutes after the restore.
 import { pick, sumBy } from '../../collections.ts'
+import { LOAD_MARKER } from '../../model/contents.ts'
 import { days, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
 import type { NotRestoredItem } from './options.ts'
 import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
@@ -150,6 +151,7 @@ export const buildLoadModeConfigs = (
     ...pick(final, ['min.insync.replicas', ...TIERING_KEYS]),
     'cleanup.policy': 'delete',
     'compression.type': 'producer',
+    [LOAD_MARKER.key]: LOAD_MARKER.value,
     'max.message.bytes': String(maxMessageBytes),
     'message.timestamp.type': 'CreateTime',
     'retention.bytes': '-1',

@@ -1,32 +1,30 @@
 // Presents the parts of a recovered topic as one full backup that exists only in memory: the old records at their
 // offsets, then those of later incarnations, and the offset at which each group continues. The steps of a restore then
 // load, resume and verify it like any other. Every stored segment is read once here, before anything is deleted.
-import { createHash } from 'node:crypto'
-import { compact, omitUndefined, sumBy, unique } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
-import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
-import { formatInstant, type Instant, plural } from '../../units.ts'
-import { buildBackupManifest } from '../format/backup-manifest.ts'
-import { CUT_ENTRY_PATH } from '../format/layout.ts'
+import { type Instant, plural } from '../../units.ts'
 import {
-  ARCHIVE_FORMAT,
   type ArchiveManifest,
-  type BackupMetadata,
   createNextStartFinder,
   type GroupBackup,
   isGapBackupFault,
   listGroupsWithOffsets,
-  type OffsetGap,
-  type PartitionBackup,
   type TopicBackup,
 } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
+import {
+  buildCombinedArchive,
+  buildCombinedMetadata,
+  type CombinedPartition,
+  countCombinedRecords,
+} from './combined-manifest.ts'
 import { findLoadedRecords } from './compare-records.ts'
 import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
 import {
@@ -65,16 +63,6 @@ export interface CombineSummary {
   /** Why the result may not be right for the applications. */
   readonly warnings: readonly string[]
 }
-
-interface CombinedPartition {
-  readonly segments: CombinedSegment[]
-  readonly gaps: readonly OffsetGap[]
-  readonly largestBatch: number
-  /** The offset after the records of the original topic. */
-  readonly end: bigint
-}
-
-const countRecords = (segments: readonly CombinedSegment[]): number => sumBy(segments, ({ segment }) => segment.records)
 
 const findPartition = (topic: StoredTopic | null, partition: number): StoredPartition | undefined =>
   topic?.partitions[partition]
@@ -304,108 +292,6 @@ const readAllSegments = async (
   return transactional
 }
 
-const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, partition: number): PartitionBackup => {
-  const segments = combined.segments.map(({ segment }, at) => ({ ...segment, path: `${partition}/${at}` }))
-  const [start, end] = [segments[0]?.baseOffset ?? String(combined.end), String(combined.end)]
-  return {
-    topic: name,
-    partition,
-    topicId: id,
-    leaderEpoch: -1,
-    logStart: start,
-    start,
-    // Not after the appended records: kdr assess counts the losses of the original topic from this offset on.
-    end,
-    highWatermark: end,
-    records: countRecords(combined.segments),
-    bytes: sumBy(segments, ({ bytes }) => bytes),
-    minTimestamp: segments[0]?.minTimestamp ?? -1,
-    maxTimestamp: segments.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
-    largestBatch: combined.segments.reduce(
-      (most, { largestBatch }) => Math.max(most, largestBatch),
-      combined.largestBatch,
-    ),
-    holes: 0,
-    // A restore puts the name of the archive before each reason again.
-    gaps: combined.gaps.map((gap) => ({ ...gap, why: gap.why.replace(/^\S+: /, '') })),
-    segments,
-  }
-}
-
-/** Kafka keeps the ACLs of a deleted topic, and the settings of its groups. */
-const buildMetadata = (
-  topic: TopicBackup,
-  groups: readonly GroupBackup[],
-  source: BackupMetadata | undefined,
-): BackupMetadata => ({
-  topics: [topic],
-  acls: [],
-  quotas: [],
-  scramUsers: [],
-  brokerSettings: null,
-  schemas: null,
-  groups: groups.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL),
-  shareGroups: groups.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL),
-  inheritedSettings: source?.inheritedSettings ?? {},
-})
-
-const buildArchive = (
-  request: CombineRequest,
-  source: ArchiveManifest | null,
-  metadata: BackupMetadata,
-  combined: readonly CombinedPartition[],
-): RestoreArchive => {
-  const [topic] = metadata.topics as [TopicBackup]
-  const partitions = combined.map((each, partition) => toPartitionRow(topic, each, partition))
-  const incomplete = unique(
-    partitions.flatMap((row) => row.gaps.filter(isGapBackupFault).map(({ why }) => `${formatPartition(row)}: ${why}`)),
-  )
-  const manifest: ArchiveManifest = {
-    backup_date: source?.backup_date ?? formatInstant(request.toTime ?? 0),
-    backup_type: 'full',
-    kafka_brokers: '',
-    topics_count: 1,
-    topics: [topic.name],
-    consumer_groups_count: metadata.groups.length,
-    consumer_groups: metadata.groups.map(({ group }) => group),
-    backup_size_bytes: sumBy(partitions, ({ bytes }) => bytes),
-    format: ARCHIVE_FORMAT,
-    name: source?.name ?? 'the saved copy',
-    status: incomplete.length === 0 ? 'complete' : 'incomplete',
-    incomplete,
-    finished_at: null,
-    kdr_version: source?.kdr_version ?? '',
-    cluster_id: source?.cluster_id ?? null,
-    isolation_level: 'read_committed',
-    chain: { id: 'combined', sequence: 0, parent: null },
-    encryption: null,
-    compression: 'none',
-    left_out: [],
-    open_transactions: [],
-    partitions,
-    // A restore reads from these whether the backup was one moment for the transactions.
-    entries: source?.entries.filter(({ path }) => path === CUT_ENTRY_PATH) ?? [],
-    ...omitUndefined({ inconsistent: source?.inconsistent }),
-  }
-  // A resumed run compares this digest: it must find the same records.
-  const shape = [
-    request.sources.base?.backup?.name,
-    request.saved,
-    partitions.map(({ start, records }) => [start, records]),
-  ]
-  const sha256 = createHash('sha256').update(JSON.stringify(shape)).digest('hex')
-  return {
-    manifest,
-    backupManifest: buildBackupManifest(manifest, [], { offset: 0, length: 0, bytes: 0, sha256 }),
-    metadata: async () => metadata,
-    entry: (path) => Promise.reject(new RangeError(`a recovered topic has no entry ${path}`)),
-    segment: (_, { path }, signal) => {
-      const [partition = 0, at = 0] = path.split('/').map(Number)
-      return combined[partition]?.segments[at]?.read(signal) ?? Promise.reject(new RangeError(`no segment ${path}`))
-    },
-  }
-}
-
 /** Why a backup may lack offsets of groups. */
 export const listUnreadGroupReasons = ({ incomplete }: ArchiveManifest): readonly string[] =>
   incomplete.filter((why) =>
@@ -437,7 +323,7 @@ export const combineTopic = async (
   const described = await (original ?? continuation ?? base)?.archive.metadata(signal)
   const shape = (original === null ? request.live : described?.topics.find(({ name }) => name === topic)) as TopicBackup
   const combined = await combineOriginal(context, shape.partitions, base, continuation)
-  const restored = sumBy(combined, ({ segments }) => countRecords(segments))
+  const restored = sumBy(combined, ({ segments }) => countCombinedRecords(segments))
   const unread = [
     ...combined.flatMap(({ segments }) => segments),
     ...(saved?.partitions ?? []).flatMap(({ segments }) => segments.map(toUnchangedSegment)),
@@ -470,7 +356,7 @@ export const combineTopic = async (
       progress: progress.get(group.group) as AppendedReads,
     }),
   )
-  const metadata = buildMetadata(
+  const metadata = buildCombinedMetadata(
     shape,
     placed.map((each) => each.placed),
     described,
@@ -479,7 +365,7 @@ export const combineTopic = async (
     listUnreadGroupReasons(manifest).map((why) => `${manifest.name}: ${why}`),
   )
   return {
-    archive: buildArchive(request, (base ?? continuation)?.archive.manifest ?? null, metadata, combined),
+    archive: buildCombinedArchive(request, (base ?? continuation)?.archive.manifest ?? null, metadata, combined),
     summary: {
       restored,
       appended,

@@ -131,7 +131,9 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
       .filter(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
       .slice(0, 3)
       .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`)
-  /** Whether a recovery has saved it at its end. A scheduled backup may have come between that copy and the deletion. */
+  /**
+   * Whether a recovery has saved it at its end. A scheduled backup may have come between that copy and the deletion.
+   */
   const wasSaved = async ({ key, at }: Candidate): Promise<boolean> => {
     for (const copy of backups.filter(isSavedCopy))
       if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await lookup(copy, topic)) === key) return true
@@ -141,7 +143,9 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     stored !== null && hasAnyRecord(stored, await later.firsts(), signal)
   const isRestoredFrom = async (later: Candidate, earlier: Candidate): Promise<boolean> =>
     !later.interrupted && hasRecordOf(later, earlier)
-  /** The last backup with the topic that has nothing from after this time. Its start does not show that; its cut does. */
+  /**
+   * The last backup with the topic that has nothing from after this time. Its start does not show that; its cut does.
+   */
   const findLastBefore = async (time: Instant): Promise<StoredIncarnation | undefined> => {
     let earlier = backups.filter(({ date }) => parseInstant(date) <= time)
     for (;;) {

@@ -1,0 +1,140 @@
+// Builds the full backup of a recovered topic that exists only in memory: its manifest, metadata and segments.
+import { createHash } from 'node:crypto'
+import { omitUndefined, sumBy, unique } from '../../collections.ts'
+import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { formatInstant, type Instant } from '../../units.ts'
+import { buildBackupManifest } from '../format/backup-manifest.ts'
+import { CUT_ENTRY_PATH } from '../format/layout.ts'
+import {
+  ARCHIVE_FORMAT,
+  type ArchiveManifest,
+  type BackupMetadata,
+  type GroupBackup,
+  isGapBackupFault,
+  type OffsetGap,
+  type PartitionBackup,
+  type TopicBackup,
+} from '../format/manifest.ts'
+import type { RestoreArchive } from '../restore/options.ts'
+import type { CombinedSegment } from './route-records.ts'
+import type { TopicSources } from './topic-sources.ts'
+
+export interface CombinedPartition {
+  readonly segments: CombinedSegment[]
+  readonly gaps: readonly OffsetGap[]
+  readonly largestBatch: number
+  /** The offset after the records of the original topic. */
+  readonly end: bigint
+}
+
+export const countCombinedRecords = (segments: readonly CombinedSegment[]): number =>
+  sumBy(segments, ({ segment }) => segment.records)
+
+type CombinedIdentity = {
+  readonly toTime: Instant | null
+  readonly sources: TopicSources
+  readonly saved: string | null
+}
+
+const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, partition: number): PartitionBackup => {
+  const segments = combined.segments.map(({ segment }, at) => ({ ...segment, path: `${partition}/${at}` }))
+  const [start, end] = [segments[0]?.baseOffset ?? String(combined.end), String(combined.end)]
+  return {
+    topic: name,
+    partition,
+    topicId: id,
+    leaderEpoch: -1,
+    logStart: start,
+    start,
+    // Not after the appended records: kdr assess counts the losses of the original topic from this offset on.
+    end,
+    highWatermark: end,
+    records: countCombinedRecords(combined.segments),
+    bytes: sumBy(segments, ({ bytes }) => bytes),
+    minTimestamp: segments[0]?.minTimestamp ?? -1,
+    maxTimestamp: segments.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
+    largestBatch: combined.segments.reduce(
+      (most, { largestBatch }) => Math.max(most, largestBatch),
+      combined.largestBatch,
+    ),
+    holes: 0,
+    // A restore puts the name of the archive before each reason again.
+    gaps: combined.gaps.map((gap) => ({ ...gap, why: gap.why.replace(/^\S+: /, '') })),
+    segments,
+  }
+}
+
+/** Kafka keeps the ACLs of a deleted topic, and the settings of its groups. */
+export const buildCombinedMetadata = (
+  topic: TopicBackup,
+  groups: readonly GroupBackup[],
+  source: BackupMetadata | undefined,
+): BackupMetadata => ({
+  topics: [topic],
+  acls: [],
+  quotas: [],
+  scramUsers: [],
+  brokerSettings: null,
+  schemas: null,
+  groups: groups.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL),
+  shareGroups: groups.filter(({ protocolType }) => protocolType === SHARE_GROUP_PROTOCOL),
+  inheritedSettings: source?.inheritedSettings ?? {},
+})
+
+export const buildCombinedArchive = (
+  request: CombinedIdentity,
+  source: ArchiveManifest | null,
+  metadata: BackupMetadata,
+  combined: readonly CombinedPartition[],
+): RestoreArchive => {
+  const [topic] = metadata.topics as [TopicBackup]
+  const partitions = combined.map((each, partition) => toPartitionRow(topic, each, partition))
+  const incomplete = unique(
+    partitions.flatMap((row) => row.gaps.filter(isGapBackupFault).map(({ why }) => `${formatPartition(row)}: ${why}`)),
+  )
+  const manifest: ArchiveManifest = {
+    backup_date: source?.backup_date ?? formatInstant(request.toTime ?? 0),
+    backup_type: 'full',
+    kafka_brokers: '',
+    topics_count: 1,
+    topics: [topic.name],
+    consumer_groups_count: metadata.groups.length,
+    consumer_groups: metadata.groups.map(({ group }) => group),
+    backup_size_bytes: sumBy(partitions, ({ bytes }) => bytes),
+    format: ARCHIVE_FORMAT,
+    name: source?.name ?? 'the saved copy',
+    status: incomplete.length === 0 ? 'complete' : 'incomplete',
+    incomplete,
+    finished_at: null,
+    kdr_version: source?.kdr_version ?? '',
+    cluster_id: source?.cluster_id ?? null,
+    isolation_level: 'read_committed',
+    chain: { id: 'combined', sequence: 0, parent: null },
+    encryption: null,
+    compression: 'none',
+    left_out: [],
+    open_transactions: [],
+    partitions,
+    // A restore reads from these whether the backup was one moment for the transactions.
+    entries: source?.entries.filter(({ path }) => path === CUT_ENTRY_PATH) ?? [],
+    ...omitUndefined({ inconsistent: source?.inconsistent }),
+  }
+  // A resumed run compares this digest: it must find the same records.
+  const shape = [
+    request.sources.base?.backup?.name,
+    request.saved,
+    partitions.map(({ start, records }) => [start, records]),
+  ]
+  const sha256 = createHash('sha256').update(JSON.stringify(shape)).digest('hex')
+  return {
+    manifest,
+    backupManifest: buildBackupManifest(manifest, [], { offset: 0, length: 0, bytes: 0, sha256 }),
+    metadata: async () => metadata,
+    entry: (path) => Promise.reject(new RangeError(`a recovered topic has no entry ${path}`)),
+    segment: (_, { path }, signal) => {
+      const [partition = 0, at = 0] = path.split('/').map(Number)
+      return combined[partition]?.segments[at]?.read(signal) ?? Promise.reject(new RangeError(`no segment ${path}`))
+    },
+  }
+}

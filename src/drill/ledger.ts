@@ -134,7 +134,10 @@ export interface DrillLedger {
   readonly topic: string
   /** The number of records acknowledged so far. */
   acknowledged(): number
-  /** Marks the beginning of a backup, which must have all records acknowledged so far, or before the time `at`. With `at`, the score also has `lostSeconds`. */
+  /**
+   * Marks the beginning of a backup, which must have all records acknowledged so far, or before the time `at`. With
+   * `at`, the score also has `lostSeconds`.
+   */
   markBackupStart(at?: Instant): void
   /** Stops writing. Resolves when no record is in flight. */
   stop(): Promise<void>

@@ -1,5 +1,5 @@
-// A drill of a complete loss while kdr protect runs. The ledger is written until the cluster dies, shortly before the next
-// backup would close. kdr protect keeps running through the loss and the recovery, as it would in an incident.
+// A drill of a complete loss while kdr protect runs. The ledger is written until the cluster dies, shortly before the
+// next backup would close. kdr protect keeps running through the loss and the recovery, as it would in an incident.
 import { runProtector } from '../backup/protect/protector.ts'
 import { completeProtectSchedule, type ProtectEvent, ProtectStatus } from '../backup/protect/status.ts'
 import { findBackup } from '../backup/read/catalog.ts'

@@ -31,8 +31,9 @@ export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => st
 
 export const listNames = (items: readonly { readonly name: string }[]): readonly string[] =>
   items.map(({ name }) => name)
-export const joinNames = (items: readonly { readonly name: string }[]): string => joinTruncated(listNames(items))
-export const joinIds = (items: readonly { readonly id: number }[]): string =>
+export const joinTruncatedNames = (items: readonly { readonly name: string }[]): string =>
+  joinTruncated(listNames(items))
+export const joinTruncatedIds = (items: readonly { readonly id: number }[]): string =>
   joinTruncatedBy(items, ({ id }) => String(id))
 export const sortIds = (ids: Iterable<number>): readonly number[] => [...ids].sort((a, b) => a - b)
 
@@ -42,13 +43,13 @@ export const sortIds = (ids: Iterable<number>): readonly number[] => [...ids].so
  * UNKNOWN: kdr could not see it. NOT_CHECKED: kdr saw that there is nothing to examine; that is no PASS, and it fails
  * nothing.
  */
-export type HealthResult = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
+export type HealthGrade = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
 
 export interface HealthCheck {
   /** Stable, in kebab-case. */
   readonly id: string
   readonly title: string
-  readonly result: HealthResult
+  readonly result: HealthGrade
   readonly detail: string
   readonly source: string
   /** A problem that existed before the run. It is reported but does not fail the check. */
@@ -108,7 +109,7 @@ export const isFailedOrUnknown = ({ result }: Pick<GradedCheck, 'result'>): bool
 // The result of a verification: like a check of a recovery, but it may also be too early, or need a baseline, to tell.
 
 /** INCONCLUSIVE: kdr has seen everything, but has nothing to compare it with. It is reported and fails nothing. */
-export type VerifyGrade = HealthResult | 'INCONCLUSIVE'
+export type VerifyGrade = HealthGrade | 'INCONCLUSIVE'
 
 export interface GradedCheck extends Pick<HealthCheck, 'id' | 'title' | 'detail' | 'source'> {
   readonly result: VerifyGrade

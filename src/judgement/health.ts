@@ -22,10 +22,10 @@ import {
   type HealthCheck,
   type HealthThresholds,
   inconclusiveCheck,
-  joinIds,
-  joinNames,
   joinTruncated,
   joinTruncatedBy,
+  joinTruncatedIds,
+  joinTruncatedNames,
   passCheck,
   passOrFailCheck,
   type SourcedOutcome,
@@ -67,7 +67,7 @@ const checkNodesMatched = (survey: Survey, up: number, total: number): SourcedOu
   if (!survey.members.known) return unreadableCheck(survey.members)
   const unmatched = listNodesWithoutBroker(survey)
   return unmatched.length > 0
-    ? withSource(survey.members.by, unknownCheck(`which broker ${joinNames(unmatched)} runs`))
+    ? withSource(survey.members.by, unknownCheck(`which broker ${joinTruncatedNames(unmatched)} runs`))
     : withSource(
         survey.brokers.by,
         passCheck(toEvidence(up, 'broker'), `${up} of ${total} registered and answering`, failCheck('no broker is up')),
@@ -164,7 +164,7 @@ const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOut
   const now = lost.filter((each) => !earlier.includes(each))
   const unreadable = reported.filter(({ answer }) => !answer.known)
   const unknown =
-    unreadable.length > 0 ? `whether broker ${joinIds(unreadable)} answers at its advertised address` : null
+    unreadable.length > 0 ? `whether broker ${joinTruncatedIds(unreadable)} answers at its advertised address` : null
   const answering = reported.length - lost.length
   const none = unknownCheck('kdr reached no advertised address')
   const passing = passCheck(toEvidence(answering, 'broker'), `${answering} answer at their advertised address`, none)

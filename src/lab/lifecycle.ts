@@ -35,11 +35,11 @@ import { writeLabSampleData } from './sample-data.ts'
 import {
   claimLabFolder,
   claimLabPorts,
-  findCompleteLab,
   getOwnSetupOwner,
   type LabUpOptions,
   labExistsError,
   releaseLabPorts,
+  reuseOrRemoveLab,
   setUpOrRollBack,
 } from './setup-claims.ts'
 import { getKafkaRelease, LAB_PROFILE_SPECS } from './versions.ts'
@@ -213,7 +213,7 @@ const startProcessLab = async (options: LabUpOptions): Promise<void> => {
   const controllers = options.controllers ?? (profile.name === 'messy' && release.mode === 'kraft' ? 'combined' : 'own')
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)
-  const existing = await findCompleteLab(
+  const existing = await reuseOrRemoveLab(
     folder,
     options,
     () => readProcessState(getLabStateFile(folder)),

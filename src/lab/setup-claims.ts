@@ -72,7 +72,7 @@ type RemoveLab = (folder: string) => Promise<unknown>
  * The state of the lab in this folder; null: there is none. Removes a lab that is damaged or incomplete. Throws
  * `lab-busy`.
  */
-export const findCompleteLab = async <State extends { readonly settingUp: LabSetupOwner | null }>(
+export const reuseOrRemoveLab = async <State extends { readonly settingUp: LabSetupOwner | null }>(
   folder: string,
   { name, progress }: LabUpOptions,
   readState: () => State,

@@ -7,7 +7,7 @@ import { type Instant, MIB, type Millis } from '../units.ts'
 import type { ConfigValues, MetadataView, TopicPartition } from './kafka.ts'
 
 /** The limit for fetched batches that a backup holds at once. */
-export const MAX_FETCHED_BYTES = 112 * MIB
+export const MAX_BUFFERED_FETCH_BYTES = 112 * MIB
 
 export interface TopicMetadata {
   readonly name: string
@@ -30,7 +30,7 @@ export interface ScramUser {
 }
 
 /** With the password that the user will get. */
-export interface ScramLogin {
+export interface NewScramCredential {
   readonly user: string
   readonly mechanism: string
   readonly iterations: number
@@ -232,7 +232,7 @@ export interface KafkaRestoreWriter {
   createAcls(bindings: readonly AclBinding[], signal: AbortSignal): Promise<void>
   alterQuotas(quotas: readonly ClientQuota[], signal: AbortSignal): Promise<void>
   /** Creates the user, or changes the password. */
-  setScramUser(login: ScramLogin, signal: AbortSignal): Promise<void>
+  setScramUser(login: NewScramCredential, signal: AbortSignal): Promise<void>
   /** Kafka accepts this only while the group has no running consumers (otherwise `kafka-unknown-member-id`). */
   commitOffsets(group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void>
   /** Sets the start offsets of a share group without members. Throws `api-not-offered` before Kafka 4.1. */

@@ -61,7 +61,7 @@ const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
 const listAdvertisedAddresses = (id: number, sources: BrokerSources): readonly string[] =>
   unique(compact([findListedBroker(id, sources)?.endpoint, ...(findRegistration(id, sources)?.endpoints ?? [])]))
 
-const joinNames = (nodes: readonly ClusterNode[], separator: string): string =>
+const joinTruncatedNames = (nodes: readonly ClusterNode[], separator: string): string =>
   nodes.map(({ name }) => name).join(separator)
 
 const matchBrokerToNode = (
@@ -76,18 +76,18 @@ const matchBrokerToNode = (
   const advertised = endpoints.join(', ')
   const [owner] = byId
   const [listener] = byAddress
-  if (byId.length > 1) return unknown(`${joinNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
+  if (byId.length > 1) return unknown(`${joinTruncatedNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
   if (owner !== undefined) {
     if (byAddress.length === 0 || byAddress.includes(owner)) return known(owner.name, owner.id.by)
     return unknown(
       `its disk belongs to ${owner.name}, but it advertises ${advertised}, ` +
-        `the address of ${joinNames(byAddress, ', ')}`,
+        `the address of ${joinTruncatedNames(byAddress, ', ')}`,
       nodes.by,
     )
   }
   if (listener === undefined) return unknown('no node has its id or listens at its advertised address', nodes.by)
   if (byAddress.length > 1)
-    return unknown(`${joinNames(byAddress, ' and ')} both listen at its advertised address`, nodes.by)
+    return unknown(`${joinTruncatedNames(byAddress, ' and ')} both listen at its advertised address`, nodes.by)
   if (listener.id.known)
     return unknown(
       `the broker advertises ${advertised}, but ${listener.name} has broker id ${listener.id.value}`,

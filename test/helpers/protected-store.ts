@@ -1,4 +1,5 @@
-// A cluster and a store in memory, on a clock that the test moves: backups, merges and deletions as kdr protect runs them.
+// A cluster and a store in memory, on a clock that the test moves: backups, merges and deletions as kdr protect runs
+// them.
 import { createHash } from 'node:crypto'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { createBackup } from '../../src/backup/create/create-backup.ts'

@@ -1,4 +1,5 @@
-// The process kdr protect on real brokers, with a folder and with an S3 server: what it survives, and whom it lets work.
+// The process kdr protect on real brokers, with a folder and with an S3 server: what it survives, and whom it lets
+// work.
 import type { ChildProcess } from 'node:child_process'
 import { existsSync, renameSync } from 'node:fs'
 import path from 'node:path'

@@ -18,10 +18,10 @@ import { readPodNodes } from './read/nodes.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
 import { listKubePrecautions } from './read/precautions.ts'
 import {
-  type ExpectedKubeNode,
+  type ExpectedPod,
   getOrdinalRange,
   getRolesOfPod,
-  listExpectedKubeNodes,
+  listExpectedPods,
   parseRoleSelectors,
 } from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
@@ -32,7 +32,7 @@ import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts
 
 // The read half: nothing here changes the cluster.
 
-const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedKubeNode): KubectlNode['scale'] => {
+const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedPod): KubectlNode['scale'] => {
   if (statefulSet === null)
     return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
   const { first, replicas } = getOrdinalRange(statefulSet)
@@ -45,7 +45,7 @@ const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedKubeNo
   }
 }
 
-const toKubectlNode = (node: ClusterNode, entry: ExpectedKubeNode | undefined): KubectlNode => ({
+const toKubectlNode = (node: ClusterNode, entry: ExpectedPod | undefined): KubectlNode => ({
   container: entry?.container?.name ?? null,
   image: entry?.container?.image ?? '',
   isBroker: node.roles.includes('broker'),
@@ -69,9 +69,7 @@ const readRosterEntry = async (
   signal: AbortSignal,
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
-  const roster = new Map(
-    listExpectedKubeNodes(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]),
-  )
+  const roster = new Map(listExpectedPods(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]))
   const entry = roster.get(name)
   if (entry === undefined) throw noSuchNodeError(cluster, name, roster.keys())
   return { entry, claims: getClaimsFingerprint(entry, snapshot) }
@@ -159,7 +157,7 @@ const createKubeWriter = (
   const roles = parseRoleSelectors(settings.selectors)
   const withDiskPod = openDiskPodRunner(client)
   const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
-  const find = async (name: string, signal: AbortSignal): Promise<ExpectedKubeNode> =>
+  const find = async (name: string, signal: AbortSignal): Promise<ExpectedPod> =>
     (await findWithClaims(name, signal)).entry
   const exec = async (ref: NodeRef, argv: readonly string[], signal: AbortSignal) => {
     const { pod } = await find(ref.name, signal)

@@ -17,7 +17,7 @@ import {
   pollPod,
   readPod,
 } from './read/pods.ts'
-import { type ExpectedKubeNode, getOrdinalRange, hasStatefulRole } from './read/roster.ts'
+import { type ExpectedPod, getOrdinalRange, hasStatefulRole } from './read/roster.ts'
 import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange } from './workload-writes.ts'
 
@@ -235,7 +235,7 @@ const tryScale = (scaling: Promise<void>): Promise<boolean> =>
 const scaleToInclude = (
   client: KubeClient,
   statefulSet: V1StatefulSet,
-  node: Pick<ExpectedKubeNode, 'name' | 'roles'>,
+  node: Pick<ExpectedPod, 'name' | 'roles'>,
   signal: AbortSignal,
 ): Promise<boolean> => {
   const before = getOrdinalRange(statefulSet)
@@ -278,7 +278,7 @@ const waitForPodStart = async (
  */
 export const startNodePod = async (
   client: KubeClient,
-  find: () => Promise<ExpectedKubeNode>,
+  find: () => Promise<ExpectedPod>,
   ref: NodeRef,
   signal: AbortSignal,
 ): Promise<void> => {

@@ -74,7 +74,8 @@ class S3Lock {
     return storeLockedError(
       this.#bucket.where,
       snapshot?.holder ?? null,
-      `wait for it; if it no longer runs, it loses the lock after ${formatDuration(snapshot?.holder?.lease ?? LOCK_EXPIRY_MS)}`,
+      `wait for it; if it no longer runs, ` +
+        `it loses the lock after ${formatDuration(snapshot?.holder?.lease ?? LOCK_EXPIRY_MS)}`,
     )
   }
 

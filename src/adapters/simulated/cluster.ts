@@ -9,7 +9,7 @@ import type {
   ClientSettings,
   DelegationToken,
   GroupOffset,
-  ScramLogin,
+  NewScramCredential,
   ScramUser,
 } from '../../ports/kafka-backup.ts'
 import { hours, type Millis } from '../../units.ts'
@@ -81,7 +81,10 @@ export const addSimQuotas = (quotas: Map<string, ClientQuota>, added: readonly C
 }
 
 /** Adds a mechanism to a user, or changes its password. */
-export const addSimScramUser = (security: SimSecurity, { user, mechanism, iterations, password }: ScramLogin): void => {
+export const addSimScramUser = (
+  security: SimSecurity,
+  { user, mechanism, iterations, password }: NewScramCredential,
+): void => {
   const others =
     security.users.find((each) => each.user === user)?.mechanisms.filter((each) => each.mechanism !== mechanism) ?? []
   security.users = [

@@ -31,7 +31,9 @@ export interface IncrementalFacts {
   /** The compaction settings of topics with records after the parent, by topic. */
   readonly compactionConfigs: ReadonlyMap<string, Known<CompactionConfig>>
   readonly now: Instant
-  /** A process makes one backup after the other. It relies on the log cleaner's pauses, or it would copy all the time. */
+  /**
+   * A process makes one backup after the other. It relies on the log cleaner's pauses, or it would copy all the time.
+   */
   readonly continuous?: boolean
   /** The topics that a restore is loading. */
   readonly loading?: ReadonlySet<string>
@@ -188,7 +190,9 @@ export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts)
   return { full, restarts: [...restarts.values()], parentLacks }
 }
 
-/** The plan of a partition that did not answer. The next backup can read on from it, unless the parent has a gap there. */
+/**
+ * The plan of a partition that did not answer. The next backup can read on from it, unless the parent has a gap there.
+ */
 const postponeRead = (parent: ArchiveManifest, before: PartitionBackup, plan: PartitionReadPlan, start: bigint) => {
   const hasGap = before.gaps.some((gap) => isGapBackupFault(gap) && isRecoverableGap(gap, -1n))
   const problem = hasGap ? plan.problem : `${plan.problem}${GAP_REASON_POSTPONED}${getLastReadDate(parent, before)}`

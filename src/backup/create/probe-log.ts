@@ -70,7 +70,9 @@ export const isInActiveSegment = async (probe: LogProbe, offset: bigint): Promis
   }
 }
 
-/** Whether each offset from `from` up to `end` has a record or a transaction marker: the log cleaner has removed none. */
+/**
+ * Whether each offset from `from` up to `end` has a record or a transaction marker: the log cleaner has removed none.
+ */
 export const hasEveryOffset = async (probe: LogProbe, from: bigint, end: bigint): Promise<boolean> => {
   for (let position = from; position < end; ) {
     const { batches } = await fetchRanges(probe, position, { maxBytes: 4 * MIB, uncommitted: true })

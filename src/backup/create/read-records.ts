@@ -3,7 +3,7 @@
 import { limitHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
-import { MAX_FETCHED_BYTES } from '../../ports/kafka-backup.ts'
+import { MAX_BUFFERED_FETCH_BYTES } from '../../ports/kafka-backup.ts'
 import { MIB, seconds } from '../../units.ts'
 import { createCompressionPolicy } from '../format/compression.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
@@ -99,7 +99,7 @@ export const readRecordsIntoArchive = async (
     onCutLost: job.onCutLost,
     progress,
     throttle: createRateLimiter(bytesPerSecond, { fetchBytes: MAX_FETCH_BYTES, parallel }, clock),
-    memory: new FetchMemoryLimiter(MAX_FETCHED_BYTES),
+    memory: new FetchMemoryLimiter(MAX_BUFFERED_FETCH_BYTES),
     sizeEstimator: await createFetchSizeEstimator(ports, job.plans, signal),
     retryBudget: { left: LEADER_WAIT_BUDGET_MS },
     sink: {

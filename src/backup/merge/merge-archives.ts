@@ -293,9 +293,9 @@ const recordDamage = async ({ store, clock, signal }: MergeContext, { members }:
 }
 
 /**
- * Runs one plan of `planMerges`. Returns the new archive; null if the plan is out of date. Throws `store-locked` (exit 8)
- * while another merge runs, `archive-corrupt`, `wrong-key`, the store's errors and the signal's reason. After an error
- * or a kill, the members are as they were.
+ * Runs one plan of `planMerges`. Returns the new archive; null if the plan is out of date. Throws `store-locked` (exit
+ * 8) while another merge runs, `archive-corrupt`, `wrong-key`, the store's errors and the signal's reason. After an
+ * error or a kill, the members are as they were.
  */
 export const mergeArchives = (
   plan: MergePlan,

@@ -1,4 +1,5 @@
-// Writes the partitions of a merged archive: the segments that a restore would read from its members, small ones joined.
+// Writes the partitions of a merged archive: the segments that a restore would read from its members, small ones
+// joined.
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { formatPartition } from '../../model/partitions.ts'

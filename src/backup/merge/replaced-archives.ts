@@ -1,5 +1,6 @@
 // Tells the archives that merges have replaced from those that still count. A merged archive names its members, and
-// gets its manifest file only after kdr has verified it. So the listing alone shows what is replaced, also after a crash.
+// gets its manifest file only after kdr has verified it. So the listing alone shows what is replaced, also after a
+// crash.
 import { groupBy, sumBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'

@@ -253,7 +253,8 @@ export class BackupRounds {
     if (status.state !== 'paused') status.problems.delete('backup')
     status.state = 'paused'
     throw heldBackError(
-      `paused, so that ${pause.backup.name} stays the latest backup: ${pause.loss}. kdr goes on after a restore (${lacking}). ` +
+      `paused, so that ${pause.backup.name} stays the latest backup: ${pause.loss}. ` +
+        `kdr goes on after a restore (${lacking}). ` +
         `To protect the cluster as it is now: ${resumeCommand}`,
     )
   }

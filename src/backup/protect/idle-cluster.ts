@@ -52,7 +52,9 @@ const digestContents = ({ metadata, groups }: Pick<BackupPlan, 'metadata' | 'gro
   return hash.digest('hex')
 }
 
-/** After half the time for which a topic keeps tombstones, an increment is due: later the topic may have to begin again. */
+/**
+ * After half the time for which a topic keeps tombstones, an increment is due: later the topic may have to begin again.
+ */
 const computeMaxAge = ({ metadata }: BackupPlan): Millis =>
   metadata.topics.reduce((limit, { configs }) => {
     const retention = Number(configs?.['delete.retention.ms'] ?? Number.POSITIVE_INFINITY)
@@ -75,7 +77,10 @@ function* listPartitions(topics: readonly TopicMetadata[]) {
       yield { topic, topicId, partition, leader, leaderEpoch }
 }
 
-/** `complete`: that backup has seen everything, or not. If that is different now, it counts as a change. Throws Kafka's errors. */
+/**
+ * `complete`: that backup has seen everything, or not. If that is different now, it counts as a change. Throws Kafka's
+ * errors.
+ */
 export const isClusterUnchanged = async (
   { options, ports }: Pick<BackupContext, 'options' | 'ports'>,
   before: ClusterFingerprint,

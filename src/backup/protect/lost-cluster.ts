@@ -43,7 +43,10 @@ export const describeClusterLoss = (before: ClusterExtent, now: ClusterExtent, w
     return topic === undefined || topic.id !== id || (topic.end !== null && topic.end < (end ?? 0) / 2)
   })
   if (lost.length <= filled.length / 2 || (lost.length === 1 && watched && now.topics.size > 0)) return null
-  return `the cluster has lost ${lost.length} of ${plural(filled.length, 'topic')} with records, such as ${lost[0]?.[0]}`
+  return (
+    `the cluster has lost ${lost.length} of ${plural(filled.length, 'topic')} with records, ` +
+    `such as ${lost[0]?.[0]}`
+  )
 }
 
 /**

@@ -28,7 +28,10 @@ interface ProtectorContext {
   readonly rounds: BackupRounds
 }
 
-/** A signal that lives for months would keep everything that was ever derived from it. So each piece of work gets its own. */
+/**
+ * A signal that lives for months would keep everything that was ever derived from it. So each piece of work gets its
+ * own.
+ */
 const withOwnSignal = async <T>(parent: AbortSignal, work: (own: AbortController) => Promise<T>): Promise<T> => {
   parent.throwIfAborted()
   const own = new AbortController()

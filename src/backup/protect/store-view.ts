@@ -1,5 +1,5 @@
-// What kdr protect knows of its store: which backups a restore brings back whole. It lists the store before each backup,
-// and opens the manifest of an archive only once.
+// What kdr protect knows of its store: which backups a restore brings back whole. It lists the store before each
+// backup, and opens the manifest of an archive only once.
 import { createSerialQueue } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'

@@ -1,5 +1,5 @@
-// Keeps the store of kdr protect small: merges archives, and with the grant deletes replaced archives, old chains and old
-// surveys. Archives are deleted under the lock of the store, by a plan that is made again under that lock.
+// Keeps the store of kdr protect small: merges archives, and with the grant deletes replaced archives, old chains and
+// old surveys. Archives are deleted under the lock of the store, by a plan that is made again under that lock.
 import { sumBy } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { days, formatBytes, hours, type Instant, type Millis, minutes, plural } from '../../units.ts'
@@ -148,7 +148,9 @@ export class StoreUpkeep {
           for (const { name } of locked) this.#kept.set(name, clock.now())
           refusal = locked[0]?.why ?? null
           this.#status.counts.deletedObjects += sumBy(removed, ({ objects }) => objects.length)
-          const text = `deleted ${plural(removed.length, `${kind} archive`)}, ${formatBytes(sumBy(removed, ({ bytes }) => bytes))}`
+          const text =
+            `deleted ${plural(removed.length, `${kind} archive`)}, ` +
+            `${formatBytes(sumBy(removed, ({ bytes }) => bytes))}`
           this.#status.log(kind === 'old' ? 'info' : 'detail', text)
           const gone = new Set(removed)
           return removals.flatMap((one) => (gone.has(one) ? [] : one.objects))

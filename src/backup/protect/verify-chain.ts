@@ -1,5 +1,6 @@
 // Keeps the newest chain verified: kdr protect reads each new archive once, and every archive again after a while. The
-// result in the store has the time of the oldest reading, so it claims no more than kdr has seen, and outlasts a restart.
+// result in the store has the time of the oldest reading, so it claims no more than kdr has seen, and outlasts a
+// restart.
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'

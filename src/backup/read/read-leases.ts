@@ -30,7 +30,9 @@ const parseLeaseEnd = (file: string): Instant => Number(/^reading\/until-(\d+)-[
 export interface ReadLease {
   /** The store. Reading from it renews the lease. */
   readonly store: BackupStoreReader
-  /** Adds archives to the lease. Does nothing in a store that kdr may not write to, or that kdr protect does not use. */
+  /**
+   * Adds archives to the lease. Does nothing in a store that kdr may not write to, or that kdr protect does not use.
+   */
   hold(archives: readonly string[], signal: AbortSignal): Promise<void>
   release(signal: AbortSignal): Promise<void>
 }

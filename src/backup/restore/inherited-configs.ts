@@ -1,5 +1,5 @@
-// Settings that a topic inherited from its brokers. Where the brokers of the target have another value, kdr sets the old
-// one on the topic: otherwise a compacted topic would begin to expire, or large records would be refused. Pure.
+// Settings that a topic inherited from its brokers. Where the brokers of the target have another value, kdr sets the
+// old one on the topic: otherwise a compacted topic would begin to expire, or large records would be refused. Pure.
 import { groupBy } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { plural } from '../../units.ts'

@@ -6,7 +6,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
 import { openServiceProbe } from '../../adapters/http/client.ts'
-import { resolveSaslLogin } from '../../adapters/kafka/connection/sasl.ts'
+import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
 import { openKafka } from '../../adapters/kafka/open-kafka.ts'
 import { openSchemaRegistry } from '../../adapters/schema-registry/open-registry.ts'
 import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
@@ -231,7 +231,7 @@ export const composeWorld = async (
     bootstrap: endpoints,
     clientId: 'kdr',
     tls,
-    sasl: resolveSaslLogin(settings.sasl, { env, endpoints, onSecrets: terminal.registerSecrets }),
+    sasl: resolveSaslCredentials(settings.sasl, { env, endpoints, onSecrets: terminal.registerSecrets }),
     dial,
   }
   const kafka = openKafka({ ...kafkaSettings, requestTimeout: timeout })

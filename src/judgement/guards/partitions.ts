@@ -24,8 +24,8 @@ import {
   buildRefusal,
   buildUnknownRefusal,
   forceAsLoss,
-  joinNames,
   joinTruncated,
+  joinTruncatedNames,
   listNames,
 } from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
@@ -221,9 +221,9 @@ const checkUncleanInConfig = (now: Survey, broker: number): GuardRefusal | null 
   const enabled = filterNodesByRole(now.members, 'broker').filter(isEnabled)
   if (enabled.length === 0) return null
   const because =
-    `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinNames(enabled)}, ` +
+    `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinTruncatedNames(enabled)}, ` +
     `and without a quorum it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
-  const instead = `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinNames(enabled)}`
+  const instead = `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinTruncatedNames(enabled)}`
   return buildRefusal('UNCLEAN', because, [`broker ${broker}`], instead, { force: forceAsLoss([]) })
 }
 

@@ -7,7 +7,7 @@ import { type ClusterNode, filterNodesByRole, listNodesStartedWith, parsePodOrdi
 import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinNames, listNames } from '../findings.ts'
+import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncatedNames, listNames } from '../findings.ts'
 import {
   findClusterMismatch,
   findMetadataLossProof,
@@ -232,12 +232,13 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   const empties = [...doubtful, ...up.filter(({ disk }) => disk !== 'intact')]
   if (empties.length >= majority) {
     const because =
-      `${joinNames(empties)} would run without data and are a majority of ${nodes.length} nodes: ` +
+      `${joinTruncatedNames(empties)} would run without data and are a majority of ${nodes.length} nodes: ` +
       'they could elect each other, and the others would then delete their data'
     const instead =
       doubtful.length > 1
         ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
-        : `attach and mount the disks of ${joinNames(empties)}; if they are lost, kdr diagnose shows what to do`
+        : `attach and mount the disks of ${joinTruncatedNames(empties)}; ` +
+          'if they are lost, kdr diagnose shows what to do'
     // The next survey may show that a running node has data.
     const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
     return buildRefusal('G2', because, listNames(nodes), instead, {
@@ -247,7 +248,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   if (!doubtful.some(({ disk }) => disk === 'blank')) return null
   if (kind === 'kraft') {
     const risk = 'no majority has the committed log yet (apache/kafka#12597)'
-    const because = `${joinNames(doubtful)} has an empty disk, and ${risk}`
+    const because = `${joinTruncatedNames(doubtful)} has an empty disk, and ${risk}`
     return buildRefusal(
       'G2',
       because,
@@ -261,15 +262,15 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   if (left.length > 0)
     return buildRefusal(
       'G2',
-      `${joinNames(left)} has data but does not run: nodes with data start first`,
+      `${joinTruncatedNames(left)} has data but does not run: nodes with data start first`,
       listNames(left),
-      `start ${joinNames(left)} first`,
+      `start ${joinTruncatedNames(left)} first`,
     )
   const survivors = [...full, ...up.filter(({ disk }) => disk === 'intact')]
   if (survivors.length > 0) return null
   return buildRefusal(
     'G2',
-    `${joinNames(doubtful)} has no running node with data to follow`,
+    `${joinTruncatedNames(doubtful)} has no running node with data to follow`,
     listNames(nodes),
     'start a node that has its data first',
   )
@@ -286,9 +287,9 @@ const checkRunningEmptyNodes = (
   const empties = nodes.filter(({ disk, state }) => disk === 'blank' && state !== 'stopped')
   if (held === true || empties.length < majority) return null
   const because =
-    `${joinNames(empties)} run without data and are a majority: ` +
+    `${joinTruncatedNames(empties)} run without data and are a majority: ` +
     `they could elect each other, and ${name} would then delete its data`
-  return buildRefusal('G2', because, [name], `stop ${joinNames(empties)} first`)
+  return buildRefusal('G2', because, [name], `stop ${joinTruncatedNames(empties)} first`)
 }
 
 /**
@@ -304,7 +305,7 @@ const checkUnreadEnsemble = (
   if (serving.length === 0) return null
   return buildUnknownRefusal(
     'G2',
-    `${joinNames(serving)} serves, but kdr cannot tell whether it has the data of this cluster`,
+    `${joinTruncatedNames(serving)} serves, but kdr cannot tell whether it has the data of this cluster`,
     [name],
   )
 }
@@ -343,7 +344,8 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
     ({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name),
   )
   if (syncing.length === 0 && quorum.synced) return null
-  const because = `${joinNames(syncing) || 'a follower'} is not in sync yet: only one empty disk may start at a time`
+  const because =
+    `${joinTruncatedNames(syncing) || 'a follower'} is not in sync yet: ` + 'only one empty disk may start at a time'
   return buildUnknownRefusal(
     'G2',
     because,
@@ -380,12 +382,12 @@ const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode
   out.every(({ serves }) => serves === null)
     ? buildUnknownRefusal(
         'G5',
-        `kdr cannot tell whether ${joinNames(out)} serves: kdr never stops a second node`,
+        `kdr cannot tell whether ${joinTruncatedNames(out)} serves: kdr never stops a second node`,
         listNames(nodes),
       )
     : buildRefusal(
         'G5',
-        `${joinNames(out)} does not serve: kdr never stops a second node`,
+        `${joinTruncatedNames(out)} does not serve: kdr never stops a second node`,
         listNames(nodes),
         'bring it back first: kdr recover zookeeper',
       )

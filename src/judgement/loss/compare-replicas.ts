@@ -107,7 +107,7 @@ const findDivergence = (later: ReplicaCopy, earlier: ReplicaCopy): number => {
 }
 
 /** The offset up to which both may have the same records. */
-export const findCommonEnd = (a: ReplicaCopy, b: ReplicaCopy): number =>
+export const findCommonEndOffset = (a: ReplicaCopy, b: ReplicaCopy): number =>
   Math.min(a.end, b.end, findDivergence(a, b), findDivergence(b, a))
 
 /**
@@ -289,7 +289,7 @@ const compareCopies = (
   const committed = Math.max(0, ...checkpoints)
   const lacksCommitted = (copy: ReplicaCopy, other: ReplicaCopy): boolean =>
     Math.min(other.end, compareLogEnds(other, copy) > 0 ? committed : (other.highWatermark ?? 0)) >
-    findCommonEnd(copy, other)
+    findCommonEndOffset(copy, other)
   // Without the ISR: if no copy has lost anything, the one that Kafka elects cleanly has every acknowledged record.
   const noneHarmed =
     eligible === null &&
@@ -407,4 +407,4 @@ export const describeReplicaDamage = ({ broker, damage }: ReplicaCopy): string =
 
 export const describeIncompleteReplica = (name: string, { copy, ahead }: IncompleteReplica): string =>
   `${name}: ${describeReplicaDamage(copy)}, ` +
-  `and lacks ${plural(Math.max(1, ahead.end - findCommonEnd(copy, ahead)), 'record')} of broker ${ahead.broker}`
+  `and lacks ${plural(Math.max(1, ahead.end - findCommonEndOffset(copy, ahead)), 'record')} of broker ${ahead.broker}`

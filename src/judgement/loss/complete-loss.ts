@@ -7,7 +7,7 @@ import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
-import { joinNames, joinTruncated } from '../findings.ts'
+import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { findClusterMismatch } from '../quorum/identity.ts'
 import { getQuorumStatus } from '../quorum/status.ts'
 
@@ -114,7 +114,7 @@ export const isInfrastructureTopic = (topic: string): boolean => topic.startsWit
 /** Why the existing cluster was rebuilt by an earlier run; null: there is no sign of that. */
 const findRebuildSign = (now: Survey): string | null => {
   const held = valueOr(now.applications, []).filter((each) => each.held !== null)
-  if (held.length > 0) return `kdr still has ${joinNames(held)} stopped`
+  if (held.length > 0) return `kdr still has ${joinTruncatedNames(held)} stopped`
   const topics = now.contents.known ? [...now.contents.value.topics] : []
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))
   if (loading !== undefined) return `topic ${loading[0]} has the settings of a running restore`
@@ -184,7 +184,7 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
   if (serving.size > 0) return checkRunningCluster(now, serving.size, metadata)
   if (begun) return { state: 'built', because: 'an earlier run has started to rebuild the cluster', instead: null }
   const resources = builds ? 'no node and no volume' : 'no node'
-  const because = nodes.length === 0 ? `${resources} is left` : `every disk of ${joinNames(nodes)} is lost`
+  const because = nodes.length === 0 ? `${resources} is left` : `every disk of ${joinTruncatedNames(nodes)} is lost`
   return { state: 'lost', because, instead: null }
 }
 

@@ -13,7 +13,7 @@ import { plural } from '../../units.ts'
 import { joinTruncated, sortIds } from '../findings.ts'
 import {
   compareLogEnds,
-  findCommonEnd,
+  findCommonEndOffset,
   getLastRecordEpoch,
   type ReplicaComparison,
   type ReplicaCopy,
@@ -98,7 +98,7 @@ export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBa
   const marks =
     shortest === undefined
       ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
-      : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEnd(shortest, copy))))
+      : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEndOffset(shortest, copy))))
   const recreated = listRecreatedCopies(compared)
   const isSound = (copy: ReplicaCopy): boolean =>
     copy.damage === null &&

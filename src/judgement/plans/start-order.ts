@@ -12,7 +12,7 @@ import { findBrokerNode, listPartitionRows, listSurveyedBrokerIds, type Survey }
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
 import { isBrokerUp } from '../brokers/status.ts'
-import { joinNames, joinTruncated } from '../findings.ts'
+import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
 import { isDataProvenLost } from './unclean-election.ts'
@@ -138,7 +138,8 @@ const explainStart = (state: StartOrderState, broker: number): string => {
   const lacked = listMissingRecords(state, broker, true).map(({ detail }) => detail)
   if (lacked.length > 0) return `no broker with every record can start before it: ${joinTruncated(lacked, 3)}`
   const rescued = listRescuedBy(state, broker)
-  if (rescued.length > 0) return `it has the records of ${joinNames(rescued)} that another broker would lead without`
+  if (rescued.length > 0)
+    return `it has the records of ${joinTruncatedNames(rescued)} that another broker would lead without`
   const settled = new Set(
     state.uneven
       .filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state, each))
@@ -150,10 +151,11 @@ const explainStart = (state: StartOrderState, broker: number): string => {
   const clean = unlocked.filter((each) => !each.crashed)
   const only = clean.filter(({ lastKnownIsr }) => lastKnownIsr.length === 1)
   const text = compact([
-    only.length > 0 && `it is the only broker in the last known ISR of ${joinNames(only)}`,
-    only.length === 0 && clean.length > 0 && `it can lead ${joinNames(clean)} without an unclean election`,
+    only.length > 0 && `it is the only broker in the last known ISR of ${joinTruncatedNames(only)}`,
+    only.length === 0 && clean.length > 0 && `it can lead ${joinTruncatedNames(clean)} without an unclean election`,
     crashed.length > 0 &&
-      `it was the last leader of ${joinNames(crashed)} before all replicas crashed, and may lack unflushed records`,
+      `it was the last leader of ${joinTruncatedNames(crashed)} before all replicas crashed, ` +
+        'and may lack unflushed records',
   ])
   return `${unlocked.length} partitions wait for this broker: ${text.join('; ')}`
 }

@@ -18,8 +18,8 @@ import {
   type CheckOutcome,
   failCheck,
   type HealthCheck,
-  joinNames,
   joinTruncated,
+  joinTruncatedNames,
   passCheck,
   unknownCheck,
 } from '../findings.ts'
@@ -257,8 +257,8 @@ const describeDisks = (nodes: readonly QuorumNode[]): string => {
   const text = compact([
     (intact.length > 0 || unreadable.length === 0) &&
       `${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`,
-    blank.length > 0 && `the disk of ${joinNames(blank)} is empty`,
-    unreadable.length > 0 && `the disk of ${joinNames(unreadable)} could not be read yet`,
+    blank.length > 0 && `the disk of ${joinTruncatedNames(blank)} is empty`,
+    unreadable.length > 0 && `the disk of ${joinTruncatedNames(unreadable)} could not be read yet`,
   ])
   return text.join(', ')
 }
@@ -300,7 +300,7 @@ const classifyForeignEnsemble = (
   if (revived.length === 0) return { target: { kind: 'zookeeper', case: '4c', because, broken, foreign: own } }
   const statefulSets = unique(compact(revived.map(getWorkloadName)))
   return {
-    blocked: `${because}: ${joinNames(quorum.members)} must not run while kdr replaces the data with a copy`,
+    blocked: `${because}: ${joinTruncatedNames(quorum.members)} must not run while kdr replaces the data with a copy`,
     hint: adviseEmptyingEnsemble(statefulSets),
   }
 }
@@ -313,7 +313,7 @@ const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): Step
   )
   const isSingle = broken.length === 1
   const verb = isSingle ? 'is' : 'are'
-  const blocked = `there is a quorum without ${joinNames(broken)}, which ${verb} both broker and controller`
+  const blocked = `there is a quorum without ${joinTruncatedNames(broken)}, which ${verb} both broker and controller`
   if (!isSingle) return { blocked, hint: 'kdr recover multi-broker' }
   return { blocked, hint: ids[0] === undefined ? 'kdr diagnose' : `kdr recover single-broker --broker ${ids[0]}` }
 }
@@ -342,7 +342,10 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   }
   const unreadable = quorum.members.filter(({ serves, state }) => serves === null && state !== 'running')
   if (unreadable.length > 0)
-    return { unknown: `kdr cannot tell whether ${joinNames(unreadable)} runs`, hint: 'try again in a few seconds' }
+    return {
+      unknown: `kdr cannot tell whether ${joinTruncatedNames(unreadable)} runs`,
+      hint: 'try again in a few seconds',
+    }
   const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
   if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
   if (broken.length === 0)
@@ -351,14 +354,17 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
       hint: 'kdr diagnose',
     }
   if (broken.every(({ serves }) => serves === null))
-    return { unknown: `kdr cannot tell whether ${joinNames(broken)} serves`, hint: 'try again in a few seconds' }
+    return {
+      unknown: `kdr cannot tell whether ${joinTruncatedNames(broken)} serves`,
+      hint: 'try again in a few seconds',
+    }
   const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
   if (own.length === 0) return deferToBrokerRecovery(now, broken)
   return {
     target: {
       kind: quorum.kind,
       case: 'held',
-      because: `there is a quorum, but ${joinNames(own)} does not serve`,
+      because: `there is a quorum, but ${joinTruncatedNames(own)} does not serve`,
       broken: own,
     },
   }

@@ -12,7 +12,7 @@ import {
 } from '../../model/partitions.ts'
 import { listSurveyedBrokerIds } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
-import { joinIds, joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
+import { joinTruncated, joinTruncatedBy, joinTruncatedIds, listNames } from '../findings.ts'
 import { placeReplica } from '../plans/reassignment.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
 import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
@@ -394,7 +394,8 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
     return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
   if (oldest === undefined) return passReadiness(toEvidence(releases.length, 'broker'), 'released within the last year')
   return failReadiness(
-    `broker ${joinIds(old)} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
+    `broker ${joinTruncatedIds(old)} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, ` +
+      `released in ${oldest.since}`,
     'upgrade the brokers one by one: the Apache project repairs a release for about a year; ' +
       'your vendor may do so for longer',
   )

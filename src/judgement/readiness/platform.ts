@@ -13,7 +13,7 @@ import {
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
-import { joinNames, joinTruncated, listNames } from '../findings.ts'
+import { joinTruncated, joinTruncatedNames, listNames } from '../findings.ts'
 import { DATA_NODE_ROLES, listDataNodes } from '../loss/complete-loss.ts'
 import { isWaitingFor, listTopicNames } from '../survey-views.ts'
 import {
@@ -74,11 +74,16 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
     const fix = 'keep backups on another machine; for real protection, run each broker on a machine of its own'
     return first === undefined
       ? null
-      : failReadiness(`${joinNames(first)} run on the same machine: its loss takes every replica`, fix, [], 'medium')
+      : failReadiness(
+          `${joinTruncatedNames(first)} run on the same machine: its loss takes every replica`,
+          fix,
+          [],
+          'medium',
+        )
   }
   if (first !== undefined) {
     const machine = first[0]?.node.known ? first[0].node.value : ''
-    const evidence = `${joinNames(first)} run on the same machine, ${machine}: it takes them down together`
+    const evidence = `${joinTruncatedNames(first)} run on the same machine, ${machine}: it takes them down together`
     return failWithRemedy(facts, 'apart', listNames(first), evidence, 'move one of them to another machine')
   }
   const withoutAffinity = listPrecautions(facts).flatMap(({ apart, member }) =>
@@ -205,8 +210,10 @@ const buildNodeSettingCheck =
     if (first !== undefined) {
       const same = bad.filter(({ evidence }) => evidence === first.evidence)
       const others =
-        bad.length > same.length ? `; ${joinNames(bad.filter((each) => !same.includes(each)))} are no better` : ''
-      const evidence = `${joinNames(same)}: ${first.evidence}${others}`
+        bad.length > same.length
+          ? `; ${joinTruncatedNames(bad.filter((each) => !same.includes(each)))} are no better`
+          : ''
+      const evidence = `${joinTruncatedNames(same)}: ${first.evidence}${others}`
       return failWithRemedy(
         facts,
         subject,

@@ -19,10 +19,10 @@ import { writeLabSampleData } from '../sample-data.ts'
 import {
   claimLabFolder,
   claimLabPorts,
-  findCompleteLab,
   getOwnSetupOwner,
   type LabUpOptions,
   labExistsError,
+  reuseOrRemoveLab,
   setUpOrRollBack,
 } from '../setup-claims.ts'
 import { KAFKA_RELEASES } from '../versions.ts'
@@ -173,7 +173,12 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
   const { name, home, signal, kafka } = options
   const folder = resolveLabFolder(name, home)
   const release = KAFKA_RELEASES[kafka]
-  const existing = await findCompleteLab(folder, options, () => readDockerLab(getLabStateFile(folder)), removeDockerLab)
+  const existing = await reuseOrRemoveLab(
+    folder,
+    options,
+    () => readDockerLab(getLabStateFile(folder)),
+    removeDockerLab,
+  )
   if (existing?.kafka === release.version) return
   if (existing !== null) throw labExistsError(name, `Kafka ${existing.kafka}`, release.version)
   const services = options.with ?? []

@@ -1,6 +1,6 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
 import { type DiagnosisRule, ruleExcluded, ruleMatches, ruleUnknown } from '../../judgement/diagnosis/rules.ts'
-import { joinNames, joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
@@ -36,7 +36,7 @@ const allDisksLostRule: DiagnosisRule = {
       )
     const uninspected = nodes.filter(hasUninspectedDisks)
     const bound =
-      `the volume claims of ${joinNames(uninspected)} are Bound; ` +
+      `the volume claims of ${joinTruncatedNames(uninspected)} are Bound; ` +
       'a recovery looks at their data before it starts a broker'
     if (uninspected.length > 0) return ruleExcluded('complete-loss', bound, survey.members.by)
     const isLost = (node: ClusterNode) => node.volumes.length > 0 && node.volumes.every((volume) => volume.state.known)

@@ -17,8 +17,8 @@ import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createUnknownLossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import {
-  describeStartedApplication,
   discoverApplications,
+  findApplicationSkipReason,
   hasApplicationRole,
   startApplications,
   stopApplications,
@@ -133,7 +133,7 @@ export const buildCompleteLossSteps = ({
         ),
         groups.step,
         commitGroupOffsets(groups),
-        verifyRestoredTopics(from, (now) => describeStartedApplication(now, applications)),
+        verifyRestoredTopics(from, (now) => findApplicationSkipReason(now, applications)),
         reportRestore(from, groups, (saved, now) => [
           ...listUnrestoredUsers(saved, now),
           ...listUnrestoredSettings(saved, now),

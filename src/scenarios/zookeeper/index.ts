@@ -11,7 +11,7 @@ import {
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
-import { joinIds, joinNames, joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../../judgement/findings.ts'
 import { findVanishedTopics } from '../../judgement/quorum/forgotten-topics.ts'
 import {
   findMetadataDoubt,
@@ -235,11 +235,11 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   if (down.length > 0)
     return ruleMatches(
       'at-risk',
-      `there is a controller quorum, but ${joinNames(down)} does not run`,
+      `there is a controller quorum, but ${joinTruncatedNames(down)} does not run`,
       survey.members.by,
     )
   const unreadable = controllers.filter((node) => isRunning(node) === null)
-  if (unreadable.length > 0) return ruleUnknown(`whether ${joinNames(unreadable)} runs`)
+  if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncatedNames(unreadable)} runs`)
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
   const combined = new Set(
     listKnownValues(
@@ -253,12 +253,12 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   if (silent.length > 0)
     return ruleMatches(
       'at-risk',
-      `there is a controller quorum, but voter ${joinIds(silent)} does not fetch from the leader`,
+      `there is a controller quorum, but voter ${joinTruncatedIds(silent)} does not fetch from the leader`,
       view.voters.by,
     )
   const undecided = voters.filter(({ active }) => active === null)
   if (undecided.length > 0)
-    return ruleUnknown(`whether voter ${joinIds(undecided)} takes part: the leader was elected a moment ago`)
+    return ruleUnknown(`whether voter ${joinTruncatedIds(undecided)} takes part: the leader was elected a moment ago`)
   return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)
 }
 

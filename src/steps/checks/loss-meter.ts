@@ -13,7 +13,7 @@ import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
 import type { OutageSnapshot } from '../brokers/evidence.ts'
 import type { LeaderlessVerdicts } from '../partitions/leaderless.ts'
-import { type ReplicaDisks, readLeaderEpochEnds, surveyWithPartitions } from '../partitions/replica-disks.ts'
+import { type ReplicaDisks, readLeaderEpochEndOffsets, surveyWithPartitions } from '../partitions/replica-disks.ts'
 import { CANARY_TOPIC_PREFIX } from './canary.ts'
 
 export interface LossMeter {
@@ -58,7 +58,7 @@ export const createLossMeter = (
           .flatMap(({ ends }) => ends[formatPartition({ topic, partition })]?.marks ?? [])
           .map(({ epoch }) => ({ topic, partition, epoch })),
       )
-      after = await readLeaderEpochEnds(world, queries, MAX_EPOCH_ATTEMPTS)
+      after = await readLeaderEpochEndOffsets(world, queries, MAX_EPOCH_ATTEMPTS)
     },
     judge: (now) => {
       const measured = measureRecordLoss(now, {

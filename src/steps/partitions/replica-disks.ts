@@ -98,7 +98,7 @@ type EpochEndQuery = TopicPartition & { readonly epoch: number }
  * Asks the leaders where these epochs end. A leader that has just been elected may not answer yet, so unanswered
  * queries are retried.
  */
-export const readLeaderEpochEnds = async (
+export const readLeaderEpochEndOffsets = async (
   { kafka, clock }: ReadWorld,
   queries: readonly EpochEndQuery[],
   attempts: number,
@@ -295,7 +295,7 @@ export const createReplicaDisks = (
       const epoch = getLastRecordEpoch(own)
       return leader < 0 || isOutOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
     })
-    const ends = await readLeaderEpochEnds(world, queries, MAX_EPOCH_ATTEMPTS)
+    const ends = await readLeaderEpochEndOffsets(world, queries, MAX_EPOCH_ATTEMPTS)
     const answers = queries.flatMap((query) => {
       const answer = ends.get(toEpochKey(formatPartition(query), query.epoch))
       return answer === undefined ? [] : [[formatPartition(query), answer.end] as const]

@@ -17,12 +17,12 @@ import { isAutoRestarting, observeNode, unknownNodeState } from '../nodes.ts'
 import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
   type ClusterStopPlan,
-  describeRestoredData,
-  FORCED_STOP_OPTIONS,
   findNamedStatefulSet,
+  findStopSkipReason,
   isBrokerOrZooKeeper,
   listStatefulSetNodes,
   quorumLostGuard,
+  SHORT_GRACE_STOP_OPTIONS,
 } from './stop-cluster.ts'
 
 interface ScaleDownTarget {
@@ -58,7 +58,7 @@ const resolveScaleDown = (now: Survey, { sets: found }: ClusterStopPlan): StepRe
   })
   if (sets.length === 0 && running.length === 0)
     return { nothing: `${joinTruncated(found.map(({ name }) => name))} is already scaled to 0` }
-  const back = describeRestoredData(now)
+  const back = findStopSkipReason(now)
   if (back !== null) return { nothing: back }
   const doubt = describeUnreadableDisk(now)
   return doubt === null ? { target: { sets, members, running } } : { unknown: doubt }
@@ -124,7 +124,7 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
       for (const set of sets) await platform.workloads.scale(set, 0, signal)
       // The StatefulSet may have changed the pod first. The next survey shows the result.
       for (const pod of running)
-        await platform.stop(pod, FORCED_STOP_OPTIONS, signal).catch(onCode(undefined, 'member-changed'))
+        await platform.stop(pod, SHORT_GRACE_STOP_OPTIONS, signal).catch(onCode(undefined, 'member-changed'))
     },
     expect: (now, { members }) => {
       const brokers = valueOr(now.brokers, []).flatMap(({ id, member }) =>

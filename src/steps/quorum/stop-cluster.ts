@@ -26,7 +26,7 @@ import type { QuorumStepInputs } from './failed-quorum.ts'
  * (KafkaServer.shutdown, controlledShutdown). So the platform kills it after this time, and it recovers its logs later.
  * The other brokers save their high watermarks meanwhile.
  */
-export const FORCED_STOP_OPTIONS = { grace: seconds(6), skipMinGrace: true } as const
+export const SHORT_GRACE_STOP_OPTIONS = { grace: seconds(6), skipMinGrace: true } as const
 
 export const quorumLostGuard = <T>(): Guard<T> => ({
   name: 'G5',
@@ -46,7 +46,7 @@ export const resolveRunningNode = (now: Survey, name: string): StepResolution<No
 }
 
 /** A resumed run checks this again. By then the operator may have started the stopped nodes on purpose. */
-export const describeRestoredData = (now: Survey): string | null => {
+export const findStopSkipReason = (now: Survey): string | null => {
   const intact = valueOr(getQuorumStatus(now), null)?.members.find(({ disk }) => disk === 'intact')
   return intact === undefined ? null : `${intact.name} has data: the snapshot is in place`
 }
@@ -96,10 +96,10 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
     guards: [noToolManagesNodeGuard(), quorumLostGuard()],
-    stop: FORCED_STOP_OPTIONS,
+    stop: SHORT_GRACE_STOP_OPTIONS,
     resolve: async (world) => {
       const now = await world.survey()
-      const back = describeRestoredData(now)
+      const back = findStopSkipReason(now)
       return back === null ? resolveRunningNode(now, name) : { nothing: back }
     },
     describe: ({ member }) => ({

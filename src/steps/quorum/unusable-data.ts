@@ -45,7 +45,7 @@ import {
   toQuorumNodeTarget,
   waitForQuorumNode,
 } from './repair-node.ts'
-import { FORCED_STOP_OPTIONS, resolveRunningNode } from './stop-cluster.ts'
+import { resolveRunningNode, SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 
 // Nodes of the quorum that exited after their start: their logs say why. A ZooKeeper with a truncated transaction log
 // (after a full disk, for example) exits at every start. If the others have quorum, the leader sends it all data again.
@@ -259,7 +259,7 @@ const stopForeignNode = (name: string): Step =>
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(10), deadline: minutes(5) },
     guards: [noToolManagesNodeGuard(), foreignEnsembleGuard],
-    stop: FORCED_STOP_OPTIONS,
+    stop: SHORT_GRACE_STOP_OPTIONS,
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveRunningNode(now, name)),
     describe: ({ member }) => ({
       sentence: `stop ${member}, which has no data of this cluster`,

@@ -85,7 +85,7 @@ export const hasApplicationRole = (found: Decision<FoundApplications>, role: App
   found.valueOrNull()?.applications.some((each) => each.role === role) === true
 
 /** Why the records can no longer be compared with the backup; null: no application has started again. */
-export const describeStartedApplication = (now: Survey, found: Decision<FoundApplications>): string | null => {
+export const findApplicationSkipReason = (now: Survey, found: Decision<FoundApplications>): string | null => {
   const started = found.value().applications.find(({ name }) => isScaledUp(now, name))
   return started === undefined
     ? null

@@ -9,7 +9,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { toBrokerSettingKey, toScramUserKey } from '../../model/contents.ts'
 import { type Known, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
-import type { ScramLogin } from '../../ports/kafka-backup.ts'
+import type { NewScramCredential } from '../../ports/kafka-backup.ts'
 import { plural } from '../../units.ts'
 import { getAccessPart, type RestoreContext, readChosenMetadata } from '../restore/context.ts'
 import { buildCreateMissingStep, type MissingNamesTarget } from '../restore/permissions.ts'
@@ -24,12 +24,12 @@ interface RestoreUsersTarget extends MissingNamesTarget {
   readonly without: readonly string[]
 }
 
-type MissingScramLogin = Omit<ScramLogin, 'password'> & { readonly name: string }
+type MissingScramCredential = Omit<NewScramCredential, 'password'> & { readonly name: string }
 
 const listMissingLogins = (
   { scramUsers }: Pick<BackupMetadata, 'scramUsers'>,
   existing: ReadonlySet<string>,
-): readonly MissingScramLogin[] =>
+): readonly MissingScramCredential[] =>
   scramUsers
     .flatMap(({ user, mechanisms }) => mechanisms.map((each) => ({ user, ...each, name: toScramUserKey(user, each) })))
     .filter(({ name }) => !existing.has(name))

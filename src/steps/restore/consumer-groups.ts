@@ -270,7 +270,9 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
       const overtaking = listOvertakingGroups(now, groupPlan.value(), missing)
       if (overtaking.length > 0)
         return {
-          blocked: `${joinTruncated(overtaking)} started before kdr had set its offsets, and may have processed records twice`,
+          blocked:
+            `${joinTruncated(overtaking)} started before kdr had set its offsets, ` +
+            'and may have processed records twice',
           hint: 'check its application, stop its consumers, then run the same command again',
         }
       return missing.length === 0 ? { nothing: 'every group already has its offsets' } : { target: { groups: missing } }

@@ -41,7 +41,7 @@ import {
   LOAD_STEP_TIMEOUT_MS,
   type LoadSource,
   loadPlannedPartitions,
-  waitForReplicatedEnds,
+  waitForHighWatermarks,
 } from './loader.ts'
 
 const PARALLEL_FILLER_CHECKS = 8
@@ -74,7 +74,7 @@ const assertOnlyFiller = async (
 
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const plans = restore.plan.value().partitions.filter(({ how, base }) => how === 'preserved' && base > 0n)
-  const { now, leaders } = await waitForReplicatedEnds(world, plans, startsBeforeBaseOffset, signal)
+  const { now, leaders } = await waitForHighWatermarks(world, plans, startsBeforeBaseOffset, signal)
   const pending = plans.filter((plan) => startsBeforeBaseOffset(now, plan))
   await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) =>
     assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal),

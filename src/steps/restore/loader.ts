@@ -126,7 +126,7 @@ const describeUnreplicated = (
  * brokers may be down. A leader may hold records of an earlier process of this run that its followers lack: kdr waits
  * until they have them, because it would load them twice otherwise.
  */
-export const waitForReplicatedEnds = async (
+export const waitForHighWatermarks = async (
   world: LoadWorld,
   all: readonly PartitionRestorePlan[],
   hasWork: (now: Survey, plan: PartitionRestorePlan) => boolean,
@@ -230,7 +230,7 @@ export const loadPlannedPartitions = async (
 ): Promise<void> => {
   if (plans.length === 0) return
   const { toTime, bytesPerSecond } = source.options
-  const { now, leaders } = await waitForReplicatedEnds(world, plans, hasUnloadedRecords, signal)
+  const { now, leaders } = await waitForHighWatermarks(world, plans, hasUnloadedRecords, signal)
   const left = plans.filter((plan) => hasUnloadedRecords(now, plan))
   await verifyLoadedRecords(world, source, left, now, signal)
   const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {

@@ -5,7 +5,7 @@ import {
   computeOverallGrade,
   DEFAULT_HEALTH_THRESHOLDS,
   type GradedCheck,
-  type HealthResult,
+  type HealthGrade,
 } from '../../../src/judgement/findings.ts'
 import { checkClusterHealth } from '../../../src/judgement/health.ts'
 import type { PlainWord } from '../../../src/model/evidence.ts'
@@ -45,7 +45,7 @@ const skewed = (count: number, of: number): Survey => ({
     Array.from({ length: of }, (_, p) => makeRow('orders', p, [1, 2, 3], { leader: p < count ? 2 : 1 })),
   ),
 })
-const resultOf = (survey: Survey, id: string): HealthResult | undefined =>
+const resultOf = (survey: Survey, id: string): HealthGrade | undefined =>
   checkClusterHealth(survey).find((check) => check.id === id)?.result
 
 /** `imok` from every server proves three processes. */
@@ -63,7 +63,7 @@ const leaderless = (mode: 'not-serving' | 'follower'): Survey => {
   })
 }
 
-const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthResult>])[] = [
+const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthGrade>])[] = [
   ['brokers-registered', 'one is dead', withDeadBroker(makeHealthySurvey(), 2), 'FAIL'],
   [
     'brokers-registered',
@@ -164,7 +164,7 @@ const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthResult>
   ['canary', 'a problem', canary({ problem: 'NOT_ENOUGH_REPLICAS' }), 'FAIL'],
   ['canary', 'not sent', { ...makeHealthySurvey(), canary: UNKNOWN_VALUE }, 'UNKNOWN'],
   ...['leaderless', 'under-min-isr', 'under-replicated', 'internal-topics', 'leader-balance'].map(
-    (id): readonly [string, string, Survey, HealthResult] => [
+    (id): readonly [string, string, Survey, HealthGrade] => [
       id,
       'partitions not seen',
       { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE },
@@ -213,7 +213,7 @@ describe('checkHealth', () => {
 })
 
 describe('overall', () => {
-  const check = (result: PlainWord<HealthResult>): GradedCheck => ({
+  const check = (result: PlainWord<HealthGrade>): GradedCheck => ({
     id: result,
     title: '',
     result: toGrade(result),

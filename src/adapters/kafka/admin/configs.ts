@@ -1,5 +1,5 @@
-// Reads and changes the configuration of topics, brokers and groups. A resource that cannot be read is unknown, by its name.
-// kdr sends each change once, and retries only a request that had no effect.
+// Reads and changes the configuration of topics, brokers and groups. A resource that cannot be read is unknown, by its
+// name. kdr sends each change once, and retries only a request that had no effect.
 import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'

@@ -8,7 +8,7 @@ import type {
   AclOperations,
   AuthorizedOperations,
   DelegationToken,
-  ScramLogin,
+  NewScramCredential,
   ScramUser,
 } from '../../../ports/kafka-backup.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
@@ -267,7 +267,7 @@ export const alterClientQuotas = async (
  */
 export const upsertScramUser = async (
   cluster: ClusterClient,
-  { user, mechanism, iterations, password }: ScramLogin,
+  { user, mechanism, iterations, password }: NewScramCredential,
   signal: AbortSignal,
 ): Promise<void> => {
   const hash = SCRAM_HASHES[mechanism]

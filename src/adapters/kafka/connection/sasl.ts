@@ -206,7 +206,7 @@ const cacheToken = (
   }
 }
 
-export const resolveSaslLogin = (
+export const resolveSaslCredentials = (
   login: KafkaLogin | null,
   { env, endpoints, onSecrets }: SaslEnvironment,
 ): SaslCredentials | null => {

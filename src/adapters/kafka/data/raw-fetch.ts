@@ -6,7 +6,7 @@ import { SlabPool } from '../../../model/memory.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
-  MAX_FETCHED_BYTES,
+  MAX_BUFFERED_FETCH_BYTES,
   type RawFetchOptions,
   type RawFetchResult,
   UNREADABLE_OFFSET_CODE,
@@ -29,7 +29,7 @@ const CONNECTIONS_PER_BROKER = 2
  * less, memory is dropped whenever the disk has caught up, and stays allocated until the threads that hashed it collect
  * their garbage.
  */
-const SLAB_POOL_BYTES = MAX_FETCHED_BYTES * 1.25
+const SLAB_POOL_BYTES = MAX_BUFFERED_FETCH_BYTES * 1.25
 /** Short, because the caller knows whether there are more records: the broker need not wait for new ones. */
 const MAX_WAIT_MS: Millis = 50
 /** A broker that sends nothing at all for this long hangs. */

@@ -11,7 +11,7 @@ import { parseDfLine } from '../../log-dir/shell.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { getMainContainer, readPod } from '../read/pods.ts'
-import type { ExpectedKubeNode } from '../read/roster.ts'
+import type { ExpectedPod } from '../read/roster.ts'
 import { readClaimSize } from './claims.ts'
 import { listDataMounts, type PodDisk } from './volumes.ts'
 
@@ -142,7 +142,7 @@ const dataUnreachableError = (text: string): KdrError => new KdrError(text, { co
 /** Throws `data-unreachable`, also where kdr may not run a command in the pod. */
 export const readReplicasInPod = async (
   client: KubeClient,
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   signal: AbortSignal,
 ): Promise<readonly ReplicaOnDisk[]> => {
   const { name, pod, container } = entry

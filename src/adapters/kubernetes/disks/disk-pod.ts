@@ -18,7 +18,7 @@ import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress } from '../pod-writes.ts'
 import { getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
-import { buildClaimName, type ExpectedKubeNode, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
+import { buildClaimName, type ExpectedPod, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
 import { listResources, requestPodDeletion } from '../resources.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput } from './contents.ts'
@@ -52,7 +52,7 @@ interface ClaimMount extends PodDataMount {
 }
 
 /** Throws `disk-unreachable` where the folder's name depends on variables that only the node's own pod has. */
-const listClaimMounts = (entry: ExpectedKubeNode): readonly ClaimMount[] =>
+const listClaimMounts = (entry: ExpectedPod): readonly ClaimMount[] =>
   listDataMounts(entry).flatMap(({ claim, ...mount }): ClaimMount[] => {
     if (claim === null) return []
     const { subPath = '', subPathExpr } =
@@ -91,7 +91,7 @@ const INHERITED_FIELDS = [
 /**
  * Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod.
  */
-const buildDiskPod = ({ name, pod, container, statefulSet }: ExpectedKubeNode, request: DiskPodRequest): V1Pod => {
+const buildDiskPod = ({ name, pod, container, statefulSet }: ExpectedPod, request: DiskPodRequest): V1Pod => {
   const template: Partial<V1PodSpec> = statefulSet?.spec?.template?.spec ?? {}
   const spec: V1PodSpec = {
     ...pick(template, INHERITED_FIELDS),
@@ -195,7 +195,7 @@ const waitForRunning = async (client: KubeClient, name: string, signal: AbortSig
  * API refuses.
  */
 type DiskPodRunner = <T>(
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   request: DiskPodRequest,
   work: (run: DiskShell) => Promise<T>,
   signal: AbortSignal,
@@ -238,7 +238,7 @@ export interface UnmountedDiskContents {
  */
 export const readUnmountedDisks = async (
   withDiskPod: DiskPodRunner,
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   replicas: boolean,
   signal: AbortSignal,
 ): Promise<UnmountedDiskContents> => {
@@ -272,7 +272,7 @@ export const readUnmountedDisks = async (
 /** Throws `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws. */
 export const clearLeftoversOnClaims = (
   withDiskPod: DiskPodRunner,
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   signal: AbortSignal,
 ): Promise<DiskCleanupResult> => {
   const claims = listClaimMounts(entry)
@@ -307,7 +307,7 @@ const isUnderMount = (path: string, { path: mount }: ClaimMount): boolean =>
 
 /** Folders for snapshots and transaction logs, often the same. Throws `data-unreachable`. */
 const findZooKeeperDirs = (
-  { name, container }: ExpectedKubeNode,
+  { name, container }: ExpectedPod,
   claims: readonly ClaimMount[],
 ): { readonly log: string; readonly data: string } => {
   const isOnClaim = (path: string) => claims.some((mount) => isUnderMount(path, mount))
@@ -327,7 +327,7 @@ const findZooKeeperDirs = (
 /** Creates missing volume claims as the StatefulSet would; existing ones stay as they are. */
 const createMissingClaims = async (
   client: KubeClient,
-  { name, statefulSet }: ExpectedKubeNode,
+  { name, statefulSet }: ExpectedPod,
   claims: readonly ClaimMount[],
   signal: AbortSignal,
 ) => {
@@ -364,7 +364,7 @@ interface ClaimCopyResult {
 export const placeCopyOnClaims = async (
   client: KubeClient,
   withDiskPod: DiskPodRunner,
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   files: readonly ZooKeeperFile[],
   signal: AbortSignal,
 ): Promise<ClaimCopyResult> => {

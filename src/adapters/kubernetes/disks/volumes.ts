@@ -13,7 +13,7 @@ import {
 } from '../../../model/disks.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { type NodeVolume, parsePodOrdinal, type VolumeBacking } from '../../../model/node.ts'
-import { buildClaimName, type ExpectedKubeNode, getContainerEnv } from '../read/roster.ts'
+import { buildClaimName, type ExpectedPod, getContainerEnv } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName } from '../resources.ts'
 
@@ -51,7 +51,7 @@ const mayHoldData = (volume: V1Volume, pod: string): boolean =>
   getVolumeClaimName(volume, pod) !== null || volume.emptyDir !== undefined || volume.hostPath !== undefined
 
 /** Where the main container mounts which claim; for a missing pod, as its StatefulSet would create it. */
-export const listDataMounts = ({ name, pod, container, statefulSet }: ExpectedKubeNode): readonly PodDataMount[] => {
+export const listDataMounts = ({ name, pod, container, statefulSet }: ExpectedPod): readonly PodDataMount[] => {
   const volumes = pod?.spec?.volumes ?? statefulSet?.spec?.template?.spec?.volumes ?? []
   const templates = (statefulSet?.spec?.volumeClaimTemplates ?? []).map(({ metadata }) => metadata?.name ?? '')
   return (container?.volumeMounts ?? []).flatMap(
@@ -172,7 +172,7 @@ const STATIC_PROVISIONER_PATTERN = /^local-volume-provisioner/
  */
 const isDedicatedDisk = (
   name: string | null,
-  roles: ExpectedKubeNode['roles'],
+  roles: ExpectedPod['roles'],
   { claims, volumes }: KubeSnapshot,
 ): boolean => {
   if (name === null || roles.includes('controller')) return name !== null
@@ -206,7 +206,7 @@ const findMetadataLogDir = (dirs: readonly DataDirListing[]): string | null =>
     ?.path ?? null
 
 const getKafkaDiskStates = (
-  { roles, container }: ExpectedKubeNode,
+  { roles, container }: ExpectedPod,
   mounts: readonly PodDataMount[],
   disks: Known<readonly PodDisk[]>,
   snapshot: KubeSnapshot,
@@ -306,7 +306,7 @@ const listDiskPaths = (disks: Known<readonly PodDisk[]>, predicate: (disk: PodDi
  * meta.properties.
  */
 export const buildPodVolumes = (
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   disks: Known<readonly PodDisk[]>,
   snapshot: KubeSnapshot,
   namespace: string,

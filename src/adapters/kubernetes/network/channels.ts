@@ -11,18 +11,18 @@ import { KIB, MIB, type Millis } from '../../../units.ts'
 import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
 
 /** How a connection ended. `clean`: the other side closed it after it had sent everything. */
-export interface ChannelCloseReason {
+export interface ConnectionCloseReason {
   readonly clean: boolean
   readonly why: string
 }
 
-export interface ChannelListener {
+export interface MultiplexedConnectionListener {
   data(channel: number, chunk: Buffer): void
   /** Called once, as the last call. */
-  ended(ending: ChannelCloseReason): void
+  ended(ending: ConnectionCloseReason): void
 }
 
-export interface PodChannels {
+export interface MultiplexedConnection {
   /** `sent` is called when the operating system has accepted the data: that slows down a fast writer. */
   send(channel: number, chunk: Buffer, sent: (error?: Error | null) => void): void
   pause(): void
@@ -75,7 +75,7 @@ const buildSocketOptions = async ({ config, userAgent }: KubeClient): Promise<We
   return { ...(options as object), ...limits, headers }
 }
 
-const toChannels = (socket: WebSocket): PodChannels => ({
+const toChannels = (socket: WebSocket): MultiplexedConnection => ({
   send: (channel, chunk, sent) => {
     const frame = Buffer.allocUnsafe(chunk.length + 1)
     frame[0] = channel
@@ -91,7 +91,7 @@ const toChannels = (socket: WebSocket): PodChannels => ({
 /**
  * Reports frames and one end. Code 1000 is an orderly close (RFC 6455 §7.4.1); without it, the connection was dropped.
  */
-const attachListener = (socket: WebSocket, listener: ChannelListener): void => {
+const attachListener = (socket: WebSocket, listener: MultiplexedConnectionListener): void => {
   let lastError = ''
   socket.on('message', (data: Buffer, binary: boolean) => {
     if (binary && data.length > 0) listener.data(data.readUInt8(0), data.subarray(1))
@@ -116,9 +116,9 @@ const openWebSocket = async (
   client: KubeClient,
   path: string,
   protocols: readonly string[],
-  listener: ChannelListener,
+  listener: MultiplexedConnectionListener,
   signal: AbortSignal,
-): Promise<PodChannels> => {
+): Promise<MultiplexedConnection> => {
   const options = await buildSocketOptions(client)
   signal.throwIfAborted()
   return new Promise((resolve, reject) => {
@@ -159,14 +159,14 @@ const openWebSocket = async (
  * kafka-2`. Rejects with the signal's reason, `forbidden`, `not-found`, `kubernetes-error`,
  * `kubernetes-unreachable` or `login-failed`. After the opening, the signal has no effect.
  */
-export const openPodChannels = async (
+export const openPodWebSocket = async (
   client: KubeClient,
   what: string,
   path: string,
   protocols: readonly string[],
-  listener: ChannelListener,
+  listener: MultiplexedConnectionListener,
   signal: AbortSignal,
-): Promise<PodChannels> => {
+): Promise<MultiplexedConnection> => {
   signal.throwIfAborted()
   try {
     // A request that was refused before the upgrade did nothing, so it may be sent again.
@@ -182,7 +182,7 @@ export const openPodChannels = async (
 // of a tunnel, because kdr knows only after a lookup whether the cluster has such a name.
 
 /** A host outside the cluster. */
-export interface OutOfClusterAddress {
+export interface ExternalHostAddress {
   readonly host: string
   readonly port: number
 }
@@ -191,12 +191,12 @@ export interface OutOfClusterAddress {
  * Rejects with the socket's own error (ECONNREFUSED, ENOTFOUND, …), or the signal's reason. The signal ends the
  * opening.
  */
-export const openDirectChannel = async (
-  { host, port }: OutOfClusterAddress,
+export const openDirectConnection = async (
+  { host, port }: ExternalHostAddress,
   channel: number,
-  listener: ChannelListener,
+  listener: MultiplexedConnectionListener,
   signal: AbortSignal,
-): Promise<PodChannels> => {
+): Promise<MultiplexedConnection> => {
   signal.throwIfAborted()
   const socket = connect({ host, port })
   try {

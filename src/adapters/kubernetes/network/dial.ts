@@ -89,7 +89,7 @@ const DEFAULT_CLUSTER_DOMAIN = '.cluster.local'
  * Where the cluster has another domain (kubelet, --cluster-domain), the pod's own resolv.conf completes the shorter
  * name.
  */
-export const withRetryWithoutClusterDomain =
+export const withShortNameLookupFallback =
   (resolve: LookupFunction): LookupFunction =>
   (host, options, done) =>
     resolve(host, options, (error, ...found) => {
@@ -101,7 +101,7 @@ const dialInCluster = (host: string, port: number, intake?: ReceiveBuffer): Dupl
   const socket = connect({
     host,
     port,
-    lookup: withRetryWithoutClusterDomain(lookup as LookupFunction),
+    lookup: withShortNameLookupFallback(lookup as LookupFunction),
     ...buildOnReadOptions(intake),
   })
   socket.setNoDelay(true)

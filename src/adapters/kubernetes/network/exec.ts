@@ -7,7 +7,12 @@ import type { ExecResult } from '../../../ports/platform.ts'
 import { KIB, MIB } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { kubeOutcomeUnknownError } from '../retry.ts'
-import { type ChannelCloseReason, type ChannelListener, openPodChannels, type PodChannels } from './channels.ts'
+import {
+  type ConnectionCloseReason,
+  type MultiplexedConnection,
+  type MultiplexedConnectionListener,
+  openPodWebSocket,
+} from './channels.ts'
 
 const STDIN_CHANNEL = 0
 const STDOUT_CHANNEL = 1
@@ -73,8 +78,8 @@ const collectOutput = (pod: string) => {
   const parts: Record<number, Buffer[]> = { [STDOUT_CHANNEL]: [], [STDERR_CHANNEL]: [], [STATUS_CHANNEL]: [] }
   let length = 0
   const bytes = (channel: number) => Buffer.concat(parts[channel] ?? [])
-  let listener!: ChannelListener
-  const end = new Promise<ChannelCloseReason>((ended, fail) => {
+  let listener!: MultiplexedConnectionListener
+  const end = new Promise<ConnectionCloseReason>((ended, fail) => {
     const data = (channel: number, chunk: Buffer): void => {
       parts[channel]?.push(chunk)
       length += chunk.length
@@ -98,7 +103,7 @@ const collectOutput = (pod: string) => {
 const STDIN_FRAME_BYTES = 256 * KIB
 
 /** Sends one frame after the other, each when the operating system has accepted the one before. */
-const sendInput = (channels: PodChannels, input: Buffer, at = 0): void => {
+const sendInput = (channels: MultiplexedConnection, input: Buffer, at = 0): void => {
   if (at >= input.length) return
   channels.send(STDIN_CHANNEL, input.subarray(at, at + STDIN_FRAME_BYTES), (error) => {
     if (error == null) sendInput(channels, input, at + STDIN_FRAME_BYTES)
@@ -109,7 +114,7 @@ const sendInput = (channels: PodChannels, input: Buffer, at = 0): void => {
  * Runs the command with Kafka's environment made harmless. Sends `input` but does not close it, because closing it
  * would end the connection before the status arrives: so the command must know how much to read. The signal is the
  * deadline; after it, the command may still run. Throws the signal's reason, `outcome-unknown`, `exec-failed`, and what
- * `openPodChannels` throws.
+ * `openPodWebSocket` throws.
  */
 export const execInPodRaw = async (
   client: KubeClient,
@@ -121,7 +126,7 @@ export const execInPodRaw = async (
 ): Promise<PodExecRawResult> => {
   const path = buildExecPath(client.namespace, pod, container, argv, input !== undefined)
   const { listener, result } = collectOutput(pod)
-  const channels = await openPodChannels(
+  const channels = await openPodWebSocket(
     client,
     `run a command in pod ${pod}`,
     path,

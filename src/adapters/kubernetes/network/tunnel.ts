@@ -5,12 +5,12 @@ import { errorMessage } from '../../../errors.ts'
 import { KIB, type Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import {
-  type ChannelCloseReason,
-  type ChannelListener,
-  type OutOfClusterAddress,
-  openDirectChannel,
-  openPodChannels,
-  type PodChannels,
+  type ConnectionCloseReason,
+  type ExternalHostAddress,
+  type MultiplexedConnection,
+  type MultiplexedConnectionListener,
+  openDirectConnection,
+  openPodWebSocket,
 } from './channels.ts'
 
 /** A port of one particular pod: the UID tells it from a later pod of the same name. */
@@ -54,7 +54,7 @@ export class PodTunnel extends Duplex {
   connecting = true
   /** Aborted when the tunnel is destroyed before it is open. */
   readonly #opening = new AbortController()
-  #channels: PodChannels | null = null
+  #channels: MultiplexedConnection | null = null
   #closed = false
   #pendingWrite: (() => void) | null = null
   #errorText = ''
@@ -75,7 +75,7 @@ export class PodTunnel extends Duplex {
     const listener = this.#createListener((text) => toPortForwardError(podPort, text))
     try {
       this.#opened(
-        await openPodChannels(
+        await openPodWebSocket(
           client,
           `reach pod ${podPort.pod}, port ${podPort.port}`,
           path,
@@ -90,23 +90,23 @@ export class PodTunnel extends Duplex {
   }
 
   /** Connects directly to a host outside the cluster; fails as net.Socket does. */
-  async connectDirect(target: OutOfClusterAddress): Promise<void> {
+  async connectDirect(target: ExternalHostAddress): Promise<void> {
     this.#skip = [0, 0]
     const listener = this.#createListener((text) =>
       tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'),
     )
     try {
-      this.#opened(await openDirectChannel(target, DATA_CHANNEL, listener, this.#opening.signal))
+      this.#opened(await openDirectConnection(target, DATA_CHANNEL, listener, this.#opening.signal))
     } catch (error) {
       this.destroy(error instanceof Error ? error : tunnelError(errorMessage(error), 'ETUNNEL'))
     }
   }
 
-  #createListener(toError: (text: string) => Error): ChannelListener {
+  #createListener(toError: (text: string) => Error): MultiplexedConnectionListener {
     return { data: (channel, chunk) => this.#receive(channel, chunk), ended: (ending) => this.#ended(ending, toError) }
   }
 
-  #opened(channels: PodChannels): void {
+  #opened(channels: MultiplexedConnection): void {
     if (this.destroyed) {
       channels.drop()
       return
@@ -130,7 +130,7 @@ export class PodTunnel extends Duplex {
   }
 
   /** An orderly close is the pod's own end. Without one, the state of the other side is unknown. */
-  #ended({ clean, why }: ChannelCloseReason, toError: (text: string) => Error): void {
+  #ended({ clean, why }: ConnectionCloseReason, toError: (text: string) => Error): void {
     this.#closed = true
     if (this.destroyed) return
     if (this.#errorText !== '') this.destroy(toError(this.#errorText))

@@ -14,7 +14,7 @@ import { listDataMounts, type PodDisk } from '../disks/volumes.ts'
 import { execInPod } from '../network/exec.ts'
 import { findByName } from '../resources.ts'
 import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
-import { type ExpectedKubeNode, getContainerEnv } from './roster.ts'
+import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 // A node's id by observation: from its disk, else its own log, else its container's environment. Never
@@ -93,7 +93,7 @@ export interface PodInspector {
    * reason.
    */
   inspect(
-    entry: ExpectedKubeNode,
+    entry: ExpectedPod,
     running: boolean,
     reporting: boolean,
     claims: string | null,
@@ -105,11 +105,11 @@ export interface PodInspector {
    */
   remember(name: string, claims: string, contents: UnmountedDiskContents): void
   /** The cached replicas of such a broker, while they are valid; null: kdr has not read them. */
-  replicas(entry: ExpectedKubeNode, claims: string | null): readonly ReplicaOnDisk[] | null
+  replicas(entry: ExpectedPod, claims: string | null): readonly ReplicaOnDisk[] | null
 }
 
 /** The UIDs of a node's volume claims; null where one is missing, or kdr cannot see them. */
-export const getClaimsFingerprint = (entry: ExpectedKubeNode, { claims }: KubeSnapshot): string | null => {
+export const getClaimsFingerprint = (entry: ExpectedPod, { claims }: KubeSnapshot): string | null => {
   const names = listDataMounts(entry).flatMap(({ claim }) => claim ?? [])
   const uids = names.map((name) => findByName(claims, name)?.metadata?.uid)
   return uids.length === 0 || uids.includes(undefined) ? null : uids.join()
@@ -119,7 +119,7 @@ const areDisksIntact = (disks: readonly PodDisk[]): boolean =>
   disks.length > 0 && disks.every(({ meta, zooKeeper }) => meta !== null || zooKeeper === 'data')
 
 /** A broker whose log directories have different ids has another broker's disk. */
-const findNodeIdOnDisk = (entry: ExpectedKubeNode, disks: Known<readonly PodDisk[]>): Known<number> | null => {
+const findNodeIdOnDisk = (entry: ExpectedPod, disks: Known<readonly PodDisk[]>): Known<number> | null => {
   if (!disks.known) return null
   const isZooKeeper = entry.roles.includes('zookeeper')
   const rawIds = disks.value.flatMap(({ meta, myid }) =>
@@ -154,9 +154,8 @@ const createDiskReader = (client: KubeClient) => {
   // A missing permission stays missing for this command; the next command asks again.
   let refused: Known<never> | null = null
   const unmounted = new Map<string, UnmountedDiskContents & { readonly claims: string }>()
-  const getCached = ({ pod }: ExpectedKubeNode): Known<readonly PodDisk[]> | null =>
-    cache.get(getPodIncarnation(pod) ?? '')
-  const getUnmounted = ({ name, pod }: ExpectedKubeNode, claims: string | null): Known<readonly PodDisk[]> | null => {
+  const getCached = ({ pod }: ExpectedPod): Known<readonly PodDisk[]> | null => cache.get(getPodIncarnation(pod) ?? '')
+  const getUnmounted = ({ name, pod }: ExpectedPod, claims: string | null): Known<readonly PodDisk[]> | null => {
     const runs = getPodIncarnation(pod) !== null
     const found = unmounted.get(name)
     if (!runs && found !== undefined && found.claims === claims) {
@@ -170,10 +169,10 @@ const createDiskReader = (client: KubeClient) => {
   }
   const remember = (name: string, claims: string, contents: UnmountedDiskContents): void =>
     void unmounted.set(name, { claims, ...contents })
-  const replicas = (entry: ExpectedKubeNode, claims: string | null): readonly ReplicaOnDisk[] | null =>
+  const replicas = (entry: ExpectedPod, claims: string | null): readonly ReplicaOnDisk[] | null =>
     getUnmounted(entry, claims) === null ? null : (unmounted.get(entry.name)?.replicas ?? null)
   const read = async (
-    entry: ExpectedKubeNode,
+    entry: ExpectedPod,
     running: boolean,
     claims: string | null,
     signals: InspectionSignals,
@@ -217,18 +216,14 @@ const getLogCacheKey = (pod: V1Pod): string =>
 const createLogIdReader = (client: KubeClient) => {
   const cache = createTtlCache<number | null>()
   const missed = createTtlCache<true>()
-  const searchLog = async (
-    pod: V1Pod,
-    roles: ExpectedKubeNode['roles'],
-    signal: AbortSignal,
-  ): Promise<number | null> => {
+  const searchLog = async (pod: V1Pod, roles: ExpectedPod['roles'], signal: AbortSignal): Promise<number | null> => {
     for (const part of [{ tail: LOG_TAIL_LINES }, { head: LOG_HEAD_BYTES }]) {
       const id = findNodeIdInLog(await readPodLog(client, pod, { previous: false, part }, signal), roles)
       if (id !== null) return id
     }
     return null
   }
-  return async (pod: V1Pod, roles: ExpectedKubeNode['roles'], signals: InspectionSignals): Promise<number | null> => {
+  return async (pod: V1Pod, roles: ExpectedPod['roles'], signals: InspectionSignals): Promise<number | null> => {
     const key = getLogCacheKey(pod)
     const before = cache.get(key)
     if (before !== null || missed.get(key) === true) return before

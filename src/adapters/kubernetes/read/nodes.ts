@@ -14,7 +14,7 @@ import {
 import type { KubeClient } from '../client.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
-import { findKubeNodeManagingTool, getKubeNodeWorkload, getRevivalPolicy } from './owners.ts'
+import { findPodManagingTool, getPodWorkload, getRevivalPolicy } from './owners.ts'
 import {
   type EventsByObject,
   explainPodWaiting,
@@ -25,10 +25,10 @@ import {
 } from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
 import {
-  type ExpectedKubeNode,
+  type ExpectedPod,
   getContainerEnv,
   hasStatefulRole,
-  listExpectedKubeNodes,
+  listExpectedPods,
   matchesObjectSelector,
   type RoleSelectors,
 } from './roster.ts'
@@ -150,7 +150,7 @@ const API_SOURCE = 'Kubernetes API'
 type PodLifecycle = Pick<ClusterNode, 'uid' | 'state' | 'startedAt' | 'restarts' | 'lastExit'>
 
 /** On a Kubernetes node that is lost, everything that its kubelet reported is out of date, so it is unknown. */
-const getLifecycle = ({ pod, name }: ExpectedKubeNode, kubeletProblem: string | null): PodLifecycle => {
+const getLifecycle = ({ pod, name }: ExpectedPod, kubeletProblem: string | null): PodLifecycle => {
   if (pod === null)
     return {
       uid: known(null, API_SOURCE),
@@ -176,7 +176,7 @@ interface KubeNodeReadContext {
 
 const readNodeEvents = async (
   { client, signal }: KubeNodeReadContext,
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   volumes: readonly NodeVolume[],
 ): Promise<EventsByObject> => {
   const names = listEventObjectNames(entry, volumes)
@@ -185,7 +185,7 @@ const readNodeEvents = async (
   )
 }
 
-const getNetworkIdentity = ({ pod, statefulSet, name }: ExpectedKubeNode, namespace: string) => ({
+const getNetworkIdentity = ({ pod, statefulSet, name }: ExpectedPod, namespace: string) => ({
   pod: name,
   service: pod?.spec?.subdomain ?? statefulSet?.spec?.serviceName ?? null,
   namespace,
@@ -197,7 +197,7 @@ const STATELESS_INSPECTION: PodInspection = {
   id: unknown('services have no id', API_SOURCE),
 }
 
-const readNode = async (context: KubeNodeReadContext, entry: ExpectedKubeNode): Promise<ClusterNode> => {
+const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promise<ClusterNode> => {
   const { client, snapshot, inspector, signal } = context
   const { namespace } = client
   const { name, roles, pod, container } = entry
@@ -224,12 +224,12 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedKubeNode): 
     node,
     nodeTrouble: findKubeNodeProblem(node, snapshot.nodes),
     disruption: pod === null ? known(null, API_SOURCE) : checkDisruptionBudgets(pod, snapshot.budgets),
-    workload: getKubeNodeWorkload(entry, snapshot),
+    workload: getPodWorkload(entry, snapshot),
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
     configured: getContainerSettings(container, roles),
     ...getZooKeeperConnect(entry),
-    owner: findKubeNodeManagingTool(entry, snapshot, namespace),
+    owner: findPodManagingTool(entry, snapshot, namespace),
     signals: unknown('logs were not read', API_SOURCE),
   }
 }
@@ -240,7 +240,7 @@ const listCommandWords = (container: V1Container | undefined): readonly string[]
   [...(container?.command ?? []), ...(container?.args ?? [])].flatMap((word) => word.split(/\s+/))
 
 /** From its variables or its command line; kdr does not read mounted files. */
-const getZooKeeperConnect = ({ container, roles }: ExpectedKubeNode): Pick<ClusterNode, 'zookeeperConnect'> => {
+const getZooKeeperConnect = ({ container, roles }: ExpectedPod): Pick<ClusterNode, 'zookeeperConnect'> => {
   const own =
     getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') ??
     listCommandWords(container).flatMap((word) => ZOOKEEPER_OVERRIDE_PATTERN.exec(word)?.[1] ?? [])[0]
@@ -249,8 +249,8 @@ const getZooKeeperConnect = ({ container, roles }: ExpectedKubeNode): Pick<Clust
 
 /** A container without such variables is configured by its image, and kdr does not read images. */
 export const getContainerSettings = (
-  container: ExpectedKubeNode['container'],
-  roles: ExpectedKubeNode['roles'],
+  container: ExpectedPod['container'],
+  roles: ExpectedPod['roles'],
 ): Known<NodeSettings> => {
   const env = container?.env ?? []
   if (!env.some(({ name }) => /^(?:KAFKA|SCHEMA_REGISTRY|ZOOKEEPER|ZOO)_/.test(name)))
@@ -275,6 +275,6 @@ export const readPodNodes = async (
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const context = { client, snapshot, inspector, signal }
-  const roster = listExpectedKubeNodes(snapshot, selectors)
+  const roster = listExpectedPods(snapshot, selectors)
   return { members: await Promise.all(roster.map((entry) => readNode(context, entry))), roster }
 }

@@ -7,7 +7,7 @@ import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
 import { toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
-import { type ExpectedKubeNode, getOrdinalRange } from './roster.ts'
+import { type ExpectedPod, getOrdinalRange } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 /** Metadata of the pod, then of its controller, and so on. */
@@ -160,7 +160,7 @@ const MANAGER_DETECTORS: readonly ManagerDetector[] = [
 ]
 
 /** Pure. null: only Kubernetes itself manages the node. */
-export const detectManager = (chain: readonly OwnerChainLink[], namespace: string): ManagingTool | null => {
+export const detectManagingTool = (chain: readonly OwnerChainLink[], namespace: string): ManagingTool | null => {
   for (const detect of MANAGER_DETECTORS) {
     const owner = detect(chain, namespace)
     if (owner !== null) return owner
@@ -192,8 +192,8 @@ const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWor
   return { kind: 'ReplicaSet', name, version: '', replicas, ...UNORDERED_WORKLOAD }
 }
 
-export const getKubeNodeWorkload = (
-  { pod, statefulSet, deployment }: ExpectedKubeNode,
+export const getPodWorkload = (
+  { pod, statefulSet, deployment }: ExpectedPod,
   snapshot: KubeSnapshot,
 ): Known<NodeWorkload | null> => {
   const { pods, statefulSets, deployments } = snapshot
@@ -225,8 +225,8 @@ export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefine
 })
 
 /** null only if kdr could also read the pod's controller: Argo CD and Flux label the controller, not the pod. */
-export const findKubeNodeManagingTool = (
-  { name, pod, statefulSet, deployment }: ExpectedKubeNode,
+export const findPodManagingTool = (
+  { name, pod, statefulSet, deployment }: ExpectedPod,
   snapshot: KubeSnapshot,
   namespace: string,
 ): Known<ManagingTool | null> => {
@@ -236,7 +236,7 @@ export const findKubeNodeManagingTool = (
     statefulSet !== null && toOwnerChainLink('StatefulSet', statefulSet.metadata),
     deployment !== null && toOwnerChainLink('Deployment', deployment.metadata),
   ])
-  const found = detectManager(chain, namespace)
+  const found = detectManagingTool(chain, namespace)
   const by = 'labels, annotations and owner references'
   if (found !== null || statefulSet !== null || deployment !== null) return known(found, by)
   const listsByOwnerKind = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }
@@ -246,7 +246,7 @@ export const findKubeNodeManagingTool = (
 }
 
 /** The kubelet restarts a container in place; only a controller recreates a deleted pod. */
-export const getRevivalPolicy = ({ pod, absent }: ExpectedKubeNode): ClusterNode['revives'] => {
+export const getRevivalPolicy = ({ pod, absent }: ExpectedPod): ClusterNode['revives'] => {
   if (absent !== null) return absent.reason === 'ScaledDown' ? 'never' : 'always'
   if (getControllerRef(pod?.metadata) !== undefined) return 'always'
   return pod?.spec?.restartPolicy === 'Never' ? 'never' : 'crashes'

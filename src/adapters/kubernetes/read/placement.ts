@@ -8,7 +8,7 @@ import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
 import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } from '../../../units.ts'
 import { findByName } from '../resources.ts'
 import { getPodWaitReason, getUnschedulableReason, type PodWaitReason } from './pods.ts'
-import type { ExpectedKubeNode } from './roster.ts'
+import type { ExpectedPod } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 const formatSince = (time: Date | undefined): string => {
@@ -91,7 +91,7 @@ const findScheduledNode = (events: readonly CoreV1Event[]): string | null => {
 }
 
 export const findPodKubeNode = (
-  { name, pod }: ExpectedKubeNode,
+  { name, pod }: ExpectedPod,
   backings: readonly VolumeBacking[],
   objectEvents: EventsByObject,
 ): Known<string | null> => {
@@ -107,7 +107,7 @@ export const findPodKubeNode = (
 }
 
 /** Why the kubelet's reports are out of date; null while it reports, or where kdr cannot read the Kubernetes node. */
-export const findKubeletProblem = ({ pod }: ExpectedKubeNode, { nodes }: KubeSnapshot): string | null => {
+export const findKubeletProblem = ({ pod }: ExpectedPod, { nodes }: KubeSnapshot): string | null => {
   const name = pod?.spec?.nodeName
   if (name === undefined || !nodes.known) return null
   const node = findByName(nodes, name)
@@ -207,7 +207,7 @@ const addCreationFailure = (
 }
 
 export const explainPodWaiting = (
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   volumes: readonly NodeVolume[],
   snapshot: KubeSnapshot,
   objectEvents: EventsByObject,
@@ -229,7 +229,7 @@ export const explainPodWaiting = (
 
 /** Objects whose events may explain why a node does not run as it should. */
 export const listEventObjectNames = (
-  { name, statefulSet, absent }: ExpectedKubeNode,
+  { name, statefulSet, absent }: ExpectedPod,
   volumes: readonly NodeVolume[],
 ): readonly string[] =>
   compact([

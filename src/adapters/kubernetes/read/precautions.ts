@@ -18,13 +18,13 @@ import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
 import { parseKubeQuantity } from '../disks/claims.ts'
 import { listDataMounts } from '../disks/volumes.ts'
 import type { KubectlFormatter } from '../kubectl-commands.ts'
-import { findKubeNodeManagingTool } from './owners.ts'
+import { findPodManagingTool } from './owners.ts'
 import {
-  type ExpectedKubeNode,
+  type ExpectedPod,
   formatLabelSelector,
   hasStatefulRole,
   type KubeLabels,
-  listExpectedKubeNodes,
+  listExpectedPods,
   matchesObjectSelector,
   parseRoleSelectors,
 } from './roster.ts'
@@ -36,7 +36,7 @@ interface KubeRemedyContext {
 }
 
 interface KubeRemedySubject {
-  readonly entry: ExpectedKubeNode
+  readonly entry: ExpectedPod
   readonly own: V1Container
   readonly labels: KubeLabels
   readonly owner: Known<ManagingTool | null>
@@ -186,7 +186,7 @@ const getZone = (pod: V1Pod | null, nodes: Known<readonly V1Node[]>): NonNullabl
 }
 
 const buildNodePrecautions = (
-  entry: ExpectedKubeNode,
+  entry: ExpectedPod,
   snapshot: KubeSnapshot,
   context: KubeRemedyContext,
 ): NodePrecautions | null => {
@@ -212,7 +212,7 @@ const buildNodePrecautions = (
         entry,
         own,
         labels,
-        owner: findKubeNodeManagingTool(entry, snapshot, context.namespace),
+        owner: findPodManagingTool(entry, snapshot, context.namespace),
         budget,
         claims: snapshot.claims,
       },
@@ -227,7 +227,7 @@ export const listKubePrecautions = (
   context: KubeRemedyContext,
 ): readonly NodePrecautions[] => {
   // A StatefulSet that was scaled down for good has claims left, but no node to check.
-  const present = listExpectedKubeNodes(snapshot, parseRoleSelectors(selectors)).filter(
+  const present = listExpectedPods(snapshot, parseRoleSelectors(selectors)).filter(
     ({ roles, absent }) => hasStatefulRole(roles) && absent?.reason !== 'ScaledDown',
   )
   return present.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])

@@ -208,7 +208,7 @@ export const hasStatefulRole = (roles: readonly NodeRole[]): boolean =>
 // Lists all nodes that should exist: every pod with a role, and every ordinal of a StatefulSet without a
 // pod. Such a pod was not created yet, or the StatefulSet was scaled down and its volume claims remain.
 
-export interface ExpectedKubeNode {
+export interface ExpectedPod {
   readonly name: string
   readonly roles: readonly NodeRole[]
   /** null: the pod does not exist, see `absent`. */
@@ -327,7 +327,7 @@ const toAbsentEntry = (
   roles: readonly NodeRole[],
   ordinal: number,
   absent: PodWaitReason,
-): ExpectedKubeNode => {
+): ExpectedPod => {
   const name = `${statefulSet.metadata?.name}-${ordinal}`
   return { name, roles, pod: null, container: getTemplateContainer(statefulSet), statefulSet, deployment: null, absent }
 }
@@ -337,7 +337,7 @@ const listAbsentEntries = (
   { claims }: KubeSnapshot,
   pods: ReadonlyMap<string, V1Pod>,
   selectors: RoleSelectors,
-): ExpectedKubeNode[] => {
+): ExpectedPod[] => {
   const roles = getTemplateRoles(statefulSet, selectors)
   if (roles.length === 0) return []
   const desired = listOrdinals(statefulSet)
@@ -362,9 +362,9 @@ const listAbsentEntries = (
  */
 const listScaledDownRegistry = (
   deployment: V1Deployment,
-  present: readonly ExpectedKubeNode[],
+  present: readonly ExpectedPod[],
   selectors: RoleSelectors,
-): readonly ExpectedKubeNode[] => {
+): readonly ExpectedPod[] => {
   const { metadata, spec } = deployment
   const roles = getTemplateRoles(deployment, selectors)
   const name = metadata?.name ?? ''
@@ -381,11 +381,8 @@ const listScaledDownRegistry = (
 }
 
 /** When no broker and no claim of one is left: the brokers that the StatefulSets were declared with. */
-const listLostBrokers = (
-  { statefulSets, claims }: KubeSnapshot,
-  selectors: RoleSelectors,
-): readonly ExpectedKubeNode[] =>
-  (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): ExpectedKubeNode[] => {
+const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: RoleSelectors): readonly ExpectedPod[] =>
+  (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): ExpectedPod[] => {
     const roles = getTemplateRoles(statefulSet, selectors)
     const declared = roles.includes('broker') ? listOrdinals(statefulSet, getDeclaredReplicas(statefulSet) ?? 0) : []
     return declared.map((ordinal) =>
@@ -394,12 +391,9 @@ const listLostBrokers = (
   })
 
 /** Sorted by name. */
-export const listExpectedKubeNodes = (
-  snapshot: KubeSnapshot,
-  selectors: RoleSelectors,
-): readonly ExpectedKubeNode[] => {
+export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly ExpectedPod[] => {
   const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
-  const present = snapshot.pods.filter(isNodePod).flatMap((pod): ExpectedKubeNode[] => {
+  const present = snapshot.pods.filter(isNodePod).flatMap((pod): ExpectedPod[] => {
     const roles = getRolesOfPod(pod, selectors)
     const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
     return roles.length === 0

@@ -15,7 +15,7 @@ import type { KafkaApplication } from '../../../model/rebuild.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
-import { detectManager, toOwnerChainLink } from '../read/owners.ts'
+import { detectManagingTool, toOwnerChainLink } from '../read/owners.ts'
 import { hasPodEnded } from '../read/pods.ts'
 import {
   getPodRoles,
@@ -107,7 +107,7 @@ const findScalingManager = (
     { ...toOwnerChainLink('Pod', object.spec?.template.metadata), name: '<pod>' },
     toOwnerChainLink(kind, object.metadata),
   ]
-  return detectKeda(workload, scalers, namespace) ?? detectManager(chain, namespace) ?? detectOperator(workload)
+  return detectKeda(workload, scalers, namespace) ?? detectManagingTool(chain, namespace) ?? detectOperator(workload)
 }
 
 const ADDRESS_PATTERN = /([A-Za-z0-9][\w.-]*):(\d{2,5})\b/g

@@ -164,7 +164,8 @@ export const formatRestoreReport = (
       ],
       [
         'offsets',
-        `${OFFSET_MODE_TEXTS[offsets]}${offsets === 'preserved' && status !== 'incomplete' ? ': consumers continue where they were' : ''}`,
+        OFFSET_MODE_TEXTS[offsets] +
+          (offsets === 'preserved' && status !== 'incomplete' ? ': consumers continue where they were' : ''),
       ],
       ['not restored', formatNotRestoredCount({ status, notRestored })],
     ],

@@ -107,7 +107,8 @@ const formatDrillReport = (
     ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${notRead}`],
     ledger.lostSeconds !== undefined && [
       'Protected',
-      `kdr protect lost the records of ${formatDurationSeconds(ledger.lostSeconds)}; the limit is ${MAX_PROTECTED_LOSS_SECONDS} s`,
+      `kdr protect lost the records of ${formatDurationSeconds(ledger.lostSeconds)}; ` +
+        `the limit is ${MAX_PROTECTED_LOSS_SECONDS} s`,
     ],
     ['Assessed', assessed],
     report.lossAccepted.length > 0 && ['Given up', formatAcceptedLoss(report.lossAccepted)],

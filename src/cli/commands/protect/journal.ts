@@ -22,7 +22,9 @@ export const listDeleteGrantFlags = (where: string): readonly string[] => [
 
 const RUN_LENGTH_MS = days(1)
 
-/** null: the command line grants nothing. Throws `approval-missing` (exit 4) for half a grant, or one for another store. */
+/**
+ * null: the command line grants nothing. Throws `approval-missing` (exit 4) for half a grant, or one for another store.
+ */
 export const openProtectDeletions = async (
   invocation: ApprovalInvocation,
   localState: LocalState,

@@ -1,5 +1,5 @@
-// The web server of kdr protect: /metrics for Prometheus, and /healthz. Both are computed at each request, so the age of
-// the last restorable moment also grows while a backup hangs.
+// The web server of kdr protect: /metrics for Prometheus, and /healthz. Both are computed at each request, so the age
+// of the last restorable moment also grows while a backup hangs.
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -93,8 +93,8 @@ const answerHealth = (
 const formatAddress = ({ host, port }: ListenAddress): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 /**
- * Serves until the signal is aborted. A taken port is no reason to stop protecting: a second kdr protect on this machine
- * gets it when the first one ends. Throws `bad-address` (exit 2) for an address that this machine cannot have.
+ * Serves until the signal is aborted. A taken port is no reason to stop protecting: a second kdr protect on this
+ * machine gets it when the first one ends. Throws `bad-address` (exit 2) for an address that this machine cannot have.
  */
 export const serveProtectStatus = async (
   setup: ProtectServerSetup,

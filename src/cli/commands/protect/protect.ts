@@ -1,5 +1,5 @@
-// kdr protect: one long-running process that backs a cluster up every few seconds, and looks after the store. It changes
-// nothing in the cluster. It never asks: without the grant on its command line, it deletes nothing.
+// kdr protect: one long-running process that backs a cluster up every few seconds, and looks after the store. It
+// changes nothing in the cluster. It never asks: without the grant on its command line, it deletes nothing.
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -46,7 +46,9 @@ export const spec = defineCommand({
       parse: (value: string) => createTimeoutParser(1)(/^\d+$/.test(value) ? `${value}s` : value),
     },
     '--listen <address>': {
-      help: 'serve /metrics and /healthz on this port or host:port (else backup.protect.listen; default: 127.0.0.1:9465)',
+      help:
+        'serve /metrics and /healthz on this port or host:port ' +
+        '(else backup.protect.listen; default: 127.0.0.1:9465)',
       parse: parseListenFlag,
     },
     ...KEEP_FLAGS,
@@ -86,15 +88,16 @@ const createEventPrinter =
       const { name, type, status, records, stored } = event.backup
       if (terminal.verbose || (type === 'full' && !terminal.quiet))
         terminal.err(
-          `${at} ${name} ${status}: ${plural(records, 'record')}, ${formatBytes(stored)} in ${formatDuration(event.took)}`,
+          `${at} ${name} ${status}: ${plural(records, 'record')}, ` +
+            `${formatBytes(stored)} in ${formatDuration(event.took)}`,
         )
     } else if (event.level === 'warning') terminal.err(`${at} warning: ${event.text}`)
     else if (terminal.verbose || (event.level === 'info' && !terminal.quiet)) terminal.err(`${at} ${event.text}`)
   }
 
 /**
- * Creates a missing folder, but only the first time on this machine. Later it is a volume that is not mounted, and a new
- * store in its place would be on the wrong disk.
+ * Creates a missing folder, but only the first time on this machine. Later it is a volume that is not mounted, and a
+ * new store in its place would be on the wrong disk.
  */
 const createFolderOnce = ({ env }: ProtectInvocation, where: string, status: ProtectStatus): void => {
   const used = join(resolveStateDir(env), 'stores', createHash('sha256').update(where).digest('hex').slice(0, 32))

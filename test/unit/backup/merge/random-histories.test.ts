@@ -1,5 +1,5 @@
-// After any sequence of backups, changes of topics, merges, kills and deletions, each archive in the store restores what
-// its backup restored when it was new. KDR_SEEDS plays more histories, and KDR_SEED only one.
+// After any sequence of backups, changes of topics, merges, kills and deletions, each archive in the store restores
+// what its backup restored when it was new. KDR_SEEDS plays more histories, and KDR_SEED only one.
 import { describe, expect, it } from 'vitest'
 import { createCatalogCache } from '../../../../src/backup/read/catalog.ts'
 import { getOriginal } from '../../../../src/backup/read/links.ts'

@@ -193,7 +193,9 @@ const requireProtectScheduler = ({ options }: InstallInvocation): void => {
 
 const PROTECT_NOTE =
   'note: these jobs lose the records of up to 30 min; kdr readiness install protect prints a process that loses 10 s'
-const REPLACED_JOBS_NOTE = `note: kdr protect replaces the jobs ${REPLACED_JOBS.map((name) => `kdr-${name}`).join(', ')}; remove them if you have installed them`
+const REPLACED_JOBS_NOTE =
+  `note: kdr protect replaces the jobs ${REPLACED_JOBS.map((name) => `kdr-${name}`).join(', ')}; ` +
+  'remove them if you have installed them'
 
 /** `schedule`: without alert rules and dashboard. `protect`: with kdr protect in place of the jobs of the store. */
 const printSchedule = async (

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest'
-import { resolveSaslLogin } from '../../../../../src/adapters/kafka/connection/sasl.ts'
+import { resolveSaslCredentials } from '../../../../../src/adapters/kafka/connection/sasl.ts'
 import type { KafkaLogin } from '../../../../../src/model/connection.ts'
 
 const asked: { readonly authorization: string | undefined; readonly form: string }[] = []
@@ -33,7 +33,11 @@ afterEach(() => {
 
 const learned: string[] = []
 const open = (login: KafkaLogin, endpoints: readonly string[] = []) => {
-  const sasl = resolveSaslLogin(login, { env: {}, endpoints, onSecrets: (secrets) => void learned.push(...secrets) })
+  const sasl = resolveSaslCredentials(login, {
+    env: {},
+    endpoints,
+    onSecrets: (secrets) => void learned.push(...secrets),
+  })
   if (sasl === null || !('token' in sasl)) throw new Error('no token')
   return sasl.token
 }

@@ -1,7 +1,7 @@
 // Lookups of pod names inside a cluster with its own DNS domain.
 import type { LookupFunction } from 'node:net'
 import { expect, it } from 'vitest'
-import { withRetryWithoutClusterDomain } from '../../../../../src/adapters/kubernetes/network/dial.ts'
+import { withShortNameLookupFallback } from '../../../../../src/adapters/kubernetes/network/dial.ts'
 
 /** The DNS of a cluster with the domain `domain`. The search list of its pods ends in that domain. */
 const pod =
@@ -14,7 +14,7 @@ const pod =
 
 const found = (domain: string, host: string) =>
   new Promise((resolve) =>
-    withRetryWithoutClusterDomain(pod(domain))(host, {}, (error, address) =>
+    withShortNameLookupFallback(pod(domain))(host, {}, (error, address) =>
       resolve(error === null ? address : error.message),
     ),
   )

@@ -1,6 +1,6 @@
 // Which operator or tool manages a node, according to its metadata, and how to ask that tool for a change.
 import { describe, expect, it } from 'vitest'
-import { detectManager, type OwnerChainLink } from '../../../../../src/adapters/kubernetes/read/owners.ts'
+import { detectManagingTool, type OwnerChainLink } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 
 const owned = (parts: Partial<OwnerChainLink> & { readonly kind?: string }): OwnerChainLink => ({
   kind: 'Pod',
@@ -14,12 +14,14 @@ const set = (parts: Partial<OwnerChainLink>): OwnerChainLink => owned({ kind: 'S
 
 describe('the owner of a node', () => {
   it('is null without such metadata', () => {
-    expect(detectManager([owned({ labels: { app: 'kafka' } }), set({ labels: { app: 'kafka' } })], 'kafka')).toBeNull()
+    expect(
+      detectManagingTool([owned({ labels: { app: 'kafka' } }), set({ labels: { app: 'kafka' } })], 'kafka'),
+    ).toBeNull()
   })
 
   it('is Strimzi, by label', () => {
     expect(
-      detectManager([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka'),
+      detectManagingTool([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka'),
     ).toEqual({
       name: 'Strimzi',
       minds: 'restart',
@@ -32,12 +34,16 @@ describe('the owner of a node', () => {
   it('is Strimzi, by its StrimziPodSet alone', () => {
     const controller = { kind: 'StrimziPodSet', name: 'my-kafka', apiVersion: 'core.strimzi.io/v1beta2' }
     const freeTopics = 'kubectl -n kafka annotate kafkatopics --all strimzi.io/managed="false"'
-    expect(detectManager([owned({ controller })], 'kafka')).toMatchObject({ name: 'Strimzi', pause: null, freeTopics })
+    expect(detectManagingTool([owned({ controller })], 'kafka')).toMatchObject({
+      name: 'Strimzi',
+      pause: null,
+      freeTopics,
+    })
   })
 
   it('is Confluent for Kubernetes, which restarts brokers through its resource only', () => {
     const controller = { kind: 'Kafka', name: 'kafka', apiVersion: 'platform.confluent.io/v1beta1' }
-    const owner = detectManager(
+    const owner = detectManagingTool(
       [owned({ name: 'kafka-2', labels: { 'platform.confluent.io/type': 'kafka' } }), set({ controller })],
       'confluent',
     )
@@ -52,29 +58,32 @@ describe('the owner of a node', () => {
 
   it('is the operator of the custom resource that controls it, even if kdr does not know that operator', () => {
     const controller = { kind: 'KafkaCluster', name: 'events', apiVersion: 'kafka.example.com/v1beta1' }
-    expect(detectManager([owned({ controller })], 'kafka')).toMatchObject({
+    expect(detectManagingTool([owned({ controller })], 'kafka')).toMatchObject({
       name: 'the operator of KafkaCluster events',
       minds: 'restart',
     })
     const ofSet = { kind: 'StatefulSet', name: 'kafka', apiVersion: 'apps/v1' }
-    expect(detectManager([owned({ controller: ofSet }), set({ controller })], 'kafka')).toMatchObject({
+    expect(detectManagingTool([owned({ controller: ofSet }), set({ controller })], 'kafka')).toMatchObject({
       minds: 'spec',
       instead: 'change it there: kubectl -n kafka edit kafkacluster.kafka.example.com events',
     })
-    expect(detectManager([owned({ controller: ofSet }), set({})], 'kafka')).toBeNull()
+    expect(detectManagingTool([owned({ controller: ofSet }), set({})], 'kafka')).toBeNull()
   })
 
   it('is Argo CD, by the label or the tracking id of the StatefulSet', () => {
     const pause = 'argocd app set streaming --sync-policy none'
     expect(
-      detectManager([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka'),
+      detectManagingTool([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka'),
     ).toMatchObject({
       name: 'Argo CD',
       minds: 'spec',
       pause,
     })
     const tracked = { 'argocd.argoproj.io/tracking-id': 'streaming:apps/StatefulSet:kafka/kafka' }
-    expect(detectManager([owned({}), set({ annotations: tracked })], 'kafka')).toMatchObject({ name: 'Argo CD', pause })
+    expect(detectManagingTool([owned({}), set({ annotations: tracked })], 'kafka')).toMatchObject({
+      name: 'Argo CD',
+      pause,
+    })
   })
 
   it('is Flux, by kustomization and by Helm release', () => {
@@ -82,7 +91,7 @@ describe('the owner of a node', () => {
       'kustomize.toolkit.fluxcd.io/name': 'streaming',
       'kustomize.toolkit.fluxcd.io/namespace': 'gitops',
     }
-    expect(detectManager([owned({}), set({ labels: kustomize })], 'kafka')).toMatchObject({
+    expect(detectManagingTool([owned({}), set({ labels: kustomize })], 'kafka')).toMatchObject({
       name: 'Flux',
       minds: 'spec',
       pause: 'flux suspend kustomization streaming -n gitops',
@@ -92,7 +101,7 @@ describe('the owner of a node', () => {
       'helm.toolkit.fluxcd.io/namespace': 'gitops',
       'app.kubernetes.io/managed-by': 'Helm',
     }
-    expect(detectManager([owned({}), set({ labels: release })], 'kafka')).toMatchObject({
+    expect(detectManagingTool([owned({}), set({ labels: release })], 'kafka')).toMatchObject({
       name: 'Flux',
       pause: 'flux suspend helmrelease kafka -n gitops',
     })
@@ -105,20 +114,20 @@ describe('the owner of a node', () => {
       'app.kubernetes.io/instance': 'prod',
       'app.kubernetes.io/component': 'broker',
     }
-    expect(detectManager([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({
+    expect(detectManagingTool([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({
       name: 'the Bitnami chart (Helm)',
       minds: 'spec',
       pause: null,
     })
     const other = { 'app.kubernetes.io/managed-by': 'Helm' }
     const annotations = { 'meta.helm.sh/release-name': 'prod' }
-    const owner = detectManager([owned({}), set({ labels: other, annotations })], 'kafka')
+    const owner = detectManagingTool([owned({}), set({ labels: other, annotations })], 'kafka')
     expect(owner).toMatchObject({ name: 'Helm', minds: 'spec' })
     expect(owner?.instead).toContain('helm -n kafka upgrade prod')
   })
 
   it('is the operator that restarts pods, if a GitOps tool manages them too', () => {
     const labels = { 'strimzi.io/cluster': 'my', 'argocd.argoproj.io/instance': 'streaming' }
-    expect(detectManager([owned({ labels })], 'kafka')?.name).toBe('Strimzi')
+    expect(detectManagingTool([owned({ labels })], 'kafka')?.name).toBe('Strimzi')
   })
 })

@@ -2,14 +2,14 @@
 import type { CoreV1Event, V1Deployment, V1PersistentVolume } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
 import { buildPodVolumes } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
-import { getKubeNodeWorkload, getRevivalPolicy } from '../../../../../src/adapters/kubernetes/read/owners.ts'
+import { getPodWorkload, getRevivalPolicy } from '../../../../../src/adapters/kubernetes/read/owners.ts'
 import {
   type EventsByObject,
   explainPodWaiting,
   findKubeNodeProblem,
   findPodKubeNode,
 } from '../../../../../src/adapters/kubernetes/read/placement.ts'
-import { listExpectedKubeNodes, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
+import { listExpectedPods, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
 import { minutes } from '../../../../../src/units.ts'
 import {
@@ -58,7 +58,7 @@ const told = (...events: CoreV1Event[]): EventsByObject => {
 }
 
 const entryOf = (now: ReturnType<typeof makeSnapshot>, name: string) => {
-  const entry = listExpectedKubeNodes(now, roles).find((candidate) => candidate.name === name)
+  const entry = listExpectedPods(now, roles).find((candidate) => candidate.name === name)
   if (entry === undefined) throw new Error(`${name} is not on the roster`)
   return entry
 }
@@ -94,21 +94,21 @@ describe('the list of nodes', () => {
     })
     const all = (...list: V1Deployment[]) => makeSnapshot({ deployments: known(list, 'Deployments') })
     const now = all(deployment('schema-registry', 0), deployment('kafka-connect', 0))
-    expect(listExpectedKubeNodes(now, roles)).toMatchObject([
+    expect(listExpectedPods(now, roles)).toMatchObject([
       { name: 'schema-registry', roles: ['schema-registry'], pod: null, absent: { reason: 'ScaledDown' } },
     ])
     const entry = entryOf(now, 'schema-registry')
     expect(getRevivalPolicy(entry)).toBe('never')
-    expect(getKubeNodeWorkload(entry, now)).toMatchObject({
+    expect(getPodWorkload(entry, now)).toMatchObject({
       value: { kind: 'Deployment', name: 'schema-registry', version: 'uid-of-schema-registry/7', replicas: 0 },
     })
     expect(waitingOf(now, 'schema-registry')).toMatchObject({ value: { reason: 'ScaledDown' } })
-    expect(listExpectedKubeNodes(all(deployment('schema-registry', 2)), roles)).toEqual([])
+    expect(listExpectedPods(all(deployment('schema-registry', 2)), roles)).toEqual([])
   })
 
   it('includes pods by label, not by name, sorted by number', () => {
     const now = makeSnapshot({ pods: [kafka(10), kafka(2), makePod({ name: 'kafka-ui', labels: { app: 'ui' } })] })
-    expect(listExpectedKubeNodes(now, roles).map(({ name }) => name)).toEqual(['kafka-2', 'kafka-10'])
+    expect(listExpectedPods(now, roles).map(({ name }) => name)).toEqual(['kafka-2', 'kafka-10'])
   })
 
   it('includes every ordinal that the StatefulSet wants, from ordinals.start on', () => {
@@ -116,7 +116,7 @@ describe('the list of nodes', () => {
       pods: [kafka(5)],
       statefulSets: sets(makeStatefulSet({ replicas: 2, ordinals: { start: 5 } })),
     })
-    expect(listExpectedKubeNodes(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
+    expect(listExpectedPods(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-5', undefined],
       ['kafka-6', 'NotCreated'],
     ])
@@ -145,13 +145,11 @@ describe('the list of nodes', () => {
       statefulSets: sets(makeStatefulSet({ replicas: 0, template })),
       claims: known([makeVolumeClaim('data-kafka-0')], 'PersistentVolumeClaims'),
     })
-    expect(listExpectedKubeNodes(now, roles).map(({ name, absent }) => [name, absent?.message.split('; ')[1]])).toEqual(
-      [
-        ['kafka-0', 'its volume claims still exist'],
-        ['kafka-1', 'its volume claims are gone'],
-        ['kafka-2', 'its volume claims are gone'],
-      ],
-    )
+    expect(listExpectedPods(now, roles).map(({ name, absent }) => [name, absent?.message.split('; ')[1]])).toEqual([
+      ['kafka-0', 'its volume claims still exist'],
+      ['kafka-1', 'its volume claims are gone'],
+      ['kafka-2', 'its volume claims are gone'],
+    ])
   })
 
   it('includes the declared brokers if no pod and no volume claim is left', () => {
@@ -163,11 +161,11 @@ describe('the list of nodes', () => {
         claims: known([], 'PersistentVolumeClaims'),
         statefulSets: sets({ ...lost, metadata: { ...lost.metadata, annotations: declared } }),
       })
-    expect(listExpectedKubeNodes(now([]), roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
+    expect(listExpectedPods(now([]), roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-0', 'ScaledDown'],
       ['kafka-1', 'ScaledDown'],
     ])
-    expect(listExpectedKubeNodes(now([kafka(7)]), roles).map(({ name }) => name)).toEqual(['kafka-7'])
+    expect(listExpectedPods(now([kafka(7)]), roles).map(({ name }) => name)).toEqual(['kafka-7'])
   })
 
   it('includes nodes that are scaled down while their volume claims exist', () => {
@@ -176,13 +174,13 @@ describe('the list of nodes', () => {
       statefulSets: sets(makeStatefulSet({ replicas: 1 })),
       claims: known([makeVolumeClaim('data-kafka-0'), makeVolumeClaim('data-kafka-2')], 'PersistentVolumeClaims'),
     })
-    expect(listExpectedKubeNodes(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
+    expect(listExpectedPods(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-0', undefined],
       ['kafka-2', 'ScaledDown'],
     ])
     const gone = entryOf(now, 'kafka-2')
     expect([getRevivalPolicy(gone), getRevivalPolicy(entryOf(now, 'kafka-0'))]).toEqual(['never', 'always'])
-    expect(getKubeNodeWorkload(gone, now)).toMatchObject({
+    expect(getPodWorkload(gone, now)).toMatchObject({
       value: { kind: 'StatefulSet', version: 'uid-of-set/42', replicas: 1, ordered: true },
     })
     expect(buildPodVolumes(gone, NOT_RUNNING, now, 'kafka')).toMatchObject([
@@ -202,7 +200,7 @@ describe('the list of nodes', () => {
       }
     }
     expect(
-      listExpectedKubeNodes(
+      listExpectedPods(
         makeSnapshot({
           pods: [ofKind('Job', 'Running'), ofKind('ReplicaSet', 'Failed'), ofKind('ReplicaSet', 'Running')],
         }),
@@ -218,7 +216,7 @@ describe('the list of nodes', () => {
       pods: [{ ...subject, metadata: { ...subject.metadata, ownerReferences: [owner] } }],
       deployments: unknown('no', 'Deployments'),
     })
-    expect(getKubeNodeWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({
+    expect(getPodWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({
       known: true,
       value: { kind: 'ReplicaSet', name: 'kafka-7f9', replicas: 1 },
     })
@@ -226,7 +224,7 @@ describe('the list of nodes', () => {
 
   it('has an unknown workload, not none, if kdr may not read StatefulSets', () => {
     const now = makeSnapshot({ pods: [kafka(0)], statefulSets: unknown('not permitted', 'StatefulSets') })
-    expect(getKubeNodeWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: false, why: 'not permitted' })
+    expect(getPodWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: false, why: 'not permitted' })
   })
 })
 

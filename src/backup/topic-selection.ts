@@ -22,6 +22,8 @@ export const topicGlobToRegExp = (glob: string): RegExp => {
 /** Kafka Streams deletes the records of such a topic soon after it has processed them. */
 export const isRepartitionTopic = (topic: string): boolean => topic.endsWith('-repartition')
 
+export const isChangelogTopic = (topic: string): boolean => topic.endsWith('-changelog')
+
 /** A complete name, without wildcards. */
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
 

@@ -11,7 +11,7 @@ import { parseStrictJson, rfc3339TimeSchema } from '../format/json.ts'
 import { CUT_ENTRY_PATH } from '../format/layout.ts'
 import type { ArchiveReference, PartitionBackup } from '../format/manifest.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import { createTopicMatcher, isRepartitionTopic, selectTopicsToRestore } from '../topic-selection.ts'
+import { createTopicMatcher, isChangelogTopic, isRepartitionTopic, selectTopicsToRestore } from '../topic-selection.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import { pinTopics, type TopicPins } from './pin-topics.ts'
 
@@ -67,7 +67,7 @@ export const findTransactionalTopics = async (
   return found
 }
 
-const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(topic) || topic.endsWith('-changelog')
+const isStreamsTopic = (topic: string): boolean => isRepartitionTopic(topic) || isChangelogTopic(topic)
 
 /** Topics whose records must match each other and the offsets of groups, and the topics that these groups read. */
 const findApplicationTopics = async (archives: Archives, selected: ReadonlySet<string>, signal: AbortSignal) => {

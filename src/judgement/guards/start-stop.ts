@@ -344,8 +344,8 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
     ({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name),
   )
   if (syncing.length === 0 && quorum.synced) return null
-  const because =
-    `${joinTruncatedNames(syncing) || 'a follower'} is not in sync yet: ` + 'only one empty disk may start at a time'
+  const behind = joinTruncatedNames(syncing) || 'a follower'
+  const because = `${behind} is not in sync yet: only one empty disk may start at a time`
   return buildUnknownRefusal(
     'G2',
     because,

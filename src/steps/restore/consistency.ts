@@ -2,6 +2,7 @@
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { findTransactionalTopics, hasConsistentCut } from '../../backup/restore/point-in-time.ts'
+import { isChangelogTopic } from '../../backup/topic-selection.ts'
 import { compact } from '../../collections.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 
@@ -30,6 +31,14 @@ const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
     'and an exactly-once application may process records twice',
 })
 
+/** An instance that survived would keep its newer state, and process the same input again. */
+const describeLocalState = (changelogs: readonly string[]): NotRestoredItem => ({
+  what: `the local state of Kafka Streams for ${joinTruncated(changelogs, 3)}`,
+  why:
+    'before you start these applications, empty the state directory (state.dir) of every instance: ' +
+    'it may be newer than the backup',
+})
+
 export const judgeRestoreConsistency = async (
   { archives, lossy, rewound = [], unrewound = [] }: RestoreChain,
   plan: RestorePlan,
@@ -46,12 +55,14 @@ export const judgeRestoreConsistency = async (
     ...(archives.at(-1)?.manifest.inconsistent ?? []).filter(({ topics }) => topics.some((one) => restored.has(one))),
     ...unrewound.map((topic) => ({ what: `topic ${topic}`, why: NO_EARLIER_BACKUP_REASON })),
   ]
+  const changelogs = [...restored].filter(isChangelogTopic)
   return {
     inconsistent: applications.map(({ what }) => what),
     notRestored: compact([
       ...applications.map(({ what, why }) => ({ what: `a consistent state of ${what}`, why })),
       ...rewound.map(describeRewind),
       unchecked.length > 0 && describeOlderArchive(unchecked),
+      changelogs.length > 0 && describeLocalState(changelogs),
     ]),
   }
 }

@@ -135,9 +135,9 @@ describe('--to-time', () => {
   })
 
   it.each([
-    ['out', 'transaction'],
-    ['app-counts-changelog', 'plain'],
-  ] as const)('takes %s and the groups from the backup before that time', async (topic, how) => {
+    ['out', 'transaction', []],
+    ['app-counts-changelog', 'plain', [{ what: expect.any(String), why: expect.stringContaining('state.dir') }]],
+  ] as const)('takes %s and the groups from the backup before that time', async (topic, how, more) => {
     const { first, last, time } = await backUpAround(() => {
       write('in')
       write(topic, how)
@@ -146,7 +146,7 @@ describe('--to-time', () => {
       records: { in: 20, [topic]: 10 },
       offset: '10',
       inconsistent: [],
-      notRestored: [{ what: expect.stringContaining(topic), why: expect.stringContaining(first) }],
+      notRestored: [{ what: expect.stringContaining(topic), why: expect.stringContaining(first) }, ...more],
     })
   })
 

@@ -51,8 +51,15 @@ const restored = async (existing: 'refuse' | 'recreate') => {
 
 it('a restore surveys the whole cluster only for its plan and its guards', async () => {
   const { reading, target, report } = await restored('refuse')
-  expect(reading('log-dirs')).toEqual(['check-target', 'preserve-offsets', 'load-data'])
-  expect(reading('partitions')).toEqual(['check-target', 'preserve-offsets', 'load-data', 'report-restore'])
+  expect(reading('log-dirs')).toEqual(['check-target', 'create-topics', 'preserve-offsets', 'load-data'])
+  expect(reading('partitions')).toEqual([
+    'check-target',
+    'find-clients',
+    'create-topics',
+    'preserve-offsets',
+    'load-data',
+    'report-restore',
+  ])
   const [orders] = (await target.ports.backup.topics(['orders'], signal)).topics
   expect(report?.partitions.find(({ topic }) => topic === 'orders')?.topicId).toBe(orders?.id ?? 'an id')
 })

@@ -130,9 +130,9 @@ describe('a guard', () => {
     expect(refusal === undefined ? null : formatRefusalHint(refusal)).toMatch(/kdr doctor|attach and mount/)
   })
 
-  // only-ours needs the plan of a restore: it is not tried here.
+  // only-ours and SAVED need the plan of a restore: they are not tried here.
   it('is in this list', () => {
-    expect(new Set([...CASES.map(([name]) => name), 'only-ours'])).toEqual(new Set(Object.keys(GUARDS)))
+    expect(new Set([...CASES.map(([name]) => name), 'only-ours', 'SAVED'])).toEqual(new Set(Object.keys(GUARDS)))
   })
 })
 

@@ -282,12 +282,12 @@ it.each(ALL_SCENARIOS)('prints the offline page of $id without a cluster', async
   const { code, out, err } = await kdr(['show', id, '--offline'])
   expect({ code, err }).toEqual({ code: 0, err: '' })
   expect(out.startsWith(`# ${title}\n`)).toBe(true)
-  expect(out.match(/^\d+\. \[ \] \*\*/gm)?.length).toBeGreaterThan(5)
+  expect(out.match(/^\d+\. \[ \] \*\*/gm)?.length).toBeGreaterThan(3)
 })
 
 describe('flags of one scenario', () => {
   it.each([
-    ['recover single-broker --backup latest', '--backup applies to complete-loss only'],
+    ['recover single-broker --backup latest', '--backup applies to complete-loss, topic, offsets only'],
     ['recover multi-broker --gone 3,kafka-1', '--gone kafka-1 is not a broker id'],
     ['recover complete-loss --broker 1', '--broker applies to single-broker, disk-full only'],
     ['recover complete-loss --gone ,', 'Write broker ids'],

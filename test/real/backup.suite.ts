@@ -186,7 +186,7 @@ export const describeBackups = (kafka: LabVersion) =>
       })
       const lacking = [...metadata.notRestored, ...restored.notRestored].map(({ what }) => what).join()
       expect(lacking).toContain('corpus-user')
-      if (kafka === '4') expect(lacking).toContain('group corpus-share')
+      expect(lacking).not.toContain('group corpus-share')
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
 

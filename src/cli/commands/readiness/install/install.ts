@@ -75,10 +75,10 @@ export const spec = defineCommand({
 
 type InstallInvocation = InvocationOf<typeof spec>
 
-/** The arguments that name the configuration and the cluster. */
+/** The global flags that name the configuration and the cluster. */
 const buildClusterArgs = (invocation: Invocation, { flags, name }: ChosenCluster): readonly string[] => {
   const { path } = loadCommandConfig(invocation)
-  return [...(path === null ? [] : ['--config', path]), ...(flags === undefined ? ['--cluster', name] : flags)]
+  return [...(path === null ? [] : ['--config', path]), ...(flags === undefined ? ['--cluster', name] : [])]
 }
 
 /** The store of --store: a configuration does not have it. */
@@ -171,6 +171,7 @@ const printHostSchedule = async (
     jobs,
     kdr: [process.execPath, process.argv[1] ?? 'kdr', ...selector],
     selector,
+    clusterFlags: chosen.flags ?? [],
     cluster: chosen.name,
     variables,
   }

@@ -135,6 +135,8 @@ const requireSingleLine = (words: readonly string[]): readonly string[] => {
 
 export interface HostSchedule {
   readonly jobs: readonly ScheduledJob[]
+  /** Flags such as `--bootstrap`. They belong to each command, so they must come after it. */
+  readonly clusterFlags?: readonly string[]
   /** The command line up to the arguments. */
   readonly kdr: readonly string[]
   /** The arguments of `kdr` that name the configuration and the cluster. */
@@ -163,7 +165,7 @@ export const formatCrontab = (schedule: HostSchedule): readonly string[] => {
   const { jobs, kdr, variables } = schedule
   const load = variables.length === 0 ? '' : `set -a; . ${getEnvironmentFile(schedule)}; `
   const command = (args: readonly string[]) =>
-    requireSingleLine([...kdr, ...args])
+    requireSingleLine([...kdr, ...args, ...(schedule.clusterFlags ?? [])])
       .map(shellQuote)
       .join(' ')
   return [
@@ -192,12 +194,13 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
 const formatUnitPrefixScript = (
-  { cluster, selector }: HostSchedule,
+  { cluster, selector, clusterFlags = [] }: HostSchedule,
   job: string,
   command: string,
 ): readonly string[] => {
   const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-${job}.service`]
-  const ownArgs = `${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "${command}"`
+  const identity = clusterFlags.length > 0 ? clusterFlags : [...selector, command]
+  const ownArgs = requireSingleLine(identity).map(quoteUnitArgument).join(' ')
   const isOwn = `grep -qF -- ${shellQuote(ownArgs)} ${first}`
   return [
     'unit=kdr',
@@ -214,7 +217,7 @@ const formatServiceUnit = (
   type: 'oneshot' | 'simple',
 ) => {
   const words = args.slice(0, 2).filter((word) => !word.startsWith('-'))
-  const command = requireSingleLine([...schedule.kdr, ...args]).map(quoteUnitArgument)
+  const command = requireSingleLine([...schedule.kdr, ...args, ...(schedule.clusterFlags ?? [])]).map(quoteUnitArgument)
   const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
   return {
     head: ['[Unit]', `Description=kdr ${words.join(' ')} (${toSafeFileName(schedule.cluster)})`],

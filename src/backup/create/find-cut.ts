@@ -8,7 +8,7 @@
 // 6. End each partition before its first transaction that is left out. Chosen records behind it are the partition's
 //    tail. The next backup reads the tail again, with what was left out: see `PartitionOverlap`.
 import { groupBy, unique } from '../../collections.ts'
-import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import { isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { GroupOffsets, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
@@ -136,8 +136,6 @@ const planEnds = (
   return rows.list()
 }
 
-const isRunningGroup = ({ state }: Pick<GroupOffsets, 'state'>): boolean => state !== 'Empty' && state !== 'Dead'
-
 /** Notes from where applications with state still need records, which may be deleted before kdr has read them. */
 const markNeededRecords = (
   plans: readonly PartitionReadPlan[],
@@ -152,7 +150,7 @@ const markNeededRecords = (
         needs.set(at, { group, from: offset })
     }
   if ([...needs].length === 0) return plans
-  const running = new Set(groups.filter(isRunningGroup).map(({ group }) => group))
+  const running = new Set(groups.filter(isGroupRunning).map(({ group }) => group))
   const rows = createReadPlanRows()
   for (const plan of plans) {
     const need = needs.get(plan) ?? null
@@ -228,7 +226,7 @@ const nameUnmatchedGroups = async (
   const ends = new PartitionMap(plans.map((plan) => [plan, plan.highWatermark]))
   return (failures.length > 0 ? groups : later).flatMap(({ group, state, offsets }) => {
     const earlier = new PartitionMap((before.get(group) ?? []).map((row) => [row, row.offset]))
-    const running = failures.length > 0 || isRunningGroup({ state })
+    const running = failures.length > 0 || isGroupRunning({ state })
     const read = offsets.filter((row) => {
       const end = ends.get(row)
       return end !== undefined && (earlier.get(row) !== row.offset || (running && row.offset < end))

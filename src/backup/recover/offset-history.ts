@@ -260,8 +260,8 @@ export const chooseOffsetSnapshot = async (
       hint: ASK_FOR_TIME,
     }
   }
-  if (ahead >= 0) return history.choose(found, 'the last one in which the group was further than now')
+  if (ahead >= 0) return history.choose(found, 'the newest one with higher offsets than now')
   // Only a reset moves a group back. If it has moved forward more than once, each move may have been the reset.
   const isGuess = earlier >= 0 && isBehind(await history.readAt(found))
-  return history.choose(found, 'the last one with other offsets than now', isGuess && describeGuess(group))
+  return history.choose(found, 'the newest one with different offsets', isGuess && describeGuess(group))
 }

@@ -17,7 +17,8 @@ export const offsetsScenario: Scenario = {
     group: 'the consumer group',
     store: 'where the backups and the saved surveys are',
     backup: 'the backup or saved survey with the right offsets',
-    toTime: 'a time before the reset (default: when the group was last further than now, else last elsewhere)',
+    toTime:
+      'a time before the reset (default: the newest backup or survey with higher offsets, else with different ones)',
   },
   subject: 'group',
   diagnosis: [],

@@ -168,6 +168,8 @@ export interface Survey {
 export type SurveyAspect =
   | 'members'
   | 'signals'
+  /** Also the signals of brokers that serve, whose logs `signals` does not read. */
+  | 'all-signals'
   | 'brokers'
   | 'coordination'
   | 'partitions'

@@ -110,7 +110,7 @@ const RUNNING_TAIL_LINES = 200
  */
 const STOPPED_TAIL_LINES = 5000
 
-/** Only brokers that are not certainly up have relevant log lines. The logs of the others are not read. */
+/** The logs of brokers that are certainly up are read only for `all-signals`. */
 export const readLogSignals = async (
   context: SurveyContext,
   nodes: Known<readonly ClusterNode[]>,
@@ -120,7 +120,7 @@ export const readLogSignals = async (
   const before = context.base?.members.known ? context.base.members.value : []
   const findPrevious = ({ name, uid }: ClusterNode) =>
     before.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
-  if (!context.wants('signals'))
+  if (!context.wants('signals', 'all-signals'))
     return mapKnown(nodes, (all) =>
       all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })),
     )
@@ -130,7 +130,7 @@ export const readLogSignals = async (
   const isCertainlyUp = ({ name, state }: ClusterNode) =>
     isKnownAs(state, 'running') && serving.some(({ member }) => isKnownAs(member, name))
   const read = await mapConcurrently(nodes.value, 8, async (node) =>
-    !node.roles.includes('broker') || isCertainlyUp(node)
+    !node.roles.includes('broker') || (isCertainlyUp(node) && !context.wants('all-signals'))
       ? node
       : { ...node, signals: await readNodeSignals(context, node) },
   )

@@ -41,12 +41,11 @@ const describeGroup = ({ group, clients }: RunningGroup, topics: readonly string
   return `group ${group}${members} ${topics.length === 0 ? 'is running' : `reads ${joinTruncated(topics, 3)}`}`
 }
 
-/** Empty also if the clients could not be read. Needs the aspects `clients` and `rights`. */
-export const listRunningClients = ({ clients, rights }: Survey, scope: ClientScope): readonly RunningClient[] => {
-  if (!clients.known) return []
+/** Those of these groups that use the scope, by their subscriptions or their offsets. */
+export const listRunningReaders = (groups: readonly RunningGroup[], rights: Survey['rights'], scope: ClientScope) => {
   const [topics, named] = [new Set(scope.topics), new Set(scope.groups)]
   const committed = rights.known ? valueOr(rights.value.groups, null) : null
-  const readers = clients.value.groups.flatMap((running): RunningClient[] => {
+  return groups.flatMap((running) => {
     const used = unique([
       ...(running.topics ?? []),
       ...running.patterns.flatMap((pattern) => listMatches(pattern, scope.topics)),
@@ -55,10 +54,16 @@ export const listRunningClients = ({ clients, rights }: Survey, scope: ClientSco
     if (used.length === 0 && !named.has(running.group)) return []
     return [{ group: running.group, topics: used, description: describeGroup(running, used) }]
   })
+}
+
+/** Empty also if the clients could not be read. Needs the aspects `clients` and `rights`. */
+export const listRunningClients = ({ clients, rights }: Survey, scope: ClientScope): readonly RunningClient[] => {
+  if (!clients.known) return []
+  const topics = new Set(scope.topics)
   const writers = clients.value.written
     .filter(({ topic }) => topics.has(topic))
     .map(({ topic, by }) => ({ group: null, topics: [topic], description: `${by} writes to ${topic}` }))
-  return [...readers, ...writers]
+  return [...listRunningReaders(clients.value.groups, rights, scope), ...writers]
 }
 
 export const describeRunningClients = (running: readonly RunningClient[]): string =>

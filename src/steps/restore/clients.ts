@@ -12,9 +12,10 @@ import {
   describeRunningClients,
   describeUnwatchedTopics,
   listRunningClients,
+  listRunningReaders,
   runningClientsGuard,
 } from '../../judgement/guards/clients.ts'
-import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { hasLoadModeConfigs, type RunningGroup } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -144,14 +145,15 @@ export const findEarlyReaders = (
   { plan }: RestoreContext,
   { loaded, offsets }: ClientBaseline,
   now: Survey,
+  groups: readonly RunningGroup[],
 ): readonly (NotRestoredItem & { readonly group: string })[] => {
   const before = new Set(offsets)
   const bases = new PartitionMap(plan.value().partitions.map((each) => [toTargetPartition(each), each.base]))
   const committed = listCommittedOffsets(now, new Set(loaded)).filter(
     (row) => !before.has(row.key) && row.offset > (bases.get(row) ?? 0n),
   )
-  const running = listRunningClients(now, { topics: loaded, groups: [] }).flatMap(({ group, topics }) =>
-    group === null ? [] : topics.map((topic) => ({ group, topic })),
+  const running = listRunningReaders(groups, now.rights, { topics: loaded, groups: [] }).flatMap(({ group, topics }) =>
+    topics.map((topic) => ({ group, topic })),
   )
   return Array.from(
     groupBy([...committed, ...running], ({ group }) => group),

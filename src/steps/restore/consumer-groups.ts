@@ -120,8 +120,11 @@ const resolveGroupPlan = async (
   signal: AbortSignal,
 ): Promise<StepResolution<GroupRestorePlan>> => {
   if (!restoresData(restore)) return { target: NO_GROUPS }
-  const now = await world.survey(clients.loaded.length > 0 ? ['contents', 'rights', 'clients'] : ['rights'])
-  const early = findEarlyReaders(restore, clients, now)
+  // Not by the aspect `clients`, which also watches for producers for a while.
+  const running =
+    clients.loaded.length === 0 ? [] : await world.backup.runningGroups(signal).catch(unlessAborted(signal, () => []))
+  const now = await world.survey(['rights'])
+  const early = findEarlyReaders(restore, clients, now, running)
   const notRestored: NotRestoredItem[] = early.map(({ what, why }) => ({ what, why }))
   const behind = early.map(({ group }) => group)
   if (!restore.options.groups) return { target: { ...NO_GROUPS, notRestored, behind } }

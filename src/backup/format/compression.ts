@@ -14,7 +14,11 @@ import type { ArchiveCompression } from './manifest.ts'
 type ZlibTransform = (data: Buffer, options: object, done: (error: Error | null, result: Buffer) => void) => void
 
 /** node:zlib has zstd since Node 22.15 and 23.8. The types for Node 20 do not have it yet. */
-const zstd = zlib as unknown as { readonly zstdCompress?: ZlibTransform; readonly zstdDecompress?: ZlibTransform }
+const zstd = zlib as unknown as {
+  readonly zstdCompress?: ZlibTransform
+  readonly zstdDecompress?: ZlibTransform
+  readonly zstdDecompressSync?: typeof zlib.gunzipSync
+}
 
 /** Throws `zstd-unsupported` (exit 2) if this Node cannot write zstd. */
 export const requireCompressionSupport = (compression: ArchiveCompression | 'auto'): void => {
@@ -43,6 +47,9 @@ export const compressZstd = (content: Buffer): Promise<Buffer> => {
 
 export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.gzip, content, { level: 1, memLevel: 9 })
 
+/** For less, a thread of zlib costs more than the work. */
+const MAX_SYNC_DECOMPRESS_BYTES = MIB / 2
+
 /** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws ArchiveDamageError. */
 export const decompressSegment = async (
   codec: ParsedSegmentPath['codec'],
@@ -53,8 +60,10 @@ export const decompressSegment = async (
   // zlib allocates a whole chunk, and a chain may have thousands of small segments.
   const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MIB, bytes + 64) }
   const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
+  const atOnce = codec === 'gz' ? zlib.gunzipSync : zstd.zstdDecompressSync
   try {
-    return transform === undefined ? decompressZstdInJs(content, bytes) : await runZlib(transform, content, limits)
+    if (transform === undefined || atOnce === undefined) return decompressZstdInJs(content, bytes)
+    return bytes <= MAX_SYNC_DECOMPRESS_BYTES ? atOnce(content, limits) : await runZlib(transform, content, limits)
   } catch (error) {
     throw new ArchiveDamageError(
       error instanceof RangeError

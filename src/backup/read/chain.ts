@@ -3,6 +3,7 @@
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { corruptArchiveError } from '../format/errors.ts'
@@ -97,6 +98,8 @@ export const requireParentInStore = async (
 export interface ChainRoute {
   /** The requested backup, or the merged archive that stands in for it. */
   readonly last: string
+  /** Its archives, as far as they are known before any is opened. */
+  readonly known: readonly string[]
   /** The archive to read before this one; undefined for a full backup. */
   findParent(backup: Pick<BackupManifest, 'name' | 'chain'>): string | undefined
 }
@@ -117,7 +120,11 @@ export const findChainRoute = async (
   const listed = new Set(listing?.backups.map(({ manifest }) => manifest.sha256))
   const route = chosen.at(-1)?.name === name && chosen.every(({ sha256 }) => listed.has(sha256)) ? chosen : chain
   const parents = new Map(route.map((link, at) => [link.name, route[at - 1]?.name]))
-  return { last: last?.name ?? name, findParent: (backup) => parents.get(backup.name) ?? backup.chain.parent?.name }
+  return {
+    last: last?.name ?? name,
+    known: [...parents.keys()],
+    findParent: (backup) => parents.get(backup.name) ?? backup.chain.parent?.name,
+  }
 }
 
 /** An archive as its chain sees it: complete if the next one has everything that it lacked. */
@@ -125,6 +132,9 @@ const applyMending = (archive: IndexedArchive, child: BackupArchive): IndexedArc
   isMendedBy(archive.manifest, child.manifest)
     ? { ...archive, manifest: { ...archive.manifest, status: 'complete', incomplete: [] } }
     : archive
+
+/** A chain of kdr protect has a hundred small archives, and each takes several requests to the store. */
+const PARALLEL_ARCHIVES = 8
 
 /**
  * Throws `chain-broken` (exit 21) with the name of the backup, `no-such-backup` if `name` itself does not exist, and
@@ -137,12 +147,20 @@ export const openBackupChain = async (
   signal: AbortSignal,
   route?: ChainRoute,
 ) => {
-  const { last, findParent } = route ?? (await findChainRoute(store, name, signal))
-  let first = await openArchive(store, last, keyring, signal)
+  const { last, known, findParent } = route ?? (await findChainRoute(store, name, signal))
+  const opened = new Map<string, Promise<IndexedArchive>>()
+  const open = (archive: string): Promise<IndexedArchive> => {
+    const opening = opened.get(archive) ?? openArchive(store, archive, keyring, signal)
+    opened.set(archive, opening)
+    return opening
+  }
+  // The loop below reports the errors, in the order of the chain.
+  await mapConcurrently(known, PARALLEL_ARCHIVES, (archive) => open(archive).catch(() => null))
+  let first = await open(last)
   const chain = [first]
   for (let next = findParent(first.manifest); next !== undefined; next = findParent(first.manifest)) {
     const [childName, parentName] = [first.manifest.name, next]
-    const parent = await openArchive(store, parentName, keyring, signal).catch((error: unknown) => {
+    const parent = await open(parentName).catch((error: unknown) => {
       throw hasCode(error, 'no-such-backup')
         ? brokenChainError(`${childName} continues ${parentName}, which is not in ${store.location}`, error)
         : error
@@ -165,12 +183,22 @@ export const verifyChainBytes = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const total = sumBy(chain, ({ backupManifest }) => backupManifest.bytes)
-  let before = 0
-  for (const archive of chain) {
-    const [problem] = await checkArchiveCrcs(store, archive, (bytesRead) => progress(before + bytesRead, total), signal)
-    if (problem !== undefined) throw corruptArchiveError(problem)
-    before += archive.backupManifest.bytes
-  }
+  let done = 0
+  let damaged = false
+  const problems = await mapConcurrently(chain, PARALLEL_ARCHIVES, async (archive) => {
+    if (damaged) return []
+    let counted = 0
+    const count = (bytesRead: number): void => {
+      done += bytesRead - counted
+      counted = bytesRead
+      progress(done, total)
+    }
+    const found = await checkArchiveCrcs(store, archive, count, signal)
+    done += archive.backupManifest.bytes - counted
+    damaged ||= found.length > 0
+    return found
+  })
+  for (const problem of problems.flat()) throw corruptArchiveError(problem)
 }
 
 /** `openBackupChain`, then `verifyChainBytes`. */

@@ -196,8 +196,10 @@ const MIN_FEED_BYTES = 64 * KIB
  * The most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is already
  * read.
  */
-export const estimateFeedMemory = ({ largestSegment: largest }: Pick<StoredPartition, 'largestSegment'>): number =>
-  Math.max(MIN_FEED_BYTES, 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest))
+export const estimateFeedMemory = (stored: Pick<StoredPartition, 'largestSegment' | 'bytes'>): number => {
+  const largest = Math.max(stored.largestSegment, Math.min(stored.bytes, MAX_COPIED_SEGMENT_BYTES))
+  return Math.max(MIN_FEED_BYTES, 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest))
+}
 
 interface OpenFeedSegment {
   readonly release: () => void
@@ -206,15 +208,39 @@ interface OpenFeedSegment {
   ended: boolean
 }
 
-const copyIfSmall = (content: BorrowedBuffer): BorrowedBuffer => {
-  if (content.bytes.length > MAX_COPIED_SEGMENT_BYTES) return content
-  const bytes = Buffer.from(content.bytes)
-  content.release()
-  return { bytes, release: () => {} }
+/**
+ * Small segments that follow each other are read and sent as one. A chain of kdr protect has a hundred for each
+ * partition, and each would otherwise need a request to the broker.
+ */
+const joinSmallSegments = (segments: readonly StoredSegment[]): readonly (readonly StoredSegment[])[] => {
+  const runs: StoredSegment[][] = []
+  let room = -1
+  for (const stored of segments) {
+    if (stored.segment.bytes > room) {
+      runs.push([])
+      room = MAX_COPIED_SEGMENT_BYTES
+    }
+    runs.at(-1)?.push(stored)
+    room -= stored.segment.bytes
+  }
+  return runs
+}
+
+const countBatches = (run: readonly StoredSegment[]): number => sumBy(run, ({ segment }) => segment.batches)
+
+const readSegmentRun = async (run: readonly StoredSegment[], signal: AbortSignal): Promise<BorrowedBuffer> => {
+  const pieces: Buffer[] = []
+  for (const stored of run) {
+    const content = await readStoredSegment(stored, signal)
+    if (run.length === 1 && content.bytes.length > MAX_COPIED_SEGMENT_BYTES) return content
+    pieces.push(Buffer.from(content.bytes))
+    content.release()
+  }
+  return { bytes: pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces), release: () => {} }
 }
 
 class SegmentFeed implements BatchFeed {
-  readonly #segments: readonly StoredSegment[]
+  readonly #runs: readonly (readonly StoredSegment[])[]
   readonly #toTime: Instant | null
   #skip: number
   #next = 0
@@ -226,7 +252,6 @@ class SegmentFeed implements BatchFeed {
   readonly #lent: (() => void)[] = []
 
   constructor({ segments }: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null) {
-    this.#segments = segments
     this.#toTime = toTime
     // The record counts of the manifest show in which segment to begin. With --to-time they do not, because records are
     // left out.
@@ -234,7 +259,7 @@ class SegmentFeed implements BatchFeed {
       toTime === null
         ? (locateRecordInSegments(segments, from) ?? { at: segments.length, within: 0 })
         : { at: 0, within: from }
-    this.#next = at
+    this.#runs = joinSmallSegments(segments.slice(at))
     this.#skip = within
   }
 
@@ -261,26 +286,24 @@ class SegmentFeed implements BatchFeed {
 
   async load(signal: AbortSignal): Promise<boolean> {
     while (this.#current === null) {
-      const at = this.#segments[this.#next]
-      if (at === undefined) return false
+      const run = this.#runs[this.#next]
+      if (run === undefined) return false
       const { bytes, release } = await (this.#ahead ?? this.#read(this.#next, signal))
       this.#next += 1
-      this.#ahead = this.#next < this.#segments.length ? this.#read(this.#next, signal) : null
+      this.#ahead = this.#next < this.#runs.length ? this.#read(this.#next, signal) : null
       this.#open.push({ release, lent: 0, ended: false })
-      this.#pieces = this.#prepare(bytes, at)
+      this.#pieces = this.#prepare(bytes, countBatches(run))
       this.#advance()
     }
     return true
   }
 
   #read(index: number, signal: AbortSignal): Promise<BorrowedBuffer> {
-    return suppressUnhandledRejection(
-      readStoredSegment(this.#segments[index] as StoredSegment, signal).then(copyIfSmall),
-    )
+    return suppressUnhandledRejection(readSegmentRun(this.#runs[index] ?? [], signal))
   }
 
   /** With --to-time, kdr must read a segment to know how many of the skipped records it has. */
-  *#prepare(bytes: Buffer, { segment }: StoredSegment): Generator<OutgoingBatch> {
+  *#prepare(bytes: Buffer, batches: number): Generator<OutgoingBatch> {
     const skipping = this.#skip
     this.#skip = 0
     if (this.#toTime !== null && skipping > 0) {
@@ -288,7 +311,7 @@ class SegmentFeed implements BatchFeed {
       this.#skip = Math.max(0, skipping - kept)
       if (kept <= skipping) return
     }
-    yield* prepareSegmentBatches(bytes, segment.batches, { skip: skipping, toTime: this.#toTime })
+    yield* prepareSegmentBatches(bytes, batches, { skip: skipping, toTime: this.#toTime })
   }
 
   #advance(): void {
@@ -367,8 +390,13 @@ export const openFillerFeed = (count: bigint): BatchFeed => {
   }
 }
 
+const hasTinyBatches = (run: readonly StoredSegment[]): boolean => {
+  const batches = countBatches(run)
+  return batches > 1 && sumBy(run, ({ segment }) => segment.bytes) < batches * TINY_BATCH_BYTES
+}
+
 const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
-  !dense || segments.some(({ segment: { bytes, batches } }) => batches > 1 && bytes < batches * TINY_BATCH_BYTES)
+  !dense || joinSmallSegments(segments).some(hasTinyBatches)
 
 /**
  * A note for the operator if this Node can read zstd but not write it, and kdr must re-encode batches; else null. Only

@@ -39,7 +39,8 @@ const batchOf = (records: number, value: string): Buffer =>
 const storedWith = (
   segments: readonly (readonly Buffer[])[],
   held = { now: 0, most: 0 },
-): Pick<StoredPartition, 'segments' | 'largestSegment'> => ({
+): Pick<StoredPartition, 'segments' | 'largestSegment' | 'bytes'> => ({
+  bytes: Buffer.concat(segments.flat()).length,
   largestSegment: Math.max(...segments.map((batches) => Buffer.concat(batches).length)),
   segments: segments.map((batches) => {
     const bytes = Buffer.concat(batches)
@@ -176,9 +177,16 @@ describe('a partition with many batches', () => {
     }
   }
 
-  it('has up to five requests under way, however small they are', async () => {
+  it('sends small segments together', async () => {
     const simulation = open(1)
-    const { most } = await load(simulation, [streaming(40, 1000)])
+    const { requests } = await load(simulation, [streaming(40, 1000)])
+    expect(requests).toHaveLength(1)
+    expect(await endsOf(simulation, 1)).toEqual([40n])
+  })
+
+  it('has up to five requests under way, also smaller ones than it would wait for', async () => {
+    const simulation = open(1)
+    const { most } = await load(simulation, [streaming(40, 140_000)])
     expect(most).toBe(5)
     expect(await endsOf(simulation, 1)).toEqual([40n])
   })

@@ -3,7 +3,7 @@
 import type { ArchiveKeyring } from '../../../../backup/format/encryption.ts'
 import { type ArchiveProblem, CorruptArchiveError } from '../../../../backup/format/errors.ts'
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
-import { findChainRoute, openBackupChain } from '../../../../backup/read/chain.ts'
+import { type ChainRoute, findChainRoute, openBackupChain } from '../../../../backup/read/chain.ts'
 import { isMendedBy } from '../../../../backup/read/links.ts'
 import { type BackupArchive, loadManifestPair, openArchive } from '../../../../backup/read/read-archive.ts'
 import { assignShardsBySize } from '../../../../backup/shards/balance.ts'
@@ -240,7 +240,8 @@ export const checkBackupChain = async (
     const broken = await catchCorruption(async () => {
       // A merge may have ended meanwhile. These are the archives that kdr has read.
       const parents = new Map(links.map(({ name }, at) => [name, links[at - 1]?.name]))
-      await openBackupChain(store, last, opener, signal, { last, findParent: ({ name }) => parents.get(name) })
+      const route: ChainRoute = { last, known: [...parents.keys()], findParent: ({ name }) => parents.get(name) }
+      await openBackupChain(store, last, opener, signal, route)
       return []
     }, last)
     if (broken.length > 0) return { ...findings, broken }

@@ -23,10 +23,10 @@ const NEEDS_NO_CLUSTER = /cli\/commands\/(completion|config|help)\b/
 const LAB_PROGRAMS = ['deploy/lab-programs/registry/main.ts', 'deploy/lab-programs/application/main.ts']
 
 /**
- * Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, and URLs for old versions
- * of Node.
+ * Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, and URLs and RSA keys for
+ * old versions of Node.
  */
-const UNUSED = /^(ssh2|@grpc\/.*|protobufjs|whatwg-url)$/
+const UNUSED = /^(ssh2|@grpc\/.*|protobufjs|whatwg-url|node-rsa)$/
 
 /**
  * `import … from 'node:x'`, which also loads what Node keeps for later: `fetch` with node:http. `getBuiltinModule` does

@@ -2,9 +2,10 @@
 import { compact } from '../collections.ts'
 import type { KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
+import type { ClientSources } from './client-sources.ts'
 import type { ConfigRequest } from './load.ts'
 
-export interface ClientPropertiesReader extends Pick<ConfigRequest, 'cwd' | 'registerSecrets'> {
+export interface ClientPropertiesReader extends Pick<ConfigRequest, 'cwd' | 'registerSecrets'>, ClientSources {
   readonly path: string
   /** The trimmed value of a key, as Kafka takes it; undefined if it is missing or empty. */
   readonly get: (key: string) => string | undefined

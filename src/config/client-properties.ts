@@ -1,123 +1,142 @@
 // Reads a client.properties file, as Kafka's own tools take it with --command-config: how to log in, and over which
 // connection. Other settings of the file do not concern kdr. Messages name keys, never values that may be secret.
-import { createPrivateKey } from 'node:crypto'
-import { readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
-import { compact, omitUndefined } from '../collections.ts'
-import { errorMessage, KdrError } from '../errors.ts'
-import { shellQuote } from '../model/escaping.ts'
-import { decodeJavaProperties, parseJavaProperties } from '../model/java-properties.ts'
+import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { errorMessage, usageError } from '../errors.ts'
+import type { KafkaLogin } from '../model/connection.ts'
+import { decodeJavaProperties } from '../model/java-properties.ts'
 import { type ClientPropertiesReader, readSaslLogin } from './client-login.ts'
-import type { ClusterSettings, ConfigRequest } from './load.ts'
-import { protocolHasSasl, protocolHasTls, SECURITY_PROTOCOLS } from './schema.ts'
+import {
+  clientConfigError,
+  escapeLibrdkafkaSecrets,
+  hasLibrdkafkaKeys,
+  openClientSources,
+  parsePropertiesFile,
+  readJaasFile,
+  translateLibrdkafkaLogin,
+  withConfigProviders,
+} from './client-sources.ts'
+import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
+import type { ClusterSettings, ConfigRequest, MovedFile } from './load.ts'
+import { protocolHasSasl, protocolHasTls, requireBootstrap, SECURITY_PROTOCOLS } from './schema.ts'
 
-const clientConfigError = (message: string, hint: string, cause?: unknown): KdrError =>
-  new KdrError(message, { code: 'bad-client-config', exit: 'usage', hint, cause })
+/**
+ * Stores often have a plain word as password, such as the name of the company. kdr never prints it, but hiding that
+ * word everywhere would damage names in commands and journals.
+ */
+const readStorePassword = ({ get, registerSecrets }: ClientPropertiesReader, setting: string): StorePassword => {
+  const value = get(setting)
+  if (value !== undefined && !/^[a-z]+$/.test(value)) registerSecrets([value])
+  return { setting, value }
+}
 
-const readClientFile = (path: string, what: string): Uint8Array => {
-  try {
-    return readFileSync(path)
-  } catch (error) {
-    throw clientConfigError(`cannot read ${what}: ${errorMessage(error)}`, 'check the path and its permissions', error)
+/** The first of these settings that the file has: a path in `….location`, else a PEM text. */
+const findStore = (
+  properties: ClientPropertiesReader,
+  settings: readonly string[],
+  password: string,
+): StoreFile | null => {
+  const { get, readFile } = properties
+  for (const setting of settings) {
+    const value = get(setting)
+    if (value === undefined) continue
+    const bytes = setting.endsWith('.location') ? readFile(value, setting) : Buffer.from(value)
+    return { setting, bytes, password: readStorePassword(properties, password) }
   }
+  return null
 }
 
-// The certificates and the key of a client.properties file, as PEM texts. Kafka accepts them on one line, with blanks
-// for line ends.
-
-const PEM_BLOCK_PATTERN = /-+BEGIN ([A-Z0-9 ]+)-+([\s\S]*?)-+END \1-+/g
-
-/** The blocks of this kind, each with lines as OpenSSL wants them. */
-const extractPemBlocks = (text: string, kind: RegExp): readonly string[] =>
-  Array.from(text.matchAll(PEM_BLOCK_PATTERN)).flatMap(([, name = '', body = '']) => {
-    if (!kind.test(name)) return []
-    // Headers such as `Proc-Type: 4,ENCRYPTED` come before an empty line.
-    const headers = /^\s*((?:[A-Za-z0-9-]+: [^\n]*\n)+)\s*\n/.exec(body)?.[1] ?? ''
-    const base64 = body.slice(headers === '' ? 0 : body.indexOf(headers) + headers.length).replaceAll(/\s+/g, '')
-    const lines = base64.match(/.{1,64}/g) ?? []
-    return [
-      `-----BEGIN ${name}-----\n${headers === '' ? '' : `${headers}\n`}${lines.join('\n')}\n-----END ${name}-----\n`,
-    ]
-  })
-
-/** null if the text has none. */
-const extractCertificates = (text: string): string | null => extractPemBlocks(text, /CERTIFICATE$/).join('') || null
-
-/** The kind of a binary store by its first bytes; null for text. */
-const detectKeystoreKind = (bytes: Uint8Array): 'JKS' | 'PKCS12' | null => {
-  if (bytes[0] === 0xfe && bytes[1] === 0xed) return 'JKS'
-  return bytes[0] === 0x30 && (bytes[1] ?? 0) >= 0x80 ? 'PKCS12' : null
+/** librdkafka also takes a folder of certificates, and `probe` for those of the system. */
+const findLibrdkafkaTrustStore = (properties: ClientPropertiesReader): StoreFile | null => {
+  const setting = 'ssl.ca.location'
+  const location = properties.get(setting)
+  if (location === undefined || location === 'probe') return null
+  const folder = properties.locateFile(location)
+  if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true)
+    return findStore(properties, [setting], 'ssl.truststore.password')
+  const files = readdirSync(folder)
+    .map((name) => join(folder, name))
+    .filter((file) => statSync(file, { throwIfNoEntry: false })?.isFile())
+  const bytes = Buffer.concat(files.map((file) => properties.readFile(file, setting)))
+  return { setting, bytes, password: { setting, value: undefined } }
 }
 
-/** How to write a Java store as PEM. `keytool` and `openssl` ask for the password. */
-const PEM_CONVERSIONS = {
-  truststore: (store: string) => `keytool -list -rfc -keystore ${shellQuote(store)} > truststore.pem`,
-  keystore: (store: string, kind: 'JKS' | 'PKCS12') =>
-    kind === 'PKCS12'
-      ? `openssl pkcs12 -in ${shellQuote(store)} -nodes -out keystore.pem`
-      : `keytool -importkeystore -srckeystore ${shellQuote(store)} -destkeystore keystore.p12 -deststoretype ` +
-        'PKCS12 && openssl pkcs12 -in keystore.p12 -nodes -out keystore.pem',
-}
-
-/** The PEM text of a store file; null if the file names none. */
-const readPemStore = (
-  { path, cwd, get, invalid }: ClientPropertiesReader,
-  name: 'truststore' | 'keystore',
-): string | null => {
-  const location = get(`ssl.${name}.location`)
+/** Without a truststore in the file, Kafka's tools use that of their Java. */
+const findJavaTrustStore = ({ javaProperty, readFile }: ClientPropertiesReader): StoreFile | null => {
+  const [setting, password] = ['javax.net.ssl.trustStore', 'javax.net.ssl.trustStorePassword']
+  const location = javaProperty(setting)
   if (location === undefined) return null
-  const store = resolve(cwd, location)
-  const bytes = readClientFile(store, `ssl.${name}.location of ${path}`)
-  const kind = detectKeystoreKind(bytes)
-  if (kind === null) return Buffer.from(bytes).toString('utf8')
-  throw invalid(
-    `ssl.${name}.location is a ${kind} file, which kdr does not read`,
-    `write it as PEM: ${PEM_CONVERSIONS[name](store, kind)}. ` +
-      `Then set ssl.${name}.type=PEM and ssl.${name}.location=${name}.pem; Kafka's tools read that, too`,
-  )
+  return { setting, bytes: readFile(location, setting), password: { setting: password, value: javaProperty(password) } }
 }
 
-/** The private key without its passphrase; null if the text has none. */
-const readKeystoreKey = ({ get, invalid, registerSecrets }: ClientPropertiesReader, text: string): string | null => {
-  const passphrase = get('ssl.key.password')
-  registerSecrets(compact([passphrase]))
-  const [stored] = extractPemBlocks(text, /PRIVATE KEY$/)
-  if (stored === undefined) return null
-  try {
-    const key = String(
-      createPrivateKey(omitUndefined({ key: stored, passphrase })).export({ type: 'pkcs8', format: 'pem' }),
-    )
-    registerSecrets([key])
-    return key
-  } catch (error) {
-    throw invalid('the private key of the keystore cannot be read', 'check ssl.key.password', error)
-  }
+const TRUSTSTORE_SETTINGS = ['ssl.truststore.certificates', 'ssl.truststore.location', 'ssl.ca.pem']
+const KEY_SETTINGS = ['ssl.keystore.key', 'ssl.keystore.location', 'ssl.key.location', 'ssl.key.pem']
+const CERTIFICATE_SETTINGS = ['ssl.keystore.certificate.chain', 'ssl.certificate.location', 'ssl.certificate.pem']
+
+const readOwnCertificate = (properties: ClientPropertiesReader): Record<'cert' | 'key', string | null> => {
+  const key = findStore(properties, KEY_SETTINGS, 'ssl.keystore.password')
+  const cert = findStore(properties, CERTIFICATE_SETTINGS, 'ssl.keystore.password')
+  if (key === null && cert !== null)
+    throw properties.invalid(`${cert.setting} has no private key beside it`, `set one of ${KEY_SETTINGS.join(', ')}`)
+  if (key === null) return { cert: null, key: null }
+  const keyPassword = readStorePassword(properties, 'ssl.key.password')
+  const own = readKeyStore({ cert: cert ?? key, key, keyPassword }, properties.invalid)
+  properties.registerSecrets([own.key])
+  return own
 }
+
+const HOST_CHECK_SETTING = 'ssl.endpoint.identification.algorithm'
 
 const readTlsSettings = (properties: ClientPropertiesReader): NonNullable<ClusterSettings['tls']> => {
   const { get, has, invalid } = properties
-  const trusted = get('ssl.truststore.certificates') ?? readPemStore(properties, 'truststore')
-  const ca = trusted === null ? null : extractCertificates(trusted)
-  if (trusted !== null && ca === null)
-    throw invalid('the truststore has no certificate', 'it must have lines such as -----BEGIN CERTIFICATE-----')
-  const store = get('ssl.keystore.key') === undefined ? readPemStore(properties, 'keystore') : null
-  const [chain, key] =
-    store === null ? [get('ssl.keystore.certificate.chain'), get('ssl.keystore.key')] : [store, store]
-  const keystore = {
-    cert: chain === undefined ? null : extractCertificates(chain),
-    key: key === undefined ? null : readKeystoreKey(properties, key),
+  const trusted =
+    findStore(properties, TRUSTSTORE_SETTINGS, 'ssl.truststore.password') ??
+    findLibrdkafkaTrustStore(properties) ??
+    findJavaTrustStore(properties)
+  const anyHost = has(HOST_CHECK_SETTING) && (get(HOST_CHECK_SETTING) ?? 'none').toLowerCase() === 'none'
+  return {
+    ca: trusted === null ? null : readTrustStore(trusted, invalid),
+    ...readOwnCertificate(properties),
+    ...(anyHost ? { anyHost } : {}),
   }
-  if ((keystore.cert === null) !== (keystore.key === null) || (store !== null && keystore.key === null))
-    throw invalid(
-      `the keystore has no ${keystore.key === null ? 'private key' : 'certificate'}`,
-      'it needs both, as PEM',
-    )
-  const anyHost =
-    has('ssl.endpoint.identification.algorithm') && get('ssl.endpoint.identification.algorithm') === undefined
-  return { ca, ...keystore, ...(anyHost ? { anyHost } : {}) }
 }
 
-export interface ClientProperties extends Pick<ClusterSettings, 'tls' | 'sasl'> {
+/** Finds the login where Kafka's tools look for it, or in librdkafka's keys. Errors name that place. */
+const readLogin = (properties: ClientPropertiesReader, librdkafka: boolean): KafkaLogin => {
+  const { get, invalid } = properties
+  // Kafka's own default is GSSAPI.
+  const mechanism = (get('sasl.mechanism') ?? get('sasl.mechanisms') ?? 'GSSAPI').toUpperCase()
+  const own = get('sasl.jaas.config')
+  const hasOwnLogin = own !== undefined || properties.has('sasl.username') || properties.has('sasl.mechanisms')
+  const jaasFile = hasOwnLogin ? null : readJaasFile(mechanism, properties)
+  const module =
+    own ?? jaasFile?.module ?? (librdkafka ? translateLibrdkafkaLogin(mechanism, get, properties) : undefined)
+  const found = new Map([
+    ['sasl.mechanism', mechanism],
+    ['sasl.jaas.config', module],
+  ])
+  const rename = (text: string): string =>
+    jaasFile === null ? text : text.replaceAll('sasl.jaas.config', `KafkaClient in ${jaasFile.file}`)
+  return readSaslLogin({
+    ...properties,
+    get: (key) => found.get(key) ?? get(key),
+    invalid: (why, hint, cause) => invalid(rename(why), rename(hint), cause),
+  })
+}
+
+/** Java keeps quotes and what follows a # as parts of the value. */
+const SINGLE_WORD_SETTINGS = ['security.protocol', 'sasl.mechanism', 'sasl.mechanisms', 'bootstrap.servers']
+
+const requireBareValues = ({ get, invalid }: ClientPropertiesReader): void => {
+  const setting = SINGLE_WORD_SETTINGS.find((key) => /^["'“‘]|\s#/.test(get(key) ?? ''))
+  if (setting !== undefined)
+    throw invalid(
+      `${setting} has quotes or a comment, which a properties file takes as part of the value`,
+      "remove them from every line; Kafka's tools refuse them, too",
+    )
+}
+
+export interface ClientProperties extends Required<Pick<ClusterSettings, 'tls' | 'sasl' | 'clientInputs'>> {
   /** Absolute. */
   readonly path: string
   readonly protocol: string
@@ -125,40 +144,55 @@ export interface ClientProperties extends Pick<ClusterSettings, 'tls' | 'sasl'> 
   readonly bootstrap: string | null
 }
 
+const readPropertiesText = (path: string): string => {
+  try {
+    return decodeJavaProperties(readFileSync(path))
+  } catch (error) {
+    throw clientConfigError(`cannot read ${path}: ${errorMessage(error)}`, 'check the path and its permissions', error)
+  }
+}
+
 /** `file` as the operator typed it. Throws `bad-client-config` (exit 2). */
 export const readClientProperties = (
   file: string,
-  { cwd, registerSecrets }: Pick<ConfigRequest, 'cwd' | 'registerSecrets'>,
+  request: Pick<ConfigRequest, 'cwd' | 'env' | 'registerSecrets'>,
+  moved: readonly MovedFile[] = [],
 ): ClientProperties => {
+  const { cwd, registerSecrets } = request
   const path = resolve(cwd, file)
-  const invalid: ClientPropertiesReader['invalid'] = (why, hint, cause) =>
-    clientConfigError(`${path}: ${why}`, hint, cause)
-  const bytes = readClientFile(path, path)
-  let all: ReadonlyMap<string, string>
-  try {
-    all = parseJavaProperties(decodeJavaProperties(bytes))
-  } catch (error) {
-    throw invalid(errorMessage(error), 'write \\\\ for a backslash, as in every properties file', error)
-  }
-  const get = (key: string): string | undefined => all.get(key)?.trim() || undefined
-  const properties: ClientPropertiesReader = { path, cwd, registerSecrets, get, has: (key) => all.has(key), invalid }
-  const variable = [...all].find(([, value]) => /\$\{[^}]+:[^}]*\}/.test(value))
-  if (get('config.providers') !== undefined && variable !== undefined)
-    throw invalid(
-      `${variable[0]} refers to a config provider, which kdr does not support`,
-      'write the value into the file',
-    )
+  const all = parsePropertiesFile(escapeLibrdkafkaSecrets(readPropertiesText(path)), path)
+  const sources = openClientSources(path, request, moved)
+  const get = withConfigProviders(all, sources)
+  const properties: ClientPropertiesReader = { ...sources, path, cwd, registerSecrets, get, has: (key) => all.has(key) }
+  requireBareValues(properties)
   const protocol = (get('security.protocol') ?? 'PLAINTEXT').toUpperCase()
   if (!SECURITY_PROTOCOLS.includes(protocol))
-    throw invalid(
+    throw sources.invalid(
       `security.protocol is none of ${SECURITY_PROTOCOLS.join(', ')}`,
       'the brokers have it in listener.security.protocol.map',
     )
-  return {
-    path,
-    protocol,
-    bootstrap: get('bootstrap.servers') ?? null,
-    tls: protocolHasTls(protocol) ? readTlsSettings(properties) : null,
-    sasl: protocolHasSasl(protocol) ? readSaslLogin(properties) : null,
-  }
+  const librdkafka = hasLibrdkafkaKeys(all)
+  const bootstrap = get('bootstrap.servers') ?? get('metadata.broker.list') ?? null
+  const tls = protocolHasTls(protocol) ? readTlsSettings(properties) : null
+  const sasl = protocolHasSasl(protocol) ? readLogin(properties, librdkafka) : null
+  return { path, protocol, bootstrap, tls, sasl, clientInputs: { ...sources.listUsed(), librdkafka } }
+}
+
+/**
+ * The settings of a cluster with this file. `bootstrap`: the addresses of a flag or of the configuration, and where
+ * they stand; without them, those of the file count. Throws `usage`.
+ */
+export const toKafkaAccess = (
+  { path, protocol, tls, sasl, clientInputs, bootstrap: own }: ClientProperties,
+  bootstrap?: { readonly text: string; readonly source: string },
+): Required<Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'commandConfig' | 'clientInputs'>> => {
+  const { text, source } = bootstrap ?? { text: own, source: `bootstrap.servers in ${path}` }
+  const listeners = text === null ? [] : requireBootstrap(text, source)
+  const other = listeners.find((listener) => listener.protocol !== null && listener.protocol !== protocol)
+  if (other !== undefined)
+    throw usageError(
+      `${source} names ${other.protocol}, but security.protocol in ${path} is ${protocol}`,
+      'use the same protocol in both',
+    )
+  return { bootstrap: listeners.map(({ address }) => address), tls, sasl, commandConfig: path, clientInputs }
 }

@@ -216,6 +216,20 @@ export interface RebuildSettings {
   readonly event: { readonly url: string; readonly topic: string } | null
 }
 
+/** A file that a client.properties names. `from`: its path as written there. `to`: its path on this machine. */
+export interface MovedFile {
+  readonly from: string
+  readonly to: string
+}
+
+/** What kdr has read beside a client.properties. Pods and scheduled jobs need the same. */
+interface ClientInputs {
+  readonly files: readonly MovedFile[]
+  readonly variables: readonly string[]
+  /** The file has librdkafka's keys, so Kafka's own tools cannot log in with it. */
+  readonly librdkafka: boolean
+}
+
 export interface ClusterSettings {
   readonly name: string
   readonly platform: PlatformSettings
@@ -228,6 +242,7 @@ export interface ClusterSettings {
    * The client.properties that TLS and login come from, for printed commands; undefined: the configuration has them.
    */
   readonly commandConfig?: string
+  readonly clientInputs?: ClientInputs
   /** `host:port`; empty for the servers that the platform runs or that the brokers use. */
   readonly zookeeper: readonly string[]
   /** undefined for a plain connection without a login, and the chroot that the brokers use. */

@@ -1,9 +1,9 @@
-// Resolves the references of a configuration: files, and secrets in files or in the environment.
-import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
+// Resolves the references of a configuration: certificates and stores, and secrets in files or in the environment.
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { KdrError, usageError } from '../errors.ts'
-import type { SecretReference } from './schema.ts'
+import { KdrError } from '../errors.ts'
+import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
+import type { SecretReference, TlsSection } from './schema.ts'
 
 export interface SecretSource {
   readonly env: Readonly<Record<string, string | undefined>>
@@ -29,10 +29,10 @@ export const resolveConfigPath = (file: string, base: string, home: string | nul
 const badReferenceError = (path: string, why: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(`${path} ${why}`, { code: 'bad-reference', exit: 'usage', hint, cause })
 
-const readReferencedFile = (path: string, file: string, base: string, { env }: SecretSource): string => {
+const readReferencedFile = (path: string, file: string, base: string, { env }: SecretSource): Buffer => {
   const full = resolveConfigPath(file, base, env['HOME'] || null)
   try {
-    return readFileSync(full, 'utf8')
+    return readFileSync(full)
   } catch (error) {
     throw badReferenceError(
       path,
@@ -48,7 +48,7 @@ const resolveSecret = (path: string, reference: SecretReference, base: string, r
   const value =
     'env' in reference
       ? request.env[reference.env]
-      : readReferencedFile(path, reference.file, base, request).replace(/\r?\n$/, '')
+      : String(readReferencedFile(path, reference.file, base, request)).replace(/\r?\n$/, '')
   if (value === undefined || value === '') {
     const why =
       'env' in reference
@@ -60,9 +60,47 @@ const resolveSecret = (path: string, reference: SecretReference, base: string, r
   return value
 }
 
+/** Each key of the pair says the same as the other one. */
+const EXCLUSIVE_TLS_KEYS = [
+  ['ca', 'truststore'],
+  ['cert', 'keystore'],
+  ['key', 'keystore'],
+] as const
+
+/**
+ * Opens the files now: Node ignores authorities that it cannot read, and the first connection would blame the server.
+ * Throws `bad-reference`, `bad-config`.
+ */
+const resolveTls = (path: string, section: TlsSection, base: string, request: SecretSource): TlsPem => {
+  const invalid = (why: string, hint: string, cause?: unknown) =>
+    new KdrError(why, { code: 'bad-config', exit: 'usage', hint, cause })
+  const both = EXCLUSIVE_TLS_KEYS.find((pair) => pair.every((key) => section[key] !== undefined))
+  if (both !== undefined) throw invalid(`${path} has both ${both.join(' and ')}`, 'remove one of them')
+  const readPassword = (key: `${'truststore' | 'keystore' | 'key'}Password`): StorePassword => {
+    const [setting, reference] = [`${path}.${key}`, section[key]]
+    return { setting, value: reference === undefined ? undefined : resolveSecret(setting, reference, base, request) }
+  }
+  const readStore = (
+    key: 'ca' | 'cert' | 'key' | 'truststore' | 'keystore',
+    password: StorePassword,
+  ): StoreFile | null => {
+    const [setting, file] = [`${path}.${key}`, section[key]]
+    return file === undefined ? null : { setting, bytes: readReferencedFile(setting, file, base, request), password }
+  }
+  const [ofTruststore, ofKeystore] = [readPassword('truststorePassword'), readPassword('keystorePassword')]
+  const trusted = readStore('truststore', ofTruststore) ?? readStore('ca', ofTruststore)
+  const ca = trusted === null ? null : readTrustStore(trusted, invalid)
+  const [cert, key] = [readStore('cert', ofKeystore), readStore('keystore', ofKeystore) ?? readStore('key', ofKeystore)]
+  if (key === null && cert !== null) throw invalid(`${path} has cert, but no key`, `set ${path}.key`)
+  if (key === null) return { ca, cert: null, key: null }
+  const own = readKeyStore({ cert: cert ?? key, key, keyPassword: readPassword('keyPassword') }, invalid)
+  request.registerSecrets([own.key])
+  return { ca, ...own }
+}
+
 export type ReferenceResolver = ReturnType<typeof createReferenceResolver>
 
-/** Reads the secrets, logins and PEM files that the section at `path` refers to. */
+/** Reads the secrets, logins and certificates that the section at `path` refers to. */
 export const createReferenceResolver = (base: string, request: SecretSource) => (path: string) => ({
   secret: (key: string, reference: SecretReference): string =>
     resolveSecret(`${path}.${key}`, reference, base, request),
@@ -76,43 +114,5 @@ export const createReferenceResolver = (base: string, request: SecretSource) => 
     username,
     password: resolveSecret(`${path}.password`, password, base, request),
   }),
-  pem: (value: Readonly<Partial<Record<keyof TlsPem, string | undefined>>>): TlsPem => {
-    const read = (key: keyof TlsPem) =>
-      value[key] === undefined ? null : readReferencedFile(`${path}.${key}`, value[key], base, request)
-    const key = read('key')
-    if (key !== null) request.registerSecrets([key])
-    return { ca: read('ca'), cert: read('cert'), key }
-  },
+  pem: (section: TlsSection): TlsPem => resolveTls(path, section, base, request),
 })
-
-// Whether Node can use the certificates and the key of a configuration. It ignores a file of authorities that it cannot
-// read, so only the first connection would fail, with an error about the server.
-
-const badPemError = (path: string, why: string) => usageError(`${path} ${why}`, 'give a PEM file', 'bad-config')
-
-const parseCertificate = (path: string, text: string): X509Certificate => {
-  try {
-    return new X509Certificate(text)
-  } catch {
-    throw badPemError(path, 'is not a PEM certificate; export it from a Java keystore with keytool -exportcert -rfc')
-  }
-}
-
-const parsePrivateKey = (path: string, text: string): KeyObject => {
-  if (/BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/.test(text))
-    throw badPemError(path, 'is encrypted, and the configuration has no setting for its passphrase')
-  try {
-    return createPrivateKey(text)
-  } catch {
-    throw badPemError(path, 'is not a PEM private key')
-  }
-}
-
-/** `path`: the setting that has `ca`, `cert` and `key`. Throws `bad-config`. */
-export const validateTlsPem = (path: string, { ca = null, cert = null, key = null }: Partial<TlsPem>): void => {
-  if (ca !== null) parseCertificate(`${path}.ca`, ca)
-  const certificate = cert === null ? null : parseCertificate(`${path}.cert`, cert)
-  const privateKey = key === null ? null : parsePrivateKey(`${path}.key`, key)
-  if (privateKey !== null && certificate?.checkPrivateKey(privateKey) === false)
-    throw badPemError(`${path}.key`, `does not belong to ${path}.cert`)
-}

@@ -1,13 +1,14 @@
 // The settings of one cluster in effect, from its section of the configuration file, with every reference resolved:
 // secrets become text, files are read.
 import { omitUndefined } from '../collections.ts'
-import { errorMessage, KdrError } from '../errors.ts'
+import { errorMessage, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { type Known, known, unknown } from '../model/known.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import { type Millis, minutes } from '../units.ts'
+import { readClientProperties, toKafkaAccess } from './client-properties.ts'
 import {
   type ClusterSettings,
   type ConfigRequest,
@@ -62,12 +63,12 @@ const resolvePlatform = (
 }
 
 const resolveRestService = (
-  { urls, ca, auth }: NonNullable<ClusterSection['connect']>,
+  { urls, auth, ...trust }: NonNullable<ClusterSection['connect']>,
   path: string,
   resolver: ReferenceResolver,
 ): RestServiceSettings => ({
   urls,
-  ca: resolver(path).pem({ ca }).ca,
+  ca: resolver(path).pem(trust).ca,
   auth: auth === undefined ? null : resolver(`${path}.auth`).user(auth),
 })
 
@@ -127,24 +128,49 @@ const resolveRebuild = (
 })
 
 const createScramPasswordLookup =
-  ({ scramUsers = [], kafka }: ClusterSection, path: string, resolver: ReferenceResolver) =>
+  ({ scramUsers = [] }: ClusterSection, own: KafkaLogin | null, path: string, resolver: ReferenceResolver) =>
   (name: string): Known<string> => {
     const by = 'configuration'
     const index = scramUsers.findIndex(({ username }) => username === name)
-    const own = kafka?.sasl
-    const sasl =
-      own?.username === name && own.password !== undefined ? { username: name, password: own.password } : undefined
-    const found = scramUsers[index] ?? sasl
-    if (found === undefined) return unknown(`scramUsers has no password for ${name}`, by)
+    const found = scramUsers[index]
+    if (found === undefined)
+      return own !== null && 'password' in own && own.username === name
+        ? known(own.password, by)
+        : unknown(`scramUsers has no password for ${name}`, by)
     try {
-      const sectionPath = scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`
-      return known(resolver(sectionPath).user(found).password, by)
+      return known(resolver(`${path}.scramUsers.${index}`).user(found).password, by)
     } catch (error) {
       return unknown(errorMessage(error), by)
     }
   }
 
-/** Relative paths begin at the folder of the configuration file. Throws `bad-reference`. */
+const resolveKafkaSection = (
+  { bootstrap = [], tls, sasl }: NonNullable<ClusterSection['kafka']>,
+  path: string,
+  resolver: ReferenceResolver,
+): Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl'> => ({
+  bootstrap,
+  tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls),
+  sasl: sasl === undefined ? null : resolveKafkaLogin(sasl, `${path}.sasl`, resolver),
+})
+
+/** null if the cluster names no client.properties. */
+const resolveCommandConfig = (
+  { kafka = {}, platform }: ClusterSection,
+  path: string,
+  request: ConfigRequest,
+  toAbsolute: (file: string) => string,
+) => {
+  const { commandConfig, movedFiles = [], bootstrap } = kafka
+  if (commandConfig === undefined) return null
+  const moved = movedFiles.map(({ from, to }) => ({ from, to: toAbsolute(to) }))
+  const client = readClientProperties(toAbsolute(commandConfig), request, moved)
+  if (platform === undefined && bootstrap === undefined && client.bootstrap === null)
+    throw usageError(`${client.path} has no bootstrap.servers`, `set ${path}.bootstrap`, 'bad-config')
+  return toKafkaAccess(client, bootstrap && { text: bootstrap.join(), source: `${path}.bootstrap` })
+}
+
+/** Relative paths begin at the folder of the configuration file. Throws `bad-reference`, `bad-config`. */
 export const resolveClusterSettings = (config: LoadedConfig, name: string, request: ConfigRequest): ClusterSettings => {
   const cluster = findClusterSection(config, name)
   if (cluster === undefined)
@@ -156,13 +182,13 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
   const path = `clusters.${name}`
   const resolver = createReferenceResolver(base, request)
   const absolute = (file: string) => resolveConfigPath(file, base, config.home)
-  const { bootstrap = [], tls, sasl } = cluster.kafka ?? {}
+  const kafka =
+    resolveCommandConfig(cluster, `${path}.kafka`, request, absolute) ??
+    resolveKafkaSection(cluster.kafka ?? {}, `${path}.kafka`, resolver)
   return {
     name,
     platform: resolvePlatform(cluster.platform ?? {}, absolute),
-    bootstrap,
-    tls: tls === undefined ? null : resolver(`${path}.kafka.tls`).pem(tls),
-    sasl: sasl === undefined ? null : resolveKafkaLogin(sasl, `${path}.kafka.sasl`, resolver),
+    ...kafka,
     ...resolveZooKeeper(cluster, `${path}.zookeeper`, resolver),
     connect: cluster.connect === undefined ? null : resolveRestService(cluster.connect, `${path}.connect`, resolver),
     schemaRegistry: resolveRegistry(cluster.schemaRegistry, `${path}.schemaRegistry`, resolver),
@@ -171,7 +197,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),
     stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
     rebuild: resolveRebuild(cluster, absolute),
-    scramPassword: createScramPasswordLookup(cluster, path, resolver),
+    scramPassword: createScramPasswordLookup(cluster, kafka.sasl, path, resolver),
     notes: cluster.notes ?? null,
   }
 }

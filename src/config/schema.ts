@@ -2,6 +2,7 @@
 // threshold only during an incident.
 import * as v from 'valibot'
 import { compact, unique } from '../collections.ts'
+import { usageError } from '../errors.ts'
 import {
   backupSectionSchema,
   escalationSectionSchema,
@@ -59,10 +60,11 @@ const listenersSchema = v.pipe(
   v.minLength(1, 'expected at least one host:port'),
 )
 
-/** The listeners of `--bootstrap`; null if the text is not a list of host:port. */
-export const parseBootstrap = (text: string): readonly BootstrapListener[] | null => {
+/** The listeners of `--bootstrap` or `bootstrap.servers`. `source` names the text. Throws `usage`. */
+export const requireBootstrap = (text: string, source: string): readonly BootstrapListener[] => {
   const parsed = v.safeParse(listenersSchema, text)
-  return parsed.success ? parsed.output : null
+  if (!parsed.success) throw usageError(`${source} is not a list of host:port`, 'write it as kafka-1:9092,kafka-2:9092')
+  return parsed.output
 }
 
 const listProtocols = (all: readonly BootstrapListener[]): readonly string[] =>
@@ -99,6 +101,15 @@ const checkForProblem = <Section>(findProblem: (section: Section) => string | nu
   )
 
 const pemFileSchema = v.optional(pathSchema('the path of a PEM file'))
+const storeFileSchema = v.optional(pathSchema('the path of a JKS, PKCS12 or PEM file'))
+
+/** The certificate authorities that kdr trusts for a server. */
+const trustEntries = {
+  ca: pemFileSchema,
+  truststore: storeFileSchema,
+  truststorePassword: v.optional(secretReferenceSchema),
+}
+
 const scopeSchema = v.pipe(
   listOrSingleSchema(textSchema('a scope'), 'expected a scope'),
   v.transform((all) => all.join(' ')),
@@ -154,19 +165,53 @@ const findSaslProblem = (section: SaslSection): string | null => {
 
 const saslSchema = v.pipe(saslKeysSchema, checkForProblem(findSaslProblem))
 
-const tlsSchema = strictObjectSchema({ ca: pemFileSchema, cert: pemFileSchema, key: pemFileSchema })
+const tlsSchema = strictObjectSchema({
+  ...trustEntries,
+  cert: pemFileSchema,
+  key: pemFileSchema,
+  keystore: storeFileSchema,
+  keystorePassword: v.optional(secretReferenceSchema),
+  keyPassword: v.optional(secretReferenceSchema),
+})
+
+export type TlsSection = v.InferOutput<typeof tlsSchema>
+
+const movedFileSchema = strictObjectSchema({ from: textSchema('a path'), to: pathSchema('the path of a file') })
 
 const kafkaKeysSchema = strictObjectSchema({
   bootstrap: v.optional(listenersSchema),
   tls: v.optional(tlsSchema),
   sasl: v.optional(saslSchema),
+  commandConfig: v.optional(pathSchema('the path of a client.properties')),
+  movedFiles: v.optional(v.array(movedFileSchema, 'expected a list of { from, to }')),
 })
 
-const findBootstrapConflict = ({ bootstrap = [], tls, sasl }: v.InferOutput<typeof kafkaKeysSchema>): string | null =>
-  findProtocolConflict(bootstrap, { tls: tls !== undefined, sasl: sasl !== undefined })
+type KafkaKeys = v.InferOutput<typeof kafkaKeysSchema>
+
+const findCommandConfigConflict = ({
+  commandConfig,
+  movedFiles,
+  tls,
+  sasl,
+  bootstrap = [],
+}: KafkaKeys): string | null => {
+  if (commandConfig === undefined) return movedFiles === undefined ? null : 'has movedFiles, but no commandConfig'
+  if (tls !== undefined || sasl !== undefined)
+    return `has both commandConfig and ${tls === undefined ? 'sasl' : 'tls'}: remove one of them`
+  const [protocol] = listProtocols(bootstrap)
+  return protocol === undefined
+    ? null
+    : `has commandConfig, which says the protocol: remove ${protocol}:// from bootstrap`
+}
+
+const findBootstrapConflict = ({ bootstrap = [], tls, sasl, commandConfig }: KafkaKeys): string | null =>
+  commandConfig === undefined
+    ? findProtocolConflict(bootstrap, { tls: tls !== undefined, sasl: sasl !== undefined })
+    : null
 
 const kafkaSchema = v.pipe(
   kafkaKeysSchema,
+  checkForProblem(findCommandConfigConflict),
   v.forward(checkForProblem(findBootstrapConflict), ['bootstrap']),
   v.transform(({ bootstrap, ...rest }) => ({
     ...(bootstrap === undefined ? {} : { bootstrap: bootstrap.map(({ address }) => address) }),
@@ -181,7 +226,7 @@ const userSchema = strictObjectSchema({ username: textSchema('a user name'), pas
 /** A REST service beside Kafka. */
 const restServiceSchema = strictObjectSchema({
   urls: commaListSchema(serviceUrlSchema, 'expected a list of http://host:port'),
-  ca: pemFileSchema,
+  ...trustEntries,
   auth: v.optional(userSchema),
 })
 
@@ -208,7 +253,7 @@ const thresholdsSchema = strictObjectSchema({
 /** The server that has the metrics of the cluster. `labels` choose the cluster if it has several. */
 const prometheusSchema = strictObjectSchema({
   url: serviceUrlSchema,
-  ca: pemFileSchema,
+  ...trustEntries,
   auth: v.optional(userSchema),
   labels: v.optional(
     v.record(
@@ -280,7 +325,10 @@ const NO_PLATFORM_MESSAGE =
 const clusterSchema = v.pipe(
   clusterKeysSchema,
   v.forward(
-    v.check(({ platform, kafka }) => platform !== undefined || kafka?.bootstrap !== undefined, NO_PLATFORM_MESSAGE),
+    v.check(
+      ({ platform, kafka }) => platform !== undefined || (kafka?.bootstrap ?? kafka?.commandConfig) !== undefined,
+      NO_PLATFORM_MESSAGE,
+    ),
     ['platform'],
   ),
 )

@@ -87,11 +87,20 @@ clusters:
   #   kafka:
   #     # The addresses that the brokers advertise. Default: kdr asks the platform.
   #     bootstrap: [broker-1:9092, broker-2:9092, broker-3:9092]
+  #     # The file of Kafka's own tools, instead of tls and sasl. movedFiles: where its files are on this machine.
+  #     # commandConfig: client.properties
+  #     # movedFiles: [{ from: /etc/kafka/truststore.jks, to: truststore.jks }]
   #     # PEM files. An empty one, tls: {}, means TLS with the certificate authorities of the system.
   #     tls:
   #       ca: ca.pem
   #       cert: kdr.pem
   #       key: kdr.key
+  #       # keyPassword: { env: KDR_KEY_PASSWORD }
+  #       # JKS or PKCS12, instead of ca, and instead of cert and key:
+  #       # truststore: truststore.jks
+  #       # truststorePassword: { env: KDR_TRUSTSTORE_PASSWORD }
+  #       # keystore: kdr.p12
+  #       # keystorePassword: { env: KDR_KEYSTORE_PASSWORD }
   #     sasl:
   #       mechanism: scram-sha-512        # plain, scram-sha-256, scram-sha-512, oauthbearer or aws-msk-iam
   #       username: kdr
@@ -238,8 +247,14 @@ const KAFKA_SECTION_COMMENT = `\
     #   tls: { ca: ca.pem }
     #   sasl: { mechanism: scram-sha-512, username: kdr, password: { env: KDR_KAFKA_PASSWORD } }`
 
-/** A valid file with all clusters. Pure. */
-export const renderDiscoveredConfig = (discovered: readonly DiscoveredPlatform[]): string => {
+/** Without keys, the comment. */
+const renderKafkaSection = (kafka: object): string =>
+  Object.keys(kafka).length === 0
+    ? KAFKA_SECTION_COMMENT
+    : stringify({ kafka }, { lineWidth: 0 }).trimEnd().replaceAll(/^/gm, '    ')
+
+/** A valid file with all clusters. `kafka`: the section of each. Pure. */
+export const renderDiscoveredConfig = (discovered: readonly DiscoveredPlatform[], kafka: object = {}): string => {
   const names = chooseClusterNames(discovered)
   const clusters = discovered.map((each, at) =>
     [
@@ -247,13 +262,24 @@ export const renderDiscoveredConfig = (discovered: readonly DiscoveredPlatform[]
       `  ${names[at]}:`,
       '    platform:',
       ...renderPlatformLines(each).map((line) => `      ${line}`),
-      KAFKA_SECTION_COMMENT,
+      renderKafkaSection(kafka),
     ].join('\n'),
   )
-  return `# Clusters that kdr found on this machine. After every change: kdr config check
+  return renderConfigFile(names, clusters)
+}
+
+/** A valid file with one cluster, of which kdr knows only the brokers. Pure. */
+export const renderBootstrapConfig = (cluster: string, kafka: object): string => {
+  const name = toYamlScalar(sanitizeName(cluster) || 'kafka')
+  const comment = '  # kdr can diagnose and back up this cluster. To recover it, add platform.'
+  return renderConfigFile([name], [[comment, `  ${name}:`, renderKafkaSection(kafka)].join('\n')])
+}
+
+const renderConfigFile = (names: readonly string[], clusters: readonly string[]): string =>
+  `# Clusters that kdr found on this machine. After every change: kdr config check
 # For every key with its meaning: kdr config init --example FILE
 
-# The cluster that kdr uses without --cluster.${discovered.length > 1 ? '' : ' Not needed while there is only one.'}
+# The cluster that kdr uses without --cluster.${names.length > 1 ? '' : ' Not needed while there is only one.'}
 # default: ${names[0]}
 
 # Where kdr keeps backups: a folder, or s3://bucket/prefix.
@@ -263,4 +289,3 @@ export const renderDiscoveredConfig = (discovered: readonly DiscoveredPlatform[]
 clusters:
 ${clusters.join('\n\n')}
 `
-}

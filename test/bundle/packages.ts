@@ -1,6 +1,7 @@
 // Uses every package that kdr loads on demand once, through bin/kdr.js, and checks a result that only the working
 // package gives. This file starts the servers itself.
 import { execFileSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
@@ -15,7 +16,9 @@ import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
 import { CODEC_ZSTD, compressRecords } from '../../src/model/batches/compression.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { makeStoredRecord } from '../helpers/batches.ts'
+import { findClosedAddress } from '../helpers/closed-address.ts'
 import type { KdrRunner } from '../helpers/kdr.ts'
+import { createKeyFiles, STORE_PASSWORD } from '../helpers/key-files.ts'
 import { startRefusingBroker } from '../helpers/refusing-broker.ts'
 import { makeRawBatch, type SampleArchiveOptions, writeSampleArchive } from '../helpers/sample-archive.ts'
 import { KDR_COMMAND, runInTerminal } from '../real/pseudo-terminal.ts'
@@ -235,6 +238,23 @@ const checkAvroDecoding = async (kdr: BundledKdr): Promise<void> => {
   expect(err).toMatch(/records of 1 topics? decode/)
 }
 
+/** A JKS truststore with one certificate and no checksum, and a PKCS12 keystore in the ciphers of Java 8. */
+const checkStores = async (kdr: BundledKdr): Promise<void> => {
+  const folder = join(kdr.home, 'stores')
+  mkdirSync(folder)
+  const keys = createKeyFiles(folder)
+  const { raw } = new X509Certificate(keys.read('root.pem'))
+  const entry = `00000002 0001 61 0000000000000000 0005 ${Buffer.from('X.509').toString('hex')}`
+  const head = `feedfeed 00000002 00000001 ${entry} ${raw.length.toString(16).padStart(8, '0')}`
+  const tls = {
+    truststore: keys.write('trust.jks', Buffer.concat([Buffer.from(head.replaceAll(' ', ''), 'hex'), raw])),
+    keystore: keys.exportPkcs12('kdr.p12', 'kdr', `-legacy -passout pass:${STORE_PASSWORD}`),
+    keystorePassword: { env: 'STORE' },
+  }
+  const config = writeConfig(kdr, { clusters: { any: { kafka: { bootstrap: [await findClosedAddress()], tls } } } })
+  expect(await expectSuccess(kdr, `config check ${config}`, { STORE: STORE_PASSWORD })).toContain('is valid')
+}
+
 /** Keyed by the packages that each check uses. */
 export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promise<void>>> = {
   '@aws-sdk/credential-provider-node @smithy/signature-v4 kafkajs': checkMskLogin,
@@ -251,6 +271,7 @@ export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promis
   execa: checkNotifyCommand,
   hpagent: checkHttpProxy,
   inquirer: checkPrunePrompt,
+  'jks-js node-forge': checkStores,
   tar: checkLegacyArchive,
   yaml: async (kdr) =>
     expect(await expectSuccess(kdr, `readiness install alerts ${writeConfig(kdr, {})}`)).toMatch(

@@ -54,7 +54,7 @@ describe('docs/configuration.md', () => {
     else if (key.startsWith('escalation.'))
       expect(isIn(SECTIONS.escalation, key.slice('escalation.'.length).replaceAll('.*', ''))).toBe(true)
     else if (inCluster.startsWith('kafka.sasl.'))
-      expect(readSection('docs/configuration.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
+      expect(readSection('docs/secured-clusters.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
     else if (inCluster !== key) expect(isIn(SECTIONS.cluster, inCluster)).toBe(true)
     else expect(SECTIONS.top.some(({ keys }) => keys.some((own) => own.split('.')[0] === key))).toBe(true)
   })

@@ -2,9 +2,9 @@
 // kdr discovers. Only a command that reads may use a discovered cluster; a command that changes something needs its
 // cluster named. `--bootstrap` and the client.properties of `--command-config` are checked against each other before
 // kdr connects to anything.
-import { type ClientProperties, readClientProperties } from '../../config/client-properties.ts'
+import { type ClientProperties, readClientProperties, toKafkaAccess } from '../../config/client-properties.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
-import { findProtocolConflict, listenersNeedTls, parseBootstrap } from '../../config/schema.ts'
+import { findProtocolConflict, listenersNeedTls, requireBootstrap } from '../../config/schema.ts'
 import { isHostPort } from '../../config/value-schemas.ts'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -22,6 +22,7 @@ import {
   unnamedClusterError,
 } from './cluster-discovery.ts'
 import {
+  buildConfigRequest,
   type ChosenCluster,
   type ClusterFlags,
   chooseFromNamedClusters,
@@ -32,44 +33,38 @@ import {
   readNamedClusters,
 } from './cluster-names.ts'
 
-type KafkaAccessSettings = Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'commandConfig'>
+type KafkaAccessSettings = Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'commandConfig' | 'clientInputs'>
 
 const SYSTEM_CA_TLS = { ca: null, cert: null, key: null }
 
 /** null without `--command-config`. Throws `bad-client-config` (exit 2). */
-const readCommandConfig = (invocation: Invocation): ClientProperties | null => {
+export const readCommandConfig = (invocation: Invocation): ClientProperties | null => {
   const file = invocation.options.commandConfig
   if (file === undefined) return null
   if (file.trim() === '')
     throw usageError('--command-config is empty', "name a client.properties, as for Kafka's own tools")
-  return readClientProperties(file, { cwd: process.cwd(), registerSecrets: invocation.terminal.registerSecrets })
+  return readClientProperties(file, buildConfigRequest(invocation))
 }
 
 /**
  * `bootstrap`: the value of the flag; else the file's bootstrap.servers count. Without a file, the connection is plain
  * unless the address has TLS.
  */
-const resolveKafkaAccess = (bootstrap: string | undefined, client: ClientProperties | null): KafkaAccessSettings => {
-  const text = bootstrap ?? client?.bootstrap ?? undefined
-  const source = bootstrap === undefined ? `bootstrap.servers in ${client?.path}` : `--bootstrap ${bootstrap}`
-  const listeners = text === undefined ? [] : parseBootstrap(text)
-  if (listeners === null)
-    throw usageError(`${source} is not a list of host:port`, 'write it as kafka-1:9092,kafka-2:9092')
-  const addresses = listeners.map(({ address }) => address)
-  if (client === null) {
-    const wrong = findProtocolConflict(listeners, { tls: false, sasl: false })
-    if (wrong !== null)
-      throw usageError(`${source} ${wrong}`, "add --command-config client.properties, as for Kafka's own tools")
-    return { bootstrap: addresses, tls: listenersNeedTls(listeners) ? SYSTEM_CA_TLS : null, sasl: null }
+export const resolveKafkaAccess = (
+  bootstrap: string | undefined,
+  client: ClientProperties | null,
+): KafkaAccessSettings => {
+  const source = `--bootstrap ${bootstrap}`
+  if (client !== null) return toKafkaAccess(client, bootstrap === undefined ? undefined : { text: bootstrap, source })
+  const listeners = bootstrap === undefined ? [] : requireBootstrap(bootstrap, source)
+  const wrong = findProtocolConflict(listeners, { tls: false, sasl: false })
+  if (wrong !== null)
+    throw usageError(`${source} ${wrong}`, "add --command-config client.properties, as for Kafka's own tools")
+  return {
+    bootstrap: listeners.map(({ address }) => address),
+    tls: listenersNeedTls(listeners) ? SYSTEM_CA_TLS : null,
+    sasl: null,
   }
-  const { path, protocol, tls, sasl } = client
-  const other = listeners.find((listener) => listener.protocol !== null && listener.protocol !== protocol)
-  if (other !== undefined)
-    throw usageError(
-      `${source} names ${other.protocol}, but security.protocol in ${path} is ${protocol}`,
-      'use the same protocol in both',
-    )
-  return { bootstrap: addresses, tls, sasl, commandConfig: path }
 }
 
 /** A cluster with a name, with the login of the file instead of the configured one. */

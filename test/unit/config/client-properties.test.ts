@@ -36,6 +36,7 @@ const read = (...lines: readonly string[]): ClientProperties => {
   learned.length = 0
   return readClientProperties('client.properties', {
     cwd: folder,
+    env: {},
     registerSecrets: (secrets) => void learned.push(...secrets),
   })
 }
@@ -130,24 +131,6 @@ describe('PEM', () => {
 
 describe('is refused with the next step:', () => {
   it.each([
-    [
-      'a JKS truststore',
-      Buffer.from('feedfeed00000002', 'hex'),
-      'truststore',
-      /keytool -list -rfc -keystore \S+store.bin > truststore.pem/,
-    ],
-    [
-      'a PKCS12 keystore',
-      Buffer.from('3082010002010330', 'hex'),
-      'keystore',
-      /openssl pkcs12 -in \S+store.bin -nodes -out keystore.pem/,
-    ],
-  ])('%s', (_, bytes, kind, says) => {
-    writeFileSync(join(folder, 'store.bin'), bytes)
-    expect(refusal('security.protocol=SSL', `ssl.${kind}.location=store.bin`)).toMatch(says)
-  })
-
-  it.each([
     ['Kerberos', [], /GSSAPI \(Kerberos\) is not supported/],
     ['a missing login', ['sasl.mechanism=PLAIN'], /sasl.jaas.config is missing/],
     ['a damaged login', ['sasl.mechanism=PLAIN', 'sasl.jaas.config=pa55word'], /sasl.jaas.config is not valid/],
@@ -155,11 +138,6 @@ describe('is refused with the next step:', () => {
       'a login without a user',
       ['sasl.mechanism=PLAIN', 'sasl.jaas.config=x.PlainLoginModule required password="pa55word";'],
       /has no username/,
-    ],
-    [
-      'a provider of secrets',
-      ['config.providers=file', 'sasl.mechanism=PLAIN', 'x=$\\u007bfile:/etc/pa55word:p}'],
-      /x refers to a config provider/,
     ],
     ['a damaged escape', ['x=C:\\users'], /four hexadecimal digits/],
   ])('%s', (_, lines, says) => expect(refusal('security.protocol=SASL_PLAINTEXT', ...lines)).toMatch(says))

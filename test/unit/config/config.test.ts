@@ -276,7 +276,9 @@ describe('the example', () => {
   })
 
   it('and the manual have every key of a cluster', () => {
-    const manual = readFileSync(new URL('../../../docs/configuration.md', import.meta.url), 'utf8')
+    const manual = ['configuration', 'secured-clusters']
+      .map((page) => readFileSync(new URL(`../../../docs/${page}.md`, import.meta.url), 'utf8'))
+      .join()
     for (const [path, keys] of Object.entries(KNOWN_CONFIG_KEYS))
       for (const key of path.startsWith('clusters.') && !/\.(?:backup|escalation)/.test(path) ? keys : []) {
         expect(EXAMPLE_CONFIG, `${path}.${key}`).toMatch(new RegExp(`\\b${key}\\b`))

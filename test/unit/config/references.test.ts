@@ -1,43 +1,103 @@
-// Certificates and keys that no connection could use.
-import { execFileSync } from 'node:child_process'
-import { createPrivateKey, generateKeyPairSync } from 'node:crypto'
-import { expect, it } from 'vitest'
-import { validateTlsPem } from '../../../src/config/references.ts'
+// The stores, certificates and keys of a configuration: in every usual cipher, and with the usual mistakes.
+import { createPrivateKey, X509Certificate } from 'node:crypto'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, expect, it } from 'vitest'
+import { createReferenceResolver } from '../../../src/config/references.ts'
+import type { TlsSection } from '../../../src/config/schema.ts'
+import { KdrError } from '../../../src/errors.ts'
+import { createKeyFiles, KEY_PASSWORD, STORE_PASSWORD } from '../../helpers/key-files.ts'
 
-const both = execFileSync(
-  'openssl',
-  [
-    'req',
-    '-x509',
-    '-newkey',
-    'ec',
-    '-pkeyopt',
-    'ec_paramgen_curve:P-256',
-    '-nodes',
-    '-subj',
-    '/CN=kdr',
-    '-keyout',
-    '-',
-  ],
-  {
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'ignore'],
-  },
-)
-const encrypted = String(
-  createPrivateKey(both).export({ type: 'pkcs8', format: 'pem', cipher: 'aes-256-cbc', passphrase: 'secret' }),
-)
-const other = String(
-  generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey.export({ type: 'pkcs8', format: 'pem' }),
-)
+const folder = mkdtempSync(join(tmpdir(), 'kdr-stores-'))
+afterAll(() => rmSync(folder, { recursive: true }))
+const keys = createKeyFiles(folder)
 
-it('accepts a certificate with its key, also in one file', () => {
-  expect(() => validateTlsPem('tls', { ca: both, cert: both, key: both })).not.toThrow()
-})
+const env = { STORE: STORE_PASSWORD, KEY: KEY_PASSWORD, UMLAUTS: 'pässwört', WRONG: 'gu3ssed' }
+const learned: string[] = []
+const resolveTls = (section: TlsSection) =>
+  createReferenceResolver(folder, { env, registerSecrets: (more) => void learned.push(...more) })('tls').pem(section)
+
+const listSubjects = (pem: string | null): readonly string[] =>
+  (pem ?? '').split(/(?=-----BEGIN)/).map((each) => new X509Certificate(each).subject)
+
+const expectKeyOf = (owner: string, section: TlsSection): void => {
+  const { cert, key } = resolveTls(section)
+  expect(listSubjects(cert)).toEqual(['CN=kdr', 'CN=issuing'])
+  expect(createPrivateKey(key ?? '').equals(createPrivateKey(keys.read(`${owner}.key`)))).toBe(true)
+  expect(learned).toContain(key)
+}
 
 it.each([
-  ['a Java keystore', { ca: '\ufffd\ufffd\ufffd\ufffd\u0000\u0000\u0000\u0002' }, 'tls.ca is not a PEM certificate'],
-  ['an encrypted key', { cert: both, key: encrypted }, 'tls.key is encrypted'],
-  ['the key of another certificate', { cert: both, key: other }, 'tls.key does not belong to tls.cert'],
-  ['a key that is none', { cert: both, key: 'key' }, 'tls.key is not a PEM private key'],
-])('refuses %s', (_, pem, words) => expect(() => validateTlsPem('tls', pem)).toThrow(words))
+  ['AES', 'kdr', '', 'STORE'],
+  ['AES with an EC key', 'kdr-ec', '', 'STORE'],
+  ['AES 128', 'kdr', ' -certpbe aes-128-cbc -keypbe aes-128-cbc', 'STORE'],
+  ['RC2 and triple DES', 'kdr-ec', ' -legacy', 'STORE'],
+  ['RC2 of 128 bits', 'kdr', ' -legacy -certpbe PBE-SHA1-RC2-128 -keypbe PBE-SHA1-RC2-128', 'STORE'],
+  ['triple DES alone', 'kdr', ' -certpbe PBE-SHA1-3DES -keypbe PBE-SHA1-2DES', 'STORE'],
+  ['no cipher', 'kdr', ' -certpbe NONE -keypbe NONE', 'STORE'],
+  ['AES and umlauts', 'kdr', '', 'UMLAUTS'],
+  ['RC2 and umlauts', 'kdr', ' -legacy', 'UMLAUTS'],
+] as const)('opens PKCS12 with %s', (_, owner, options, password) => {
+  const store = keys.exportPkcs12('store.p12', owner, `-passout pass:${env[password]}${options}`)
+  expectKeyOf(owner, { keystore: store, keystorePassword: { env: password } })
+  const { ca } = resolveTls({ truststore: store, truststorePassword: { env: password } })
+  expect(listSubjects(ca)).toContain('CN=issuing')
+})
+
+it('opens PKCS12 with an empty password', () =>
+  expectKeyOf('kdr', { keystore: keys.exportPkcs12('empty.p12', 'kdr', '-passout pass:') }))
+
+it.each([
+  'pkcs8 -topk8 -v2 aes-256-cbc',
+  'pkcs8 -topk8 -v1 PBE-SHA1-3DES',
+  'pkcs8 -topk8 -v1 PBE-MD5-DES -provider legacy -provider default',
+  'rsa -traditional -des3',
+])('opens a key of openssl %s', (command) => {
+  keys.openssl(`${command} -in kdr.key -out locked.key -passout pass:${KEY_PASSWORD}`)
+  expectKeyOf('kdr', { cert: 'kdr.chain.pem', key: 'locked.key', keyPassword: { env: 'KEY' } })
+})
+
+it('takes the key that is valid for a client, and its chain in any order', () => {
+  keys.sign('server', 'server', 'extendedKeyUsage=serverAuth')
+  keys.write('all.pem', keys.read('server.key', 'other.pem', 'server.pem', 'issuing.pem', 'kdr.pem', 'kdr.key'))
+  expectKeyOf('kdr', { keystore: 'all.pem' })
+})
+
+it('takes a binary certificate, and PEM as Windows saves it', () => {
+  keys.write('root.cer', new X509Certificate(keys.read('root.pem')).raw)
+  keys.write('root.txt', Buffer.from(`\ufeff${keys.read('root.pem').replaceAll('\n', '\r\n')}`, 'utf16le'))
+  for (const ca of ['root.cer', 'root.txt']) expect(listSubjects(resolveTls({ ca }).ca)).toEqual(['CN=root'])
+})
+
+const store = keys.exportPkcs12('right.p12')
+keys.openssl(`pkcs8 -topk8 -in kdr.key -out encrypted.key -passout pass:${KEY_PASSWORD}`)
+keys.write('cut.p12', readFileSync(store).subarray(0, 900))
+keys.write('cut.jks', Buffer.from('feedfeed0000000200000001', 'hex'))
+keys.write('old.jceks', Buffer.from('cececece00000002', 'hex'))
+const [right, wrong] = [{ env: 'STORE' }, { env: 'WRONG' }]
+
+it.each<readonly [TlsSection, RegExp]>([
+  [{ ca: store }, /^tls.ca is a PKCS12 file that needs a password.*; set tls.truststorePassword$/],
+  [{ truststore: store, truststorePassword: wrong }, /^tls.truststorePassword does not open the PKCS12 file/],
+  [{ keystore: 'cut.p12', keystorePassword: right }, /the file is damaged$/],
+  [{ truststore: 'cut.jks' }, /^tls.truststore is a JKS file that .* is damaged/],
+  [{ truststore: 'old.jceks' }, /JCEKS.*keytool -importkeystore/],
+  [{ ca: 'kdr.key' }, /^tls.ca has no certificate/],
+  [{ ca: 'root.pem', truststore: store }, /^tls has both ca and truststore/],
+  [{ cert: 'kdr.pem', key: 'encrypted.key' }, /^the key of tls.key needs a password.*; set tls.keyPassword$/],
+  [{ cert: 'kdr.pem', key: 'encrypted.key', keyPassword: wrong }, /^tls.keyPassword does not open the key of tls.key/],
+  [{ cert: 'kdr.pem', key: 'other.key' }, /^tls.key does not belong to tls.cert/],
+  [{ cert: 'kdr.pem', key: 'kdr.pem' }, /^tls.key has no private key/],
+  [{ cert: 'kdr.pem' }, /^tls has cert, but no key/],
+])('refuses %j', (section, words) => {
+  expect.assertions(3)
+  try {
+    resolveTls(section)
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    expect(`${error.message}; ${error.hint}`).toMatch(words)
+    expect(`${error.message} ${error.hint}`).not.toMatch(/pa55|gu3ssed/)
+    expect(error.exit).toBe('usage')
+  }
+})

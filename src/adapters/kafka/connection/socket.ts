@@ -111,6 +111,7 @@ const buildTlsOptions = (tls: KafkaTlsSettings, host: string, stream: Duplex): C
   ...(isIP(host) === 0 ? { servername: host } : {}),
   ...omitUndefined({ ca: tls.ca ?? undefined, cert: tls.cert ?? undefined, key: tls.key ?? undefined }),
   rejectUnauthorized: tls.rejectUnauthorized,
+  allowPartialTrustChain: tls.ca !== null,
   ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
 })
 

@@ -1,19 +1,27 @@
 // kdr config check: checks that the file is valid and that everything it refers to exists.
+// Opens every store and key.
+import { X509Certificate } from 'node:crypto'
 import { compact } from '../../../collections.ts'
 import { readBackupSecrets, resolveConfiguredStore } from '../../../config/backup.ts'
+import type { ClientProperties } from '../../../config/client-properties.ts'
 import { type ClusterSettings, type ConfigRequest, type LoadedConfig, loadConfig } from '../../../config/load.ts'
 import { ConfigError, type ConfigProblem } from '../../../config/parse.ts'
-import { validateTlsPem } from '../../../config/references.ts'
+import type { TlsPem } from '../../../config/references.ts'
 import { resolveClusterSettings, resolveEscalation } from '../../../config/resolve-cluster.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
-import { type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { type ExitName, hasCode, KdrError, usageError } from '../../../errors.ts'
 import { READINESS_CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
+import { formatInstant } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
+import { readCommandConfig } from '../../wiring/select-cluster.ts'
 import { validatePlatformFiles } from '../../wiring/world.ts'
 
-export const spec = defineCommand({ examples: ['kdr config check'] })
+export const spec = defineCommand({
+  flags: { '--command-config <file>': 'check this client.properties instead, with its stores and keys' },
+  examples: ['kdr config check', 'kdr config check --command-config client.properties'],
+})
 
 interface ConfigCheck {
   /** The path of the checked setting in the file; empty if the message has it. */
@@ -27,7 +35,9 @@ const runConfigCheck = async ({ path, check }: ConfigCheck): Promise<readonly Co
     return []
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
-    return [{ path, line: null, message: error.message }]
+    // The hint of a store names the setting to change.
+    const hint = hasCode(error, 'bad-config', 'bad-client-config') && error.hint !== undefined ? `; ${error.hint}` : ''
+    return [{ path, line: null, message: `${error.message}${hint}` }]
   }
 }
 
@@ -46,21 +56,23 @@ export const requireKnownCheckIds = (cluster: string, ids: readonly string[], hi
   throw usageError(message, hint, 'bad-config')
 }
 
-/** Settings that are well-formed, but that no command can use. Throws `bad-config`. */
-const validateClusterSettings = ({
-  name,
-  tls,
-  zookeeperAccess,
-  schemaRegistry,
-  connect,
-  prometheus,
-  readiness,
-}: ClusterSettings): void => {
-  const pems = { 'kafka.tls': tls, 'zookeeper.tls': zookeeperAccess?.tls, schemaRegistry, connect, prometheus }
-  for (const [path, pem] of Object.entries(pems))
-    if (pem !== null && pem !== undefined) validateTlsPem(`clusters.${name}.${path}`, pem)
+/** Resolving a cluster opens its stores and keys. Throws `bad-config`. */
+const validateCluster = (config: LoadedConfig, name: string, request: ConfigRequest): void => {
+  const { readiness } = resolveClusterSettings(config, name, request)
   requireKnownCheckIds(name, readiness?.accept ?? [], 'kdr readiness -o json has the ids')
 }
+
+/** Throws `bad-config`. */
+const requireValidCertificate = (tls: TlsPem | null = null): void => {
+  const until = tls?.cert ? Date.parse(new X509Certificate(tls.cert).validTo) : Number.POSITIVE_INFINITY
+  if (until < Date.now())
+    throw usageError(`has a client certificate that expired at ${formatInstant(until)}`, 'renew it', 'bad-config')
+}
+
+const listCertificateChecks = ({ name, tls, zookeeperAccess }: ClusterSettings): readonly ConfigCheck[] => [
+  { path: `clusters.${name}.kafka`, check: () => requireValidCertificate(tls) },
+  { path: `clusters.${name}.zookeeper`, check: () => requireValidCertificate(zookeeperAccess?.tls) },
+]
 
 /** Checks each secret of the escalation: during an incident, a missing one would only show when kdr calls. */
 const listEscalationChecks = (
@@ -102,7 +114,7 @@ const checkConfiguration = async (invocation: Invocation) => {
     ...[null, ...clusters].flatMap((name) => listStoreChecks(config, name, request)),
     ...clusters.flatMap((name): readonly ConfigCheck[] =>
       compact([
-        { path: '', check: () => validateClusterSettings(resolveClusterSettings(config, name, request)) },
+        { path: '', check: () => validateCluster(config, name, request) },
         ...(config.settings.clusters?.[name]?.scramUsers ?? []).map(({ username }) => ({
           path: '',
           check: () => requireScramPassword(config, name, username, request),
@@ -116,14 +128,26 @@ const checkConfiguration = async (invocation: Invocation) => {
   ]
   const problems = (await Promise.all(checks.map(runConfigCheck))).flat()
   // Platforms are checked only if all clusters resolve: a cluster that does not resolve is reported already.
-  const platforms = clusters.map((name) => ({
-    path: `clusters.${name}.platform`,
-    check: () => validatePlatformFiles(resolveClusterSettings(config, name, request).platform, invocation.env),
-  }))
+  const resolved = problems.length > 0 ? [] : clusters.map((name) => resolveClusterSettings(config, name, request))
+  const optional = resolved.flatMap((settings) => [
+    {
+      path: `clusters.${settings.name}.platform`,
+      check: () => validatePlatformFiles(settings.platform, invocation.env),
+    },
+    ...listCertificateChecks(settings),
+  ])
   const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
-  const warnings = problems.length > 0 ? [] : (await Promise.all([...platforms, ...calls].map(runConfigCheck))).flat()
+  const warnings = problems.length > 0 ? [] : (await Promise.all([...optional, ...calls].map(runConfigCheck))).flat()
   return { path: config.path, clusters, problems, warnings }
 }
+
+/** Reading the file opens its stores and keys. */
+const checkClientProperties = async ({ path, tls }: ClientProperties) => ({
+  path,
+  clusters: [],
+  problems: [],
+  warnings: await runConfigCheck({ path, check: () => requireValidCertificate(tls) }),
+})
 
 const formatValidConfig = (path: string, clusters: readonly string[]): string =>
   clusters.length === 0
@@ -132,7 +156,10 @@ const formatValidConfig = (path: string, clusters: readonly string[]): string =>
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
-  const { path, clusters, problems, warnings } = await checkConfiguration(invocation)
+  const client = readCommandConfig(invocation)
+  const { path, clusters, problems, warnings } = await (client === null
+    ? checkConfiguration(invocation)
+    : checkClientProperties(client))
   if (path === null)
     throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
   if (problems.length > 0) throw new ConfigError(path, problems)
@@ -140,6 +167,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)
   if (terminal.format === 'json')
     terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
-  else terminal.out(formatValidConfig(path, clusters))
+  else terminal.out(client === null ? formatValidConfig(path, clusters) : `${path} is valid: ${client.protocol}`)
   return 'ok'
 }

@@ -2,16 +2,32 @@
 // looks for it. Never overwrites a file.
 import fs from 'node:fs'
 import { dirname, resolve } from 'node:path'
+import { omitUndefined } from '../../../collections.ts'
 import { listConfigSearchPaths } from '../../../config/load.ts'
-import { type DiscoveredPlatform, EXAMPLE_CONFIG, renderDiscoveredConfig } from '../../../config/templates.ts'
+import {
+  type DiscoveredPlatform,
+  EXAMPLE_CONFIG,
+  renderBootstrapConfig,
+  renderDiscoveredConfig,
+} from '../../../config/templates.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
+import { plural } from '../../../units.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { type DiscoveredCluster, discoverUnnamedClusters } from '../../wiring/cluster-discovery.ts'
+import { readCommandConfig, resolveKafkaAccess } from '../../wiring/select-cluster.ts'
 import { openLabLookup } from '../../wiring/world.ts'
 
 export const spec = defineCommand({
-  flags: { '--example': 'write the example, which explains every key' },
-  examples: ['kdr config init', 'kdr config init /etc/kdr/config.yaml'],
+  flags: {
+    '--example': 'write the example, which explains every key',
+    '--bootstrap <addresses>': 'write one cluster with these brokers',
+    '--command-config <file>': 'write one cluster that logs in with this client.properties',
+  },
+  examples: [
+    'kdr config init',
+    'kdr config init /etc/kdr/config.yaml',
+    'kdr config init --cluster prod --bootstrap kafka-1:9093 --command-config client.properties',
+  ],
   formats: ['text'],
 })
 
@@ -28,19 +44,38 @@ const configExistsError = (path: string): KdrError =>
 const toConfigPlatforms = ({ what, platform }: DiscoveredCluster): readonly DiscoveredPlatform[] =>
   platform.kind === 'kubernetes' || platform.kind === 'docker' ? [{ what, platform }] : []
 
+/** The text of the file, and the clusters that kdr has found for it. */
+const buildConfigFile = async (invocation: InvocationOf<typeof spec>) => {
+  const { options, globals, env } = invocation
+  if (options.example) {
+    if ((options.bootstrap ?? options.commandConfig) !== undefined)
+      throw usageError('the example has no cluster of yours', 'leave out --example')
+    return { text: EXAMPLE_CONFIG, found: [] }
+  }
+  const { bootstrap, tls, commandConfig } = resolveKafkaAccess(options.bootstrap, readCommandConfig(invocation))
+  const kafka = omitUndefined({
+    bootstrap: options.bootstrap === undefined ? undefined : bootstrap,
+    tls: tls !== null && commandConfig === undefined ? {} : undefined,
+    commandConfig,
+  })
+  if (bootstrap.length > 0) return { text: renderBootstrapConfig(globals.cluster ?? 'kafka', kafka), found: [] }
+  const found = (await discoverUnnamedClusters(invocation, await openLabLookup(env))).flatMap(toConfigPlatforms)
+  if (commandConfig !== undefined && found.length !== 1)
+    throw usageError(
+      `${commandConfig} has no bootstrap.servers, and kdr found ${plural(found.length, 'cluster')} that it may belong to`,
+      'add --bootstrap kafka-1:9093, with the address of a broker',
+    )
+  return { text: found.length === 0 ? EXAMPLE_CONFIG : renderDiscoveredConfig(found, kafka), found }
+}
+
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { args, globals, env, terminal } = invocation
   const path = resolve(args[0] ?? globals.config ?? getDefaultConfigPath(env))
   if (fs.existsSync(path)) throw configExistsError(path)
-  const found = invocation.options.example
-    ? []
-    : (await discoverUnnamedClusters(invocation, await openLabLookup(env))).flatMap(toConfigPlatforms)
+  const { text, found } = await buildConfigFile(invocation)
   try {
     fs.mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
-    fs.writeFileSync(path, found.length === 0 ? EXAMPLE_CONFIG : renderDiscoveredConfig(found), {
-      flag: 'wx',
-      mode: 0o600,
-    })
+    fs.writeFileSync(path, text, { flag: 'wx', mode: 0o600 })
   } catch (error) {
     if (hasCode(error, 'EEXIST')) throw configExistsError(path)
     throw new KdrError(`cannot write ${path}: ${errorMessage(error)}`, {
@@ -52,6 +87,6 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   terminal.out(path)
   for (const { what, platform } of found)
     terminal.err(`found: ${platform.kind === 'docker' ? platform.project : platform.namespace} (${what})`)
-  terminal.err(`${found.length === 0 ? 'Edit this file' : 'Check this file'}, then run: kdr config check`)
+  terminal.err(`${text === EXAMPLE_CONFIG ? 'Edit this file' : 'Check this file'}, then run: kdr config check`)
   return 'ok'
 }

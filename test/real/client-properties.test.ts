@@ -1,0 +1,5 @@
+// A few forms of client.properties. The long tests have all.
+import { CLIENT_FORMS } from '../lab/client-forms.ts'
+import { defineClientFormTests } from '../lab/client-properties.suite.ts'
+
+defineClientFormTests(CLIENT_FORMS.filter(({ inCi }) => inCi))

@@ -1,0 +1,138 @@
+// Values of a client.properties that come from elsewhere: config providers, a JAAS file, librdkafka's keys.
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, describe, expect, it } from 'vitest'
+import { readClientProperties } from '../../../src/config/client-properties.ts'
+import type { MovedFile } from '../../../src/config/load.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'kdr-sources-'))
+afterAll(() => rmSync(folder, { recursive: true }))
+const write = (name: string, text: string): string => {
+  writeFileSync(join(folder, name), text)
+  return join(folder, name)
+}
+const secrets = write('secrets.properties', 'login = pa55word\n')
+mkdirSync(join(folder, 'mounted'))
+const mounted = write('mounted/login', 'pa55word\n')
+
+const learned: string[] = []
+const read = (
+  lines: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+  moved: readonly MovedFile[] = [],
+) => {
+  learned.length = 0
+  const file = write('client.properties', ['security.protocol=SASL_PLAINTEXT', ...lines].join('\n'))
+  return readClientProperties(
+    file,
+    { cwd: tmpdir(), env, registerSecrets: (more) => void learned.push(...more) },
+    moved,
+  )
+}
+
+describe('config providers', () => {
+  const withProvider = (kind: string, reference: string, ...more: readonly string[]) => [
+    'config.providers=other, mine',
+    `config.providers.mine.class=org.apache.kafka.common.config.provider.${kind}ConfigProvider`,
+    'sasl.mechanism=PLAIN',
+    `sasl.jaas.config=x.PlainLoginModule required username="kdr" password="\${${reference}}";`,
+    ...more,
+  ]
+
+  it.each([
+    ['File', `mine:${secrets}:login`, { files: [{ from: secrets, to: secrets }], variables: [] }],
+    ['File', 'mine:secrets.properties:login', { files: [{ from: 'secrets.properties', to: secrets }] }],
+    ['Directory', `mine:${folder}/mounted:login`, { files: [{ from: mounted, to: mounted }] }],
+    ['EnvVar', 'mine:LOGIN', { files: [], variables: ['LOGIN'] }],
+  ])('%s gives a value, and kdr notes where from', (kind, reference, clientInputs) => {
+    expect(read(withProvider(kind, reference), { LOGIN: 'pa55word' })).toMatchObject({
+      sasl: { password: 'pa55word' },
+      clientInputs,
+    })
+    expect(learned).toContain('pa55word')
+  })
+
+  it('find a file that has moved', () =>
+    expect(
+      read(withProvider('File', 'mine:/gone/secrets:login'), {}, [{ from: '/gone/secrets', to: secrets }]),
+    ).toMatchObject({ sasl: { password: 'pa55word' } }))
+
+  it('leave alone what only looks like a placeholder, and settings that kdr does not use', () =>
+    expect(read(withProvider('Vault', 'a:b', `client.id=\${mine:x}`))).toMatchObject({ sasl: { password: `\${a:b}` } }))
+
+  it.each([
+    [withProvider('File', `mine:${secrets}:other`), /refers to the key other, which \S+ lacks/],
+    [withProvider('File', 'mine:/gone/secrets:login'), /cannot read the file in sasl.jaas.config/],
+    [withProvider('EnvVar', 'mine:UNSET'), /refers to \$UNSET, which is not set/],
+    [withProvider('EnvVar', 'env:LOGIN'), /config.providers does not list/],
+    [withProvider('Vault', 'mine:a:b'), /needs config.providers.mine.class, which is \S+VaultConfigProvider/],
+    [withProvider('EnvVar', 'mine:LOGIN', 'config.providers.mine.param.allowlist.pattern=KAFKA_.*'), /pattern forbids/],
+    [
+      withProvider('File', `mine:${secrets}:login`, `config.providers.mine.param.allowed.paths=${folder}/secrets`),
+      /allowed.paths forbids/,
+    ],
+  ])('refuse %#', (lines, words) => expect(() => read(lines, { LOGIN: 'pa55word' })).toThrow(words))
+})
+
+describe('a JAAS file', () => {
+  const named = (text: string) => ({
+    KAFKA_OPTS: `-Xmx1g -Djava.security.auth.login.config=${write('jaas.conf', text)}`,
+  })
+  const SECTIONS = `/* KafkaClient { x.ScramLoginModule required username="old" password="old"; }; */
+    OldKafkaClient { x.ScramLoginModule required username="older" password="}"; };
+    KafkaClient {
+      x.PlainLoginModule required username="plain" password="other"; // it's not this one
+      x.ScramLoginModule required username=kdr password="a//b;\\"}";
+    };`
+
+  it.each(['\n', '\r\n'])('gives the module of the mechanism', (end) =>
+    expect(read(['sasl.mechanism=SCRAM-SHA-256'], named(SECTIONS.replaceAll('\n', end)))).toMatchObject({
+      sasl: { username: 'kdr', password: 'a//b;"}' },
+      clientInputs: { variables: ['KAFKA_OPTS'], files: [{ to: join(folder, 'jaas.conf') }] },
+    }),
+  )
+
+  it('comes after sasl.jaas.config', () =>
+    expect(
+      read(['sasl.mechanism=PLAIN', 'sasl.jaas.config=x.Y required username="own" password="p";'], named(SECTIONS)),
+    ).toMatchObject({ sasl: { username: 'own' }, clientInputs: { variables: [] } }))
+
+  it.each([
+    ['KafkaServer { x.Y required; };', /jaas.conf has no section KafkaClient/],
+    ['KafkaClient { x.Y required username="kdr"; };', /KafkaClient in \S+jaas.conf has no password/],
+  ])('is named in the error for %s', (text, words) =>
+    expect(() => read(['sasl.mechanism=PLAIN'], named(text))).toThrow(words),
+  )
+})
+
+describe("librdkafka's keys", () => {
+  it('give a user, and a password in which a backslash is a character', () =>
+    expect(
+      read(['metadata.broker.list=a:1', 'sasl.mechanisms=SCRAM-SHA-512', 'sasl.username=kdr', 'sasl.password=a\\u"b']),
+    ).toMatchObject({
+      bootstrap: 'a:1',
+      sasl: { mechanism: 'scram-sha-512', username: 'kdr', password: 'a\\u"b' },
+      clientInputs: { librdkafka: true },
+    }))
+
+  it('give a token server', () =>
+    expect(
+      read([
+        'sasl.mechanisms=OAUTHBEARER',
+        'sasl.oauthbearer.token.endpoint.url=https://login.invalid/token',
+        'sasl.oauthbearer.client.id=kdr',
+        'sasl.oauthbearer.client.secret=pa55word',
+        'sasl.oauthbearer.extensions=logicalCluster=lkc-1,identityPoolId=pool-2',
+      ]).sasl,
+    ).toMatchObject({
+      server: { clientId: 'kdr', clientSecret: 'pa55word' },
+      extensions: { logicalCluster: 'lkc-1', identityPoolId: 'pool-2' },
+    }))
+
+  it('are named where one is missing', () =>
+    expect(() => read(['sasl.mechanisms=PLAIN', 'sasl.username=kdr'])).toThrow('sasl.password is missing'))
+})
+
+it('says that quotes belong to a value', () =>
+  expect(() => read(['sasl.mechanism="PLAIN"'])).toThrow('sasl.mechanism has quotes'))

@@ -23,6 +23,7 @@ export const openClientSources = (
 ) => {
   const files = new Map<string, string>()
   const variables = new Set<string>()
+  const isMoved = (from: string): boolean => moved.some((file) => file.from === from)
   /** Kafka looks for a relative path in the current folder. kdr also looks beside the client.properties. */
   const locateFile = (from: string): string =>
     moved.find((file) => file.from === from)?.to ??
@@ -66,7 +67,13 @@ export const openClientSources = (
     },
     invalid: (why: string, hint: string, cause?: unknown): KdrError =>
       clientConfigError(`${path}: ${why}`, hint, cause),
-    listUsed: () => ({ files: Array.from(files, ([from, to]) => ({ from, to })), variables: [...variables] }),
+    listUsed: () => ({
+      files: Array.from(files, ([from, to]) => ({ from, to })),
+      variables: [...variables],
+      inCurrentFolder: [...files].flatMap(([from, to]) =>
+        to === resolve(cwd, from) && to !== resolve(dirname(path), from) && !isMoved(from) ? [from] : [],
+      ),
+    }),
   }
 }
 

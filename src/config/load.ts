@@ -226,6 +226,8 @@ export interface MovedFile {
 interface ClientInputs {
   readonly files: readonly MovedFile[]
   readonly variables: readonly string[]
+  /** Relative paths that lead to their file only from the current folder. */
+  readonly inCurrentFolder: readonly string[]
   /** The file has librdkafka's keys, so Kafka's own tools cannot log in with it. */
   readonly librdkafka: boolean
 }

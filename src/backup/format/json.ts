@@ -28,6 +28,16 @@ export const parseStrictJson = (text: string, toError: (why: string) => Error): 
 export const parseJsonOrThrow = (text: string, toError: InvalidFileErrorFactory): unknown =>
   parseStrictJson(text.replace(/^\uFEFF/, ''), toError)
 
+/** In place of valibot's own words, such as `Invalid type: Expected string but received 7`. */
+const describeInvalidField = (issue: v.BaseIssue<unknown>): string => {
+  const { input, message, expected, received } = issue
+  const path = v.getDotPath(issue) ?? 'the file'
+  if (input === undefined) return `${path} is missing`
+  if (!message.startsWith('Invalid ')) return `${path}: ${message}`
+  if (expected === 'never') return `${path} is an unknown field`
+  return `${path} is ${received}, ${expected === null ? 'which is not valid there' : `but should be ${expected}`}`
+}
+
 /** Throws `toError` with the first invalid field. */
 export const validateStoredJson = <Shape extends v.GenericSchema>(
   schema: Shape,
@@ -36,9 +46,7 @@ export const validateStoredJson = <Shape extends v.GenericSchema>(
 ): v.InferOutput<Shape> => {
   const parsed = v.safeParse(schema, json, { abortEarly: true })
   if (parsed.success) return parsed.output
-  const [issue] = parsed.issues
-  const path = v.getDotPath(issue) ?? 'the file'
-  throw toError(issue.input === undefined ? `${path} is missing` : `${path}: ${issue.message}`)
+  throw toError(describeInvalidField(parsed.issues[0]))
 }
 
 /** Throws `toError` with the reason. */

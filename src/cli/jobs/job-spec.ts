@@ -89,23 +89,26 @@ const chooseSecretKey = (path: string, taken: ReadonlyMap<string, string>): stri
 
 /** Sections of the configuration that a backup needs. */
 const POD_CONFIG_SECTIONS = ['kafka', 'zookeeper', 'connect', 'schemaRegistry', 'backup'] as const
-const PEM_FILE_KEYS: ReadonlySet<string> = new Set(['ca', 'cert', 'key'])
+/** Keys that name a file. */
+const FILE_KEYS: ReadonlySet<string> = new Set(['truststore', 'keystore', 'commandConfig', 'to', 'ca', 'cert', 'key'])
 
 interface PodConfigSources {
   readonly platform: ConfigSection
   readonly backup: ConfigSection
   readonly base: string
   readonly home: string | null
+  /** Those that a client.properties reads. */
+  readonly variables?: readonly string[] | undefined
 }
 
 /** `base` and `home` resolve the relative paths in `cluster`. */
 export const buildPodConfig = (
   name: string,
   cluster: ConfigSection,
-  { platform, backup, base, home }: PodConfigSources,
+  { platform, backup, base, home, variables: ofClient }: PodConfigSources,
 ): PodConfig => {
   const files = new Map<string, string>()
-  const variables = new Set<string>()
+  const variables = new Set(ofClient)
   const moveToSecret = (file: string): string => {
     const path = resolveConfigPath(file, base, home)
     const key = chooseSecretKey(path, files)
@@ -113,7 +116,7 @@ export const buildPodConfig = (
     return key
   }
   const copy = (value: ConfigValue, key: string): ConfigValue => {
-    if (typeof value === 'string') return PEM_FILE_KEYS.has(key) ? moveToSecret(value) : value
+    if (typeof value === 'string') return FILE_KEYS.has(key) ? moveToSecret(value) : value
     if (Array.isArray(value)) return value.map((each) => copy(each, ''))
     if (!isConfigSection(value)) return value
     if (typeof value['file'] === 'string' && Object.keys(value).length === 1)
@@ -252,19 +255,29 @@ export const BACKUP_SERVICE_ACCOUNT = 'kdr-backup'
 /** Drills run in the namespace of a disposable cluster. */
 export const DRILL_SERVICE_ACCOUNT = 'kdr-drill'
 
-/** The configuration of this cluster as it is in the file; empty for a cluster that the file does not have. */
-const readClusterSections = (invocation: Invocation, { name, kind, settings }: ChosenCluster) => {
+/**
+ * The section `kafka` for what flags and a client.properties have set; null: nothing. That file goes into the Secret
+ * unchanged, with every file that it names.
+ */
+const buildKafkaSection = ({ kind, settings }: ChosenCluster): ConfigSection | null => {
+  const { commandConfig, clientInputs, tls } = settings
+  const bootstrap = settings.bootstrap.length > 0 ? { bootstrap: settings.bootstrap } : {}
+  if (commandConfig !== undefined) return { ...bootstrap, commandConfig, movedFiles: clientInputs?.files ?? [] }
+  return kind !== 'config' && tls !== null ? { ...bootstrap, tls: {} } : null
+}
+
+/** The configuration of this cluster as it is in the file, with the login that is in effect. */
+const readClusterSections = (invocation: Invocation, chosen: ChosenCluster) => {
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
-  const paths = { base: getConfigBaseDir(config, request.cwd), home: config.home }
-  if (kind === 'config')
-    return { ...paths, cluster: config.settings.clusters?.[name] ?? {}, general: config.settings.backup ?? {} }
-  if (settings.tls !== null || settings.sasl !== null)
-    throw usageError(
-      `${name} needs a login, and pods can read it only from a configuration`,
-      'write one with kdr config init, add the login, then name the cluster with --cluster',
-    )
-  return { ...paths, cluster: {}, general: config.settings.backup ?? {} }
+  const own = chosen.kind === 'config' ? config.settings.clusters?.[chosen.name] : undefined
+  const kafka = buildKafkaSection(chosen)
+  return {
+    base: getConfigBaseDir(config, request.cwd),
+    home: config.home,
+    cluster: { ...own, ...(kafka === null ? {} : { kafka }) },
+    general: config.settings.backup ?? {},
+  }
 }
 
 /** null: the cluster does not run on Kubernetes. */
@@ -293,8 +306,14 @@ export const buildKdrPodSettings = (
   const bucket = store.where.startsWith('s3://')
   // The volume with the backups is in another namespace than the drills.
   const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
-  const backup = { ...general, ...('backup' in cluster ? cluster.backup : {}), store: reached }
-  const config = buildPodConfig(name, cluster, { platform: { kubernetes: location }, backup, base, home })
+  const backup = { ...general, ...cluster.backup, store: reached }
+  const config = buildPodConfig(name, cluster, {
+    platform: { kubernetes: location },
+    backup,
+    base,
+    home,
+    variables: chosen.settings.clientInputs?.variables,
+  })
   const { image = 'kdr', secret = 'kdr', claim } = invocation.options
   return {
     namespace: location.namespace,

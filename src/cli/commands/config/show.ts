@@ -36,8 +36,12 @@ const listDefaultSettings = (name: string, present: ReadonlySet<string>): readon
 
 const formatPlainValue = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value))
 
+/** Settings in milliseconds. */
+const DURATION_PATH_PATTERN =
+  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
+
 const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
-  if (typeof value === 'number' && /interval|P99/.test(path)) return formatDuration(value)
+  if (typeof value === 'number' && DURATION_PATH_PATTERN.test(path)) return formatDuration(value)
   return Array.isArray(value) ? value.map(formatPlainValue).join(', ') : formatPlainValue(value)
 }
 

@@ -2,7 +2,7 @@
 // once for kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their
 // own.
 import process from 'node:process'
-import { compact } from '../../../../collections.ts'
+import { compact, unique } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { INSTALL_PARTS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
@@ -173,9 +173,12 @@ const printHostSchedule = async (
     selector,
     clusterFlags: chosen.flags ?? [],
     cluster: chosen.name,
-    variables,
+    variables: unique([...variables, ...(chosen.settings.clientInputs?.variables ?? [])]),
   }
   const { user } = (await openLocalState(env)).actor
+  const { commandConfig, clientInputs } = chosen.settings
+  for (const file of clientInputs?.inCurrentFolder ?? [])
+    printWrapped(terminal, `warning: the jobs run in another folder: give ${commandConfig} the full path of ${file}`)
   if (protect !== null)
     terminal.out(
       ...formatProtectServiceScript(plan, protect, user),

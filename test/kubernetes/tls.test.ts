@@ -245,14 +245,14 @@ describe('TLS and SCRAM through the tunnel', () => {
   it('refuses a certificate of another authority', async () => {
     expect(await pingBroker(ADVERTISED[0] ?? '', 'other.pem')).toMatchObject({
       answer: 'silent',
-      detail: expect.stringMatching(/self.signed certificate|unable to verify/i),
+      detail: expect.stringMatching(/does not trust its certificate/),
     })
   })
 
   it('refuses a certificate that does not bear the name it was dialled by', async () => {
     expect(await pingBroker('kafka-0.kafka-headless:9092', 'ca.pem')).toMatchObject({
       answer: 'silent',
-      detail: expect.stringContaining("does not match certificate's altnames"),
+      detail: expect.stringContaining('not for kafka-0.kafka-headless'),
     })
   })
 

@@ -1,13 +1,12 @@
 // Sends one HTTP request to one address, over the platform's own connections. It follows no redirect, does not retry
 // and keeps no connection. The adapter of each service interprets the responses.
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from 'node:http'
-import { isIP, type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { connect as connectTls } from 'node:tls'
-import { omitUndefined } from '../../collections.ts'
 import { errorCode, errorMessage, KdrError } from '../../errors.ts'
 import type { ServiceProbe } from '../../ports/services.ts'
 import { formatDuration, MIB, type Millis } from '../../units.ts'
+import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames } from '../system/tls.ts'
 
 export interface HttpConnection {
   readonly dial: (host: string, port: number) => Duplex
@@ -48,17 +47,7 @@ const getPort = ({ port, protocol }: URL): number => Number(port || (protocol ==
 const openStream = (url: URL, { dial, ca }: HttpConnection): Duplex => {
   const host = url.hostname.replace(/^\[|\]$/g, '')
   const stream = dial(host, getPort(url))
-  if (url.protocol !== 'https:') return stream
-  const servername = isIP(host) === 0 ? host : undefined
-  const secure = connectTls({
-    socket: stream,
-    host,
-    ...omitUndefined({ servername, ca: ca ?? undefined }),
-    rejectUnauthorized: true,
-  })
-  // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
-  stream.on('error', (error) => secure.destroy(error))
-  return secure
+  return url.protocol === 'https:' ? connectTls(stream, host, { ca }) : stream
 }
 
 const buildHeaders = (
@@ -98,12 +87,21 @@ const readResponse = (
     response.on('error', (cause) => failed(`cut its answer short: ${errorMessage(cause)}`, cause))
   })
 
+const SERVICE_TLS_NAMES: TlsSettingNames = {
+  enable: 'Write https:// in its URL',
+  disable: 'write http:// in its URL',
+  ca: 'ca or truststore, beside its URL in the configuration',
+  cert: 'another URL: kdr shows a client certificate only to Kafka and ZooKeeper',
+}
+
 const toConnectionError = (url: URL, name: string, cause: unknown): KdrError => {
   if (cause instanceof KdrError) return cause
   // Only this proves that no program listens. An unknown name or a missing route says nothing about the service.
   const refused = `${errorCode(cause)} ${errorMessage(cause)}`.includes('ECONNREFUSED')
-  return new KdrError(`${url.origin} cannot be reached: ${errorMessage(cause)}`, {
+  const mistake = explainTlsError(cause)
+  return new KdrError(`${url.origin} cannot be reached: ${mistake?.why ?? errorMessage(cause)}`, {
     code: `${name}-${refused ? 'unreachable' : 'failed'}`,
+    ...(mistake === null ? {} : { hint: adviseOnTls(mistake, SERVICE_TLS_NAMES, null) }),
     cause,
   })
 }

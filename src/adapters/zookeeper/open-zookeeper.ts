@@ -1,14 +1,12 @@
 // The coordination port over a ZooKeeper ensemble, read only: four-letter words, TLS, and failover between servers.
 // Most of what brokers write can be read without a login. Of the znodes that kdr reads, only /config/brokers needs one
 // where zookeeper.set.acl is on.
-import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { connect } from 'node:tls'
-import { omitUndefined } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
 import { formatDuration, type Millis } from '../../units.ts'
+import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames, type TlsSettings } from '../system/tls.ts'
 import { ANONYMOUS_ZK_LOGIN, ZK_LOGIN_ERROR_CODE, type ZooKeeperLogin } from './login.ts'
 import { createAbortDispatcher, openZkSession, type ZkSession } from './session.ts'
 
@@ -67,37 +65,23 @@ const sendFourLetterWord = (
 
 // TLS over the platform's own connection to a ZooKeeper server's secureClientPort, verified against the requested name.
 
-interface ZkTlsSettings {
-  /** PEM texts; null: the system's authorities, or no certificate of kdr's own. */
-  readonly ca: string | null
-  readonly cert: string | null
-  readonly key: string | null
-}
-
-/** OpenSSL's message names its own source files. Only the server's alert is useful. */
-const simplifyTlsError = (error: Error): void => {
-  const alert = / alert ([a-z ]+):/.exec(error.message)?.[1]
-  if (alert === undefined) return
-  const hint = 'it may require a client certificate, zookeeper.tls.cert and key'
-  error.message = `it refused the TLS connection (${alert}): ${hint}`
+const ZK_TLS_NAMES: TlsSettingNames = {
+  enable: 'Set zookeeper.tls',
+  disable: 'remove zookeeper.tls',
+  ca: 'zookeeper.tls.ca or truststore',
+  cert: 'zookeeper.tls.cert and key, or keystore',
 }
 
 const wrapDialInTls =
-  (dial: ZkDial, { ca, cert, key }: ZkTlsSettings): ZkDial =>
+  (dial: ZkDial, settings: TlsSettings): ZkDial =>
   (host, port) => {
-    const name = host.replace(/^\[|\]$/g, '')
     const stream = dial(host, port)
-    const secure = connect({
-      socket: stream,
-      host: name,
-      // A server name is never an address (RFC 6066); Node still verifies an address against `host`.
-      ...(isIP(name) === 0 ? { servername: name } : {}),
-      ...omitUndefined({ ca: ca ?? undefined, cert: cert ?? undefined, key: key ?? undefined }),
-      rejectUnauthorized: true,
+    const secure = connectTls(stream, host.replace(/^\[|\]$/g, ''), settings)
+    // Sessions and four-letter words both report this message.
+    secure.on('error', (error: Error) => {
+      const mistake = explainTlsError(error)
+      if (mistake !== null) error.message = `${mistake.why}. ${adviseOnTls(mistake, ZK_TLS_NAMES, settings)}`
     })
-    secure.on('error', simplifyTlsError)
-    // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
-    stream.once('error', (error) => secure.destroy(error))
     stream.once('close', () => secure.destroy())
     return secure
   }
@@ -111,7 +95,7 @@ export interface ZooKeeperSettings {
   /** The path of the cluster's znodes, `/kafka`, or '' for the root; left out or null: unknown. */
   readonly chroot?: string | null
   /** Left out or null: a plain connection. */
-  readonly tls?: ZkTlsSettings | null
+  readonly tls?: TlsSettings | null
   readonly login?: ZooKeeperLogin
 }
 

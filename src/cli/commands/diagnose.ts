@@ -49,10 +49,17 @@ interface DiagnosisView {
 const formatNextCommand = (next: readonly string[], view: DiagnosisView): string =>
   formatKdrCommand(addClusterArgs(next, view))
 
-const formatClusterLabel = ({ cluster, survey: { target, clusterId } }: DiagnosisView): string => {
-  const id = clusterId.known ? `cluster id ${clusterId.value}` : `cluster id unknown: ${clusterId.why}`
-  return `${cluster} (${target.platform}, ${id})`
+/** The reason stands once on the screen: in the verdict, or else in the impact. */
+const formatClusterLabel = ({ cluster, survey: { target, clusterId }, diagnosis, impact }: DiagnosisView): string => {
+  if (clusterId.known) return `${cluster} (${target.platform}, cluster id ${clusterId.value})`
+  const isRepeated = [diagnosis.because, impact.text].some((text) => text.includes(clusterId.why))
+  return `${cluster} (${target.platform}, cluster id unknown${isRepeated ? '' : `: ${clusterId.why}`})`
 }
+
+const formatImpact = ({ survey: { partitions }, diagnosis, impact }: DiagnosisView): string =>
+  impact.level === 'unknown' && !partitions.known && diagnosis.because.includes(partitions.why)
+    ? 'not known'
+    : impact.text
 
 const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>): string =>
   `${verdict}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
@@ -100,7 +107,7 @@ const formatHeader = (view: DiagnosisView, style: TextStyle, columns: number): r
   return [
     ...rows.flatMap((line) => wrapText(line, columns, '', '         ')),
     ...wrapText(diagnosis.because, columns, '         '),
-    ...(diagnosis.verdict === 'healthy' ? [] : wrapText(`Impact:  ${view.impact.text}`, columns, '', '         ')),
+    ...(diagnosis.verdict === 'healthy' ? [] : wrapText(`Impact:  ${formatImpact(view)}`, columns, '', '         ')),
     ...formatIncidents(view, columns),
   ]
 }

@@ -13,6 +13,7 @@ import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { createFileLock } from '../../adapters/system/file-lock.ts'
 import { createFileReader } from '../../adapters/system/file-reader.ts'
+import type { TlsSettingNames } from '../../adapters/system/tls.ts'
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
 import type { SurveyTaker } from '../../engine/interaction.ts'
@@ -96,6 +97,8 @@ const cacheFirstNodeList = (
 
 /** If kdr knows no such file, the operator has to write one. */
 const DEFAULT_CLIENT_PROPERTIES = 'client.properties'
+/** In place of a file with librdkafka's keys. */
+const JAVA_CLIENT_PROPERTIES = 'java-client.properties'
 /** The option for the login file, for tools that do not call it `--command-config`. */
 const LOGIN_OPTION_BY_TOOL: Readonly<Record<string, string>> = {
   'kafka-leader-election': '--admin.config',
@@ -113,7 +116,7 @@ const TOOLS_WITHOUT_BROKER: ReadonlySet<string> = new Set([
 
 const findPorts = (text: string): readonly string[] => [...text.matchAll(/:(\d{2,5})\b/g)].map(([, port = '']) => port)
 
-type ClusterLoginSettings = Pick<ClusterSettings, 'tls' | 'sasl' | 'bootstrap' | 'commandConfig'>
+type ClusterLoginSettings = Pick<ClusterSettings, 'tls' | 'sasl' | 'bootstrap' | 'commandConfig' | 'clientInputs'>
 
 /**
  * Adds the login file to printed commands of Kafka's own tools: without it they hang or are refused on a secured
@@ -121,7 +124,8 @@ type ClusterLoginSettings = Pick<ClusterSettings, 'tls' | 'sasl' | 'bootstrap' |
  * stay as they are.
  */
 export const withCommandConfig = (commands: PlatformCommands, settings: ClusterLoginSettings): PlatformCommands => {
-  const { tls, sasl, bootstrap, commandConfig = DEFAULT_CLIENT_PROPERTIES } = settings
+  const { tls, sasl, bootstrap, clientInputs, commandConfig: file = DEFAULT_CLIENT_PROPERTIES } = settings
+  const commandConfig = clientInputs?.librdkafka === true ? JAVA_CLIENT_PROPERTIES : file
   if (tls === null && sasl === null) return commands
   const own = new Set(bootstrap.flatMap(findPorts))
   const kafka: PlatformCommands['kafka'] = (tool, args, input) => {
@@ -134,6 +138,32 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
       : commands.kafka(tool, [option, commandConfig, ...args], input)
   }
   return { ...commands, kafka }
+}
+
+/** The TLS settings of Kafka, in the words of the place where the operator has written them. */
+const nameKafkaTlsSettings = ({ kind, settings }: ChosenCluster): TlsSettingNames => {
+  const { commandConfig: file, clientInputs, sasl } = settings
+  const setProtocol = (protocol: string) => `security.protocol=${sasl === null ? '' : 'SASL_'}${protocol} in ${file}`
+  if (file !== undefined)
+    return {
+      enable: `Set ${setProtocol('SSL')}`,
+      disable: `set ${setProtocol('PLAINTEXT')}`,
+      ca: `${clientInputs?.librdkafka ? 'ssl.ca.location' : 'ssl.truststore.location'} of ${file}`,
+      cert: `${clientInputs?.librdkafka ? 'ssl.certificate.location' : 'ssl.keystore.location'} of ${file}`,
+    }
+  if (kind === 'config')
+    return {
+      enable: "Set kafka.tls in the configuration; tls: {} trusts the system's authorities",
+      disable: 'remove kafka.tls from the configuration',
+      ca: 'kafka.tls.ca or truststore',
+      cert: 'kafka.tls.cert and key, or keystore',
+    }
+  return {
+    enable: 'Write SSL:// before the address in --bootstrap, or add --command-config client.properties',
+    disable: 'remove SSL:// from --bootstrap',
+    ca: 'ssl.truststore.location of a client.properties, and add --command-config',
+    cert: 'ssl.keystore.location in a client.properties, and add --command-config',
+  }
 }
 
 /** A terminal takes no more in one line. */
@@ -231,6 +261,7 @@ export const composeWorld = async (
     bootstrap: endpoints,
     clientId: 'kdr',
     tls,
+    tlsNames: nameKafkaTlsSettings(chosen),
     sasl: resolveSaslCredentials(settings.sasl, { env, endpoints, onSecrets: terminal.registerSecrets }),
     dial,
   }

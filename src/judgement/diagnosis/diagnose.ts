@@ -87,6 +87,23 @@ const MIGRATION_ADVICE = {
 const UNKNOWN_VERDICT_WARNING =
   'do not restart, stop or delete anything because of this diagnosis: run kdr diagnose again from another machine'
 
+const DENIED_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
+
+/** Without ACLs, kdr sees too little for any rule. The first rule that it cannot decide says nothing about the cause. */
+const explainDenial = (diagnosis: Diagnosis, { coordination, partitions }: Survey): Diagnosis => {
+  const quorum = coordination.known ? coordination.value.quorum : coordination
+  const reasons = [diagnosis.because, ...[quorum, partitions].map((each) => (each.known ? '' : each.why))]
+  const [denial] = DENIED_PATTERN.exec(reasons.join(' ')) ?? []
+  if (denial === undefined) return diagnosis
+  return {
+    ...diagnosis,
+    because: diagnosis.because.includes(denial)
+      ? diagnosis.because
+      : `kdr lacks the permissions to see this cluster (${denial})`,
+    instead: 'ask an administrator for the missing ACLs: kdr doctor prints the commands',
+  }
+}
+
 const buildUnknownDiagnosis = (
   because: string,
   facts: DiagnosisFacts,
@@ -285,7 +302,10 @@ export const createDiagnoser =
       if (answer.holds === true) return buildProblemDiagnosis(each, evaluated, survey, table)
       const doubt = `not known: ${answer.because}`
       if (answer.holds === null)
-        return buildUnknownDiagnosis(doubt, facts, [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)])
+        return explainDenial(
+          buildUnknownDiagnosis(doubt, facts, [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)]),
+          survey,
+        )
       counterEvidence.push(...answer.evidence)
       if (row === lastQuorumRule && migrating !== null && !migrating.known)
         return buildUnknownDiagnosis(

@@ -20,6 +20,7 @@ import { requestFromAll } from './failures.ts'
 import { BrokerLink, type LinkSettings } from './link.ts'
 import { clientClosedError, type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
 import { isPendingAfter } from './timeouts.ts'
+import { createTlsAdviser } from './tls-mistakes.ts'
 
 export interface SourcedMetadata {
   readonly answer: MetadataResponse
@@ -104,6 +105,7 @@ const LEADER_CACHE_MS = 5000
 export class ClusterClient {
   readonly #settings: LinkSettings
   readonly #bootstrap: readonly string[]
+  readonly #adviseOnTls: ReturnType<typeof createTlsAdviser>
   readonly #links = new Map<string, BrokerLink>()
   /** Every endpoint that was ever advertised: a broker that left may be the only one that comes back. */
   readonly #advertised = new Set<string>()
@@ -119,6 +121,7 @@ export class ClusterClient {
   constructor(bootstrap: readonly string[], settings: LinkSettings) {
     this.#bootstrap = bootstrap
     this.#settings = settings
+    this.#adviseOnTls = createTlsAdviser(settings)
   }
 
   link(endpoint: string, lane: RequestLane): BrokerLink {
@@ -225,7 +228,7 @@ export class ClusterClient {
       for (const { brokers } of responses) for (const endpoint of brokers) this.#advertised.add(endpoint)
       return responses.map(({ value }) => value)
     }
-    throw noBrokerAnsweredError(failures)
+    throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal))
   }
 
   /** The freshest Metadata of these topics (null: all). Throws `no-broker-answered`. */

@@ -3,8 +3,10 @@
 // are internals, so the version is pinned to exactly 2.2.4. They are loaded for the first connection.
 import { createRequire } from 'node:module'
 import type { Duplex } from 'node:stream'
+import { KdrError } from '../../../errors.ts'
 import type { SaslCredentials } from '../../../model/connection.ts'
 import { MIB, type Millis } from '../../../units.ts'
+import { isTlsAlert, NEEDS_TLS } from '../../system/tls.ts'
 
 const require = createRequire(import.meta.url)
 
@@ -173,12 +175,15 @@ const catchMalformedResponses = (
 ): void => {
   const read = connection.processData.bind(connection)
   let failed = false
+  let isFirst = true
   const fail = (why: unknown): void => {
     failed = true
     unreadable(why)
   }
   connection.processData = (data) => {
     if (failed) return
+    if (isFirst && isTlsAlert(data)) return fail(new KdrError(NEEDS_TLS.why, { code: NEEDS_TLS.kind }))
+    isFirst = false
     try {
       read(data)
     } catch (error) {

@@ -8,6 +8,7 @@ import type { SaslCredentials } from '../../../model/connection.ts'
 import { limitHeapGrowth } from '../../../model/memory.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
 import { type Instant, KIB, type Millis, toInstantOrNull } from '../../../units.ts'
+import type { TlsSettingNames } from '../../system/tls.ts'
 import { decodeResponse, type WireMessage } from '../protocol/message.ts'
 import { WireWriter } from '../protocol/wire.ts'
 import { type ApiVersionRanges, createKafkajsConnection, type KafkajsConnection, loadKafkajs } from './kafkajs.ts'
@@ -24,6 +25,8 @@ import { awaitResponse } from './timeouts.ts'
 export interface LinkSettings {
   readonly clientId: string
   readonly tls: KafkaTlsSettings | null
+  /** For the advice after a failed handshake. */
+  readonly tlsNames?: TlsSettingNames
   readonly sasl: SaslCredentials | null
   /** `platform.dial`, which opens every connection. */
   readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex

@@ -1,9 +1,8 @@
 // The socket to a broker: its address, TLS, and what a connection error proves about the broker.
-import { isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { type ConnectionOptions, connect } from 'node:tls'
-import { groupBy, omitUndefined } from '../../../collections.ts'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { groupBy } from '../../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
 
 const REFUSED_ERROR_CODES = ['ECONNREFUSED', 'ECONNRESET', 'EPIPE']
@@ -22,10 +21,13 @@ export const loginRefusedError = (endpoint: string, text: string, cause?: unknow
   })
 
 export const unreadableDataError = (endpoint: string, cause: unknown): KdrError =>
-  new KdrError(`${endpoint} sent data that kdr cannot read: ${errorMessage(cause)}`, {
-    code: 'malformed-answer',
-    cause,
-  })
+  new KdrError(
+    `${endpoint}${hasCode(cause, NEEDS_TLS.kind) ? '' : ' sent data that kdr cannot read'}: ${errorMessage(cause)}`,
+    {
+      code: 'malformed-answer',
+      cause,
+    },
+  )
 
 export const brokerHungUpError = (endpoint: string): KdrError =>
   new KdrError(`${endpoint} closed the connection`, { code: 'broker-refused' })
@@ -39,7 +41,7 @@ export const clientClosedError = (): KdrError => new KdrError('the Kafka connect
 export const toConnectionError = (endpoint: string, error: unknown): KdrError => {
   if (error instanceof KdrError) return error
   const { name, code } = error as { name?: string; code?: string }
-  const text = errorMessage(error).replace(/^Connection error: /, '')
+  const text = explainTlsError(error)?.why ?? errorMessage(error).replace(/^Connection error: /, '')
   if (name === 'KafkaJSSASLAuthenticationError') return loginRefusedError(endpoint, text, error)
   const refused = name === 'KafkaJSConnectionClosedError' || REFUSED_ERROR_CODES.includes(code ?? '')
   return new KdrError(`${endpoint}: ${text}`, { code: refused ? 'broker-refused' : 'broker-unreachable', cause: error })
@@ -83,14 +85,11 @@ export const noBrokerAnsweredError = (failures: readonly EndpointFailure[]): Kdr
 // Makes the stream of `platform.dial` usable for kafkajs, which expects a net.Socket at once and a callback after
 // the connection. TLS runs over it and is verified against the advertised name, whatever address was dialled.
 
-export interface KafkaTlsSettings {
-  /** PEM texts; null for the system's certificate authorities or no client certificate. */
+export interface KafkaTlsSettings extends TlsSettings {
   readonly ca: string | null
   readonly cert: string | null
   readonly key: string | null
   readonly rejectUnauthorized: true
-  /** The certificate may have another host name, as with an empty ssl.endpoint.identification.algorithm. */
-  readonly anyHost?: true
 }
 
 type BrokerDial = (host: string, port: number) => Duplex
@@ -103,17 +102,6 @@ const addSocketMethods = (stream: Duplex): Duplex => {
   for (const method of SOCKET_METHODS) socket[method] ??= () => stream
   return stream
 }
-
-const buildTlsOptions = (tls: KafkaTlsSettings, host: string, stream: Duplex): ConnectionOptions => ({
-  socket: stream,
-  host,
-  // A server name is never an address (RFC 6066); Node still verifies an address against `host`.
-  ...(isIP(host) === 0 ? { servername: host } : {}),
-  ...omitUndefined({ ca: tls.ca ?? undefined, cert: tls.cert ?? undefined, key: tls.key ?? undefined }),
-  rejectUnauthorized: tls.rejectUnauthorized,
-  allowPartialTrustChain: tls.ca !== null,
-  ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
-})
 
 /** A Duplex that is still connecting has `connecting`, like net.Socket; any other accepts writes at once. */
 const onceConnected = (stream: Duplex, then: () => void): void => {
@@ -135,9 +123,7 @@ export const createSocketFactory =
       onceConnected(stream, onConnect)
       return stream
     }
-    const secure = connect(buildTlsOptions(tls, host, stream), onConnect)
-    // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
-    stream.once('error', (error) => secure.destroy(error))
+    const secure = connectTls(stream, host, tls, onConnect)
     stream.once('close', () => secure.destroy())
     onCreated([secure, stream])
     return secure

@@ -100,11 +100,17 @@ export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] =
   ...checkConnectVisible(survey),
 ]
 
+/** A mistake in TLS or login comes with the setting to change. */
+const adviseOnConnection = ({ clusterId }: Survey): string =>
+  clusterId.known || clusterId.hint === undefined || clusterId.hint.includes('kdr doctor')
+    ? 'check kafka.bootstrap, TLS and SASL of the cluster, and the network between kdr and the brokers'
+    : clusterId.hint
+
 /** A recovery repairs brokers that are down. It cannot work with a broker that runs and that kdr does not reach. */
 export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] => {
   const { brokers } = survey
   const check = defineDoctorCheck('brokers', 'Brokers', 'required')
-  const fix = 'check kafka.bootstrap, TLS and SASL of the cluster, and the network between kdr and the brokers'
+  const fix = adviseOnConnection(survey)
   if (!brokers.known) return [check.unknown(brokers.why, fix)]
   const unresponsive = brokers.value
     .filter(({ reachable }) => !isKnownTrue(reachable))

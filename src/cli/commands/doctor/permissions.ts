@@ -161,8 +161,10 @@ const formatGrantCommands = (
   })
 }
 
+const ADMIN_CLIENT_PROPERTIES = 'admin.properties'
+
 const formatGrantFix = (commands: readonly string[], secured: boolean): string => {
-  const login = secured ? ', with a client.properties that logs in' : ''
+  const login = secured ? `, with the administrator's own login in ${ADMIN_CLIENT_PROPERTIES}` : ''
   return `ask an administrator to run this${login}:\n${commands.join('\n')}`
 }
 
@@ -193,6 +195,10 @@ const findCanaryPolicyRefusal = async (
   }
 }
 
+/** kdr's own login may not grant permissions. */
+const asAdministrator = ({ ports, settings: { tls, sasl, bootstrap } }: World): PlatformCommands =>
+  withCommandConfig(ports.platform.commands, { tls, sasl, bootstrap, commandConfig: ADMIN_CLIENT_PROPERTIES })
+
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('kafka-permission', 'Permissions on Kafka', 'required')
@@ -217,7 +223,7 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
       missing,
       registry,
       authorized.principal ?? 'User:<kdr>',
-      withCommandConfig(world.ports.platform.commands, world.settings),
+      asAdministrator(world),
     )
     return check.fail(`missing: ${formatAcls(missing, registry)}`, formatGrantFix(commands, secured))
   }

@@ -222,12 +222,12 @@ describe('over TLS', () => {
     const named = await failure(get(`https://registry-2:${port}`, { ca: pem('ca.pem'), auth }))
     expect([named.code, named.message]).toEqual([
       'it-failed',
-      expect.stringContaining("does not match certificate's altnames"),
+      expect.stringContaining('is for registry-1, not for registry-2'),
     ])
     const address = await failure(get(`https://127.0.0.1:${port}`, { ca: pem('ca.pem'), auth }))
     expect([address.code, address.message]).toEqual([
       'it-failed',
-      expect.stringContaining("IP: 127.0.0.1 is not in the cert's list"),
+      expect.stringContaining('is for registry-1, not for 127.0.0.1'),
     ])
     const signed = await failure(get(`https://registry-1:${port}`, { ca: pem('other.pem'), auth }))
     expect([signed.code, signed.message]).toEqual([

@@ -56,7 +56,7 @@ it('names every missing permission and the command for each resource', async () 
 })
 
 it('prints commands with a login for a secured cluster', async () => {
-  expect((await asked(() => false, { sasl: PLAIN })).fix).toContain('--command-config client.properties')
+  expect((await asked(() => false, { sasl: PLAIN })).fix).toContain('--command-config admin.properties')
 })
 
 it('requires CLUSTER_ACTION only with KRaft controllers', async () => {

@@ -1,0 +1,77 @@
+// When no broker answers: whether kdr's own TLS settings are the cause, and which one to change.
+import { once } from 'node:events'
+import { hasCode, KdrError } from '../../../errors.ts'
+import { adviseOnTls, connectTls, explainTlsError, HAS_NO_TLS, NEEDS_TLS, type TlsMistake } from '../../system/tls.ts'
+import { BrokerLink, type LinkSettings } from './link.ts'
+import { clientClosedError, type EndpointFailure, parseBrokerEndpoint, toConnectionError } from './socket.ts'
+
+/** With TLS 1.3, a server refuses a client's certificate only after the handshake. */
+const ALERT_WAIT_MS = 500
+
+/** Sends nothing after the handshake: a server that closes with unread data loses its alert. */
+const probeHandshake = async (endpoint: string, { dial, tls }: LinkSettings, signal: AbortSignal) => {
+  const { host, port } = parseBrokerEndpoint(endpoint)
+  const stream = dial(host, port)
+  const secure = connectTls(stream, host, tls ?? {})
+  secure.on('error', () => {}).resume()
+  stream.once('close', () => secure.destroy(clientClosedError()))
+  let shookHands = false
+  try {
+    await once(secure, 'secureConnect', { signal })
+    shookHands = true
+    await once(secure, 'close', { signal: AbortSignal.any([signal, AbortSignal.timeout(ALERT_WAIT_MS)]) })
+    return { shookHands, mistake: null }
+  } catch (error) {
+    return { shookHands, mistake: explainTlsError(error) }
+  } finally {
+    secure.destroy()
+    stream.destroy()
+  }
+}
+
+/** A listener without TLS hangs up on a handshake, as a proxy before a dead broker does. This probe has no login. */
+const probeHangUp = async (
+  endpoint: string,
+  settings: LinkSettings,
+  signal: AbortSignal,
+): Promise<TlsMistake | null> => {
+  const timeout = AbortSignal.any([signal, AbortSignal.timeout(settings.requestTimeout)])
+  const { shookHands, mistake } = await probeHandshake(endpoint, settings, timeout)
+  if (shookHands || mistake !== null) return mistake
+  const plain = new BrokerLink(endpoint, { ...settings, tls: null, sasl: null })
+  try {
+    await plain.versions(timeout)
+    return HAS_NO_TLS
+  } finally {
+    plain.destroy(clientClosedError())
+  }
+}
+
+const getCause = ({ error }: EndpointFailure): unknown => (error instanceof KdrError ? error.cause : undefined)
+
+const isHangUp = (failure: EndpointFailure): boolean =>
+  hasCode(failure.error, 'broker-refused') && !hasCode(getCause(failure), 'ECONNREFUSED')
+
+const findMistake = (failure: EndpointFailure): TlsMistake | null =>
+  hasCode(getCause(failure), NEEDS_TLS.kind) ? NEEDS_TLS : explainTlsError(getCause(failure))
+
+/** Adds the advice to the failures. It probes one endpoint, once: in an outage, every survey would wait for that. */
+export const createTlsAdviser = (settings: LinkSettings) => {
+  const { tls, tlsNames } = settings
+  let probed: { readonly by: string; readonly mistake: Promise<TlsMistake | null> } | undefined
+  return async (failures: readonly EndpointFailure[], signal: AbortSignal): Promise<readonly EndpointFailure[]> => {
+    if (tlsNames === undefined) return failures
+    const hungUp = tls === null ? undefined : failures.find(isHangUp)
+    if (hungUp !== undefined)
+      probed ??= { by: hungUp.by, mistake: probeHangUp(hungUp.by, settings, signal).catch(() => null) }
+    const ofProbe = hungUp === undefined ? null : await probed?.mistake
+    signal.throwIfAborted()
+    return failures.map((failure) => {
+      const { by, error } = failure
+      const mistake = findMistake(failure) ?? (by === probed?.by && isHangUp(failure) ? ofProbe : null)
+      if (mistake === null || mistake === undefined) return failure
+      const { code } = toConnectionError(by, error)
+      return { by, error: new KdrError(`${by}: ${mistake.why}`, { code, hint: adviseOnTls(mistake, tlsNames, tls) }) }
+    })
+  }
+}

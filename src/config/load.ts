@@ -164,8 +164,13 @@ export type PlatformSettings =
       /** Empty for the files that the labels of the containers name. */
       readonly files: readonly string[]
     }
-  /** Services of systemd. `units` is empty for those with the usual names. */
-  | { readonly kind: 'hosts'; readonly ssh: readonly string[]; readonly units: readonly string[] }
+  /** Services of systemd. `units` is empty for those with the usual names; `settings` has files by service. */
+  | {
+      readonly kind: 'hosts'
+      readonly ssh: readonly string[]
+      readonly units: readonly string[]
+      readonly settings: Readonly<Record<string, string>>
+    }
   | {
       readonly kind: 'kubernetes'
       /** null for KUBECONFIG, ~/.kube/config, or the service account of kdr's pod. */

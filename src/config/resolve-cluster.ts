@@ -49,7 +49,8 @@ const resolvePlatform = (
   { process, docker, kubernetes, hosts }: NonNullable<ClusterSection['platform']>,
   toAbsolute: (file: string) => string,
 ): PlatformSettings => {
-  if (hosts !== undefined) return { kind: 'hosts', ssh: hosts.ssh, units: hosts.unit ?? [] }
+  if (hosts !== undefined)
+    return { kind: 'hosts', ssh: hosts.ssh, units: hosts.unit ?? [], settings: hosts.settings ?? {} }
   if (docker !== undefined) {
     const { project, host = null, context = null, files = [] } = docker
     return { kind: 'docker', project, host, context, files: files.map(toAbsolute) }

@@ -58,6 +58,13 @@ const hostsSchema = strictObjectSchema({
   unit: v.optional(
     listOrSingleSchema(patternSchema(/^[\w@:.\\-]+$/, 'expected a service of systemd'), 'expected a list of services'),
   ),
+  settings: v.optional(
+    v.record(
+      v.pipe(v.string(), v.regex(/^(?:\S+\/)?\w[\w@:.\\-]*$/, 'expected a service, as kafka or kafka-1/kafka')),
+      patternSchema(/^\/./, 'expected an absolute path on the host'),
+      'expected services with their files, as { kafka: /etc/kafka/server.properties }',
+    ),
+  ),
 })
 
 export const PLATFORM_MESSAGE = 'expected one of process, docker, kubernetes, hosts'

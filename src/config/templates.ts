@@ -81,6 +81,8 @@ clusters:
   #     #   ssh: [kafka-1, kafka-2, kafka-3]
   #     #   # Default: the services with the usual names.
   #     #   unit: [kafka, zookeeper]
+  #     #   # Only where kdr doctor asks for it: the file that a service starts with.
+  #     #   settings: { kafka: /etc/kafka/server.properties }
   #     # process:
   #     #   # A state file with "schema": "kdr/process/1", such as the lab.json of a lab.
   #     #   state: /srv/kafka/cluster.json

@@ -214,6 +214,8 @@ export interface NodePrecautions {
    * Whether the platform starts the node after its machine has booted. Omitted: the platform does so, or does not say.
    */
   readonly boots?: boolean
+  /** Whether the platform starts the node after it has exited with an error. Omitted: as `revives` says. */
+  readonly restartsAfterError?: boolean
   /**
    * How long the node may take to start until a liveness probe kills it; null: no probe does. Omitted: the platform has
    * no such probes.

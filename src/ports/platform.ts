@@ -73,6 +73,15 @@ export interface PlatformPermission {
  */
 export type PermissionScope = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers'
 
+/** One thing that a recovery will need of a host or node, as the platform has tried it. */
+export interface AccessCheck {
+  readonly need: 'login' | 'control' | 'settings' | 'read-data' | 'write-data' | 'logs'
+  /** The host or node. */
+  readonly subject: string
+  /** null: it works. Not `proven`: it may still work. Further lines of `fix` are for copying. */
+  readonly problem: { readonly text: string; readonly fix: string; readonly proven: boolean } | null
+}
+
 /** Memory into which a plain socket can read directly, so that gigabytes are not copied. */
 export interface ReceiveBuffer {
   /** Where the next bytes go, with space for at least one. */
@@ -117,6 +126,8 @@ export interface PlatformReader {
   dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
   /** Every operation that this scope needs; empty if the platform has no permissions. */
   permissions(scope: PermissionScope, signal: AbortSignal): Promise<readonly PlatformPermission[]>
+  /** Changes nothing. Omitted if `permissions` says all. */
+  readonly checkAccess?: (signal: AbortSignal) => Promise<readonly AccessCheck[]>
   /** null: kdr cannot rebuild clusters here. */
   readonly rebuild: RebuildReader | null
   /** Omitted if the platform cannot tell what fills a disk. */

@@ -36,7 +36,7 @@ TimeoutStopSec=10
 Restart=no
 `
 
-const renderWriteFileScript = (name: string, content: string, mode = '644'): string =>
+export const renderWriteFileScript = (name: string, content: string, mode = '644'): string =>
   `mkdir -p ${path.dirname(name)} && cat > ${name} <<'KDR' && chmod ${mode} ${name}\n${content}KDR\n`
 
 /** Starts a cluster of three combined nodes, with a topic that has records. */

@@ -1,11 +1,15 @@
 // Starts and stops services through systemd, and reads their logs. Each command first checks, on the host itself, that
 // the service has not restarted since the survey.
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRef } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { hasKafkaRole } from '../nodes/environment.ts'
 import { type NodeLogRange, refusedChangeError, toGraceSeconds } from '../system/platforms.ts'
 import { getInvocationId, type HostNode } from './nodes.ts'
 import type { SshClient } from './ssh.ts'
+import { getProperty, isInactive } from './units.ts'
+import { isMasked } from './unused-units.ts'
 
 /**
  * The script exits with this code when the service's invocation id differs from the expected one; '' means that it does
@@ -21,21 +25,41 @@ case $a in *=inactive | *=failed) i= ;; esac
 `
 
 /**
- * A service may have a shorter limit than a controlled shutdown takes, after which systemd kills it half-way. So kdr
- * sets its own limit for this one stop, in /run, and removes it again.
+ * For the service $n. `ctl VERB…` runs systemctl, `may VERB…` asks sudo about that. A rule of sudo for single commands
+ * may name the service with or without its ending. Without a rule, polkit may still allow the command.
  */
-const STOP_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}d=/run/systemd/system/$n.d; f=$d/zz-kdr.conf
-mkdir -p "$d" && printf '[Service]\\nTimeoutStopSec=%s\\nKillSignal=%s\\n' "$3" "$4" > "$f" && systemctl daemon-reload
-systemctl stop "$n"; r=$?
+export const SYSTEMCTL_FUNCTIONS = `is_root() { [ "$(id -u)" = 0 ]; }
+may() { is_root && return; for u in "$n" "\${n%.service}"; do sudo -n -l systemctl "$@" "$u" > /dev/null 2>&1 && return; done; return 1; }
+ctl() { if ! is_root && may "$@"; then sudo -n systemctl "$@" "$u"; else systemctl --no-ask-password "$@" "$n"; fi; }
+`
+
+/** The script exits with this code, and has changed nothing, when sudo does not allow all that it needs. */
+const DENIED_EXIT_CODE = 92
+const deny = (what: string): string => `{ echo "$(id -un) may not ${what}" >&2; exit ${DENIED_EXIT_CODE}; }`
+
+/**
+ * $3 seconds, $4 signal, $5 an option of systemctl, $6 more settings, $7 the process. A service may have a shorter limit
+ * than a controlled shutdown takes, after which systemd kills it half-way. So kdr sets its own limit for this one stop,
+ * in /run, and removes it again. Only root can do that.
+ */
+const STOP_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}${SYSTEMCTL_FUNCTIONS}if ! is_root; then
+  ! may stop $5 || may start || ${deny('start it again')}
+  [ -z "$6" ] || ${deny('replace its ExecStop, which would also stop the other Kafka process of the host')}
+  [ "$4" != SIGKILL ] || ctl kill -s KILL 2> /dev/null || kill -KILL "$7" 2> /dev/null || ${deny('kill its frozen process')}
+  ctl stop $5; exit
+fi
+d=/run/systemd/system/$n.d; f=$d/zz-kdr.conf
+mkdir -p "$d" && printf '[Service]\\nTimeoutStopSec=%s\\nKillSignal=%s\\n%s' "$3" "$4" "$6" > "$f" && systemctl daemon-reload
+ctl stop $5; r=$?
 rm -f "$f"; rmdir "$d" 2> /dev/null; systemctl daemon-reload
 exit "$r"`
 
 /**
- * Without reset-failed, systemd refuses a service that failed several times in a row. It does not start one that it
- * still calls active.
+ * $3: an option of systemctl. Without reset-failed, systemd refuses a service that failed several times in a row. It
+ * does not start one that it still calls active.
  */
-const START_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}systemctl reset-failed "$n" 2> /dev/null
-if [ -n "$i" ]; then systemctl restart "$n"; else systemctl start "$n"; fi`
+const START_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}${SYSTEMCTL_FUNCTIONS}ctl reset-failed 2> /dev/null
+if [ -z "$i" ]; then ctl start $3; elif may restart $3; then ctl restart $3; else ctl stop $3 && ctl start $3; fi`
 
 export const hostNodeChangedError = (name: string): KdrError =>
   refusedChangeError(`${name} has changed since kdr checked it`, 'look again: kdr diagnose', 'member-changed')
@@ -63,31 +87,85 @@ const runUnitScript = async (
   if (code === 0) return
   if (code === CHANGED_EXIT_CODE) throw hostNodeChangedError(name)
   const why = stderr.trim().replaceAll('\n', ' ') || `exit ${code}`
+  const hint = 'kdr doctor prints the rule for sudo'
+  if (code === DENIED_EXIT_CODE)
+    throw refusedChangeError(`kdr does not stop ${name}: ${why}`, hint, 'permission-missing')
+  if (/Access denied|authentication required|password is required|Failed to connect to bus/i.test(why))
+    throw refusedChangeError(`this login may not stop or start ${name}: ${why}`, hint, 'permission-missing')
   throw new KdrError(`systemd on ${host} refused it: ${why}`, {
     code: 'start-failed',
     hint: `ssh ${host} journalctl -u ${unit.name}`,
   })
 }
 
-/** A frozen broker gets SIGKILL at once: woken first, it would act for a moment as a leader that it no longer is. */
-export const stopSystemdUnit = (
+/** kdr never unmasks a service: that is how people keep a node from starting. */
+const requireUnmasked = ({ name, host, unit }: HostNode): void => {
+  if (unit === null || !isMasked(unit)) return
+  const hint = `if it may run: ssh ${shellQuote(host)} sudo systemctl unmask ${shellQuote(unit.name)}`
+  throw refusedChangeError(`${name} is masked, so kdr cannot start it`, hint, 'unit-masked')
+}
+
+/** The nodes among `others` that these properties of the service name. */
+const listTiedNodes = ({ unit }: HostNode, others: readonly HostNode[], ...keys: readonly string[]) => {
+  const names = unit === null ? [] : keys.flatMap((key) => getProperty(unit, key).split(' '))
+  return others.filter((other) => names.includes(other.unit?.name ?? '/'))
+}
+
+/** `Requires=zookeeper.service` would make systemd stop or start a second node, which no guard has checked. */
+const toJobModeOption = (tied: readonly HostNode[]): string => (tied.length > 0 ? '--job-mode=ignore-requirements' : '')
+
+/**
+ * `neighbours`: the other nodes of its host. A frozen broker gets SIGKILL at once: woken first, it would act for a
+ * moment as a leader that it no longer is. kafka-server-stop ends every Kafka process of a host.
+ */
+export const stopSystemdUnit = async (
   ssh: SshClient,
   node: HostNode,
+  neighbours: readonly HostNode[],
   ref: NodeRef,
   grace: Millis,
   signal: AbortSignal,
-): Promise<void> =>
-  runUnitScript(
-    ssh,
-    node,
-    ref,
-    STOP_SCRIPT,
-    [String(toGraceSeconds(grace)), node.unit?.process?.state === 'T' ? 'SIGKILL' : 'SIGTERM'],
-    signal,
-  )
+): Promise<void> => {
+  requireUnmasked(node)
+  const running = neighbours.filter(({ unit }) => unit?.process != null)
+  const [bound] = listTiedNodes(node, running, 'BoundBy')
+  if (bound !== undefined)
+    throw refusedChangeError(
+      `systemd would stop ${bound.name} together with ${node.name}`,
+      `replace BindsTo= by Wants= in the service of ${bound.name}`,
+      'units-bound',
+    )
+  const stopsAll =
+    node.unit?.properties.get('ExecStop')?.includes('kafka-server-stop') === true &&
+    running.some(({ roles }) => hasKafkaRole(roles))
+  const args = [
+    String(toGraceSeconds(grace)),
+    node.unit?.process?.state === 'T' ? 'SIGKILL' : 'SIGTERM',
+    toJobModeOption(listTiedNodes(node, running, 'RequiredBy', 'ConsistsOf')),
+    stopsAll ? 'ExecStop=\nKillMode=control-group\n' : '',
+    String(node.unit?.process?.pid ?? ''),
+  ]
+  await runUnitScript(ssh, node, ref, STOP_SCRIPT, args, signal)
+}
 
-export const startSystemdUnit = (ssh: SshClient, node: HostNode, ref: NodeRef, signal: AbortSignal): Promise<void> =>
-  runUnitScript(ssh, node, ref, START_SCRIPT, [], signal)
+export const startSystemdUnit = async (
+  ssh: SshClient,
+  node: HostNode,
+  neighbours: readonly HostNode[],
+  ref: NodeRef,
+  signal: AbortSignal,
+): Promise<void> => {
+  requireUnmasked(node)
+  const filterRunning = (runs: boolean) => neighbours.filter(({ unit }) => (unit?.process != null) === runs)
+  const tied = [
+    ...listTiedNodes(node, filterRunning(false), 'Requires', 'Wants', 'BindsTo'),
+    // A service that systemd still calls active is restarted.
+    ...(node.unit === null || isInactive(node.unit)
+      ? []
+      : listTiedNodes(node, filterRunning(true), 'RequiredBy', 'ConsistsOf')),
+  ]
+  await runUnitScript(ssh, node, ref, START_SCRIPT, [toJobModeOption(tied)], signal)
+}
 
 // A service's log, split by start: from systemd's journal, else from the file that Kafka writes.
 
@@ -112,7 +190,7 @@ if [ -n "$l" ] || [ -n "$3" ]; then printf '%s\\n' "$l"; elif [ -f "$4" ]; then 
  * kafka-run-class.sh passes its folder for logs on. A stopped service has no command line: then the packages' own
  * folder.
  */
-const getLogFile = ({ unit }: HostNode): string => {
+export const getLogFile = ({ unit }: HostNode): string => {
   const folder = unit?.process?.args
     .find((arg) => arg.startsWith('-Dkafka.logs.dir='))
     ?.slice('-Dkafka.logs.dir='.length)

@@ -25,13 +25,21 @@ import {
 import { compareNodeNames, keepsClusterData, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 import {
+  describeMissingSettings,
+  formatSettingsHint,
+  getDataProgram,
+  getProperty,
   getUnitSettings,
   type HostUnits,
+  isInactive,
   parseUnitProperties,
   readHostUnits,
   type SystemdUnit,
   toImageVariables,
+  toShortName,
+  type UnitSelection,
 } from './units.ts'
+import { isMasked, isRetiredZooKeeper, isUnusedUnit } from './unused-units.ts'
 
 // The data folders of one host, read with one script: names, identity files and free space.
 
@@ -109,7 +117,7 @@ const readHostFolders = async (
 const SYSTEMD_SOURCE = 'systemctl show'
 
 /** `kafka-1/kafka`: the host as in the configuration, and the service without its ending. */
-const formatNodeName = (host: string, unit: string): string => `${host}/${unit.replace(/\.service$/, '')}`
+const formatNodeName = (host: string, unit: string): string => `${host}/${toShortName(unit)}`
 
 export interface HostNode extends ConfiguredNode {
   readonly host: string
@@ -118,10 +126,6 @@ export interface HostNode extends ConfiguredNode {
   readonly uid: string | null
   readonly view: ClusterNode
 }
-
-const getProperty = ({ properties }: SystemdUnit, key: string): string => properties.get(key) ?? ''
-
-const isInactive = (unit: SystemdUnit): boolean => ['inactive', 'failed'].includes(getProperty(unit, 'ActiveState'))
 
 /**
  * Identifies this start of the service; '' if systemd runs nothing. Before version 232, only the start time identifies
@@ -170,9 +174,9 @@ const getLastExit = (unit: SystemdUnit): Known<NodeExitStatus | null> => {
 }
 
 const getWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
-  if (getProperty(unit, 'LoadState') === 'masked')
+  if (isMasked(unit) && unit.process === null)
     return known(
-      { reason: 'Masked', message: `${unit.name} is masked, so that it cannot start: systemctl unmask ${unit.name}` },
+      { reason: 'Masked', message: `${unit.name} is masked on ${unit.host}, so it cannot start` },
       SYSTEMD_SOURCE,
     )
   if (getProperty(unit, 'SubState') === 'auto-restart')
@@ -194,6 +198,14 @@ const getStartTime = (unit: SystemdUnit, booted: number): ClusterNode['startedAt
     : unknown('systemd does not say since when', SYSTEMD_SOURCE)
 }
 
+/** Kafka halts with exit code 1 after a fatal error. */
+const restartsAfterError = (unit: SystemdUnit): boolean =>
+  ['always', 'on-failure'].includes(getProperty(unit, 'Restart'))
+
+/** The other values of Restart= cover only some ends: a running node may come back, but one that has ended does not. */
+const getRevival = (unit: SystemdUnit): ClusterNode['revives'] =>
+  getProperty(unit, 'Restart') === 'no' || (!restartsAfterError(unit) && isInactive(unit)) ? 'never' : 'crashes'
+
 const SHARED_NODE_FIELDS = {
   disruption: known(null, 'hosts have no disruption budgets'),
   workload: known(null, 'systemd has none'),
@@ -210,6 +222,11 @@ const readUnitNode = async (
   const properties = parseUnitProperties(unit)
   const env = toImageVariables(properties)
   const named = { name: formatNodeName(unit.host, unit.name), roles: detectNodeRoles(env), env }
+  const program = getDataProgram(unit)
+  if (program !== null && named.roles.includes('service')) {
+    const why = `${describeMissingSettings(unit)}; ${formatSettingsHint(unit)}`
+    return { ...buildUnknownNode(unit.host, unit.name, [program === 'kafka' ? 'broker' : program], why), unit }
+  }
   const { configured, defaults } = listNodeDataPaths(env, named.roles)
   const fallbackPaths = named.roles.includes('zookeeper') ? defaults.slice(0, 1) : []
   const paths = configured.length > 0 ? configured : fallbackPaths
@@ -244,7 +261,7 @@ const readUnitNode = async (
       : unknown('this systemd does not count them', SYSTEMD_SOURCE),
     lastExit: getLastExit(unit),
     waiting: getWaitingReason(unit),
-    revives: getProperty(unit, 'Restart') === 'no' ? 'never' : 'crashes',
+    revives: getRevival(unit),
     node: known(hostname, 'hostname'),
     nodeTrouble: known(null, 'the host answers'),
     addresses: listNodeAddresses(env, named.roles, hostname),
@@ -255,8 +272,8 @@ const readUnitNode = async (
   return { ...named, host: unit.host, unit, uid, view }
 }
 
-/** For a host that does not answer: its services as configured, with the roles that they have on the other hosts. */
-const buildUnreachableNode = (host: string, unit: string, roles: readonly NodeRole[], why: string): HostNode => {
+/** For a host that does not answer, and for a service whose settings kdr does not have. */
+const buildUnknownNode = (host: string, unit: string, roles: readonly NodeRole[], why: string): HostNode => {
   const missing = unknown<never>(why, `ssh ${host}`)
   const name = formatNodeName(host, unit)
   const view: ClusterNode = {
@@ -283,26 +300,37 @@ const buildUnreachableNode = (host: string, unit: string, roles: readonly NodeRo
 /** A service that is no part of Kafka, such as an exporter, has no settings that kdr knows. */
 const isKafkaService = ({ roles }: HostNode): boolean => !roles.includes('service')
 
-/** Every node. Throws when no host answers at all. */
+/** Every node. `seen`: names of nodes that stay in the list, whatever has stopped them. Throws when no host answers. */
 export const listHostNodes = async (
   ssh: SshClient,
   hosts: readonly string[],
-  named: readonly string[],
+  selection: UnitSelection,
   signal: AbortSignal,
+  seen: readonly string[] = [],
 ): Promise<readonly HostNode[]> => {
+  const wasSeen = ({ host, name }: SystemdUnit) => seen.includes(formatNodeName(host, name))
   const readHost = async (host: string) => {
-    const all = await readHostUnits(ssh, host, named, signal)
-    return { host, nodes: await Promise.all(all.units.map((unit) => readUnitNode(ssh, all, unit, signal))) }
+    const all = await readHostUnits(ssh, host, selection, signal)
+    // The operator has named a service without settings as an application.
+    const isApplication = (unit: SystemdUnit) =>
+      selection.units.includes(unit.name) && !unit.settings && getDataProgram(unit) === null
+    const used = all.units.filter((unit) => wasSeen(unit) || isApplication(unit) || !isUnusedUnit(unit, all.units))
+    return { host, nodes: await Promise.all(used.map((unit) => readUnitNode(ssh, all, unit, signal))) }
   }
   const results = await Promise.all(
     hosts.map((host) => readHost(host).catch(unlessAborted(signal, (error) => ({ host, nodes: [], error })))),
   )
-  const reachable = results.flatMap(({ nodes }) => nodes.filter((node) => named.length > 0 || isKafkaService(node)))
+  const found = results.flatMap(({ nodes }) =>
+    nodes.filter((node) => selection.units.length > 0 || isKafkaService(node)),
+  )
+  const units = found.flatMap(({ unit }) => unit ?? [])
+  const reachable = found.filter(({ unit }) => unit === null || !isRetiredZooKeeper(unit, units))
   const failed = results.filter((result) => 'error' in result)
   if (failed.length > 0 && failed.length === hosts.length) throw failed[0]?.error
+  // A host that does not answer gets the services of the other hosts.
   const services = new Map(reachable.map(({ unit, roles }) => [unit?.name ?? '', roles]))
   const unreachable = failed.flatMap(({ host, error }) =>
-    [...services].map(([unit, roles]) => buildUnreachableNode(host, unit, roles, errorMessage(error))),
+    [...services].map(([unit, roles]) => buildUnknownNode(host, unit, roles, errorMessage(error))),
   )
   return [...reachable, ...unreachable].sort(compareNodeNames)
 }
@@ -350,6 +378,7 @@ export const listHostPrecautions = (
       grace: parseSystemdTimespan(getProperty(unit, 'TimeoutStopUSec')),
       heap: known(parseMaxHeapBytes((unit.process?.args ?? []).join(' ')), 'its command line'),
       ...(/^(?:disabled|masked)/.test(getProperty(unit, 'UnitFileState')) ? { boots: false } : {}),
+      restartsAfterError: restartsAfterError(unit),
       memory: known(parseMemoryLimit(unit.properties.get('MemoryMax')), SYSTEMD_SOURCE),
       remedies: {
         grace: toRemedy('set TimeoutStopSec=120', 'edit'),

@@ -7,12 +7,20 @@ import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../por
 import { deleteLeftoversByShell, measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { readReplicasByShell } from '../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
-import { addServerArgs, archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
+import {
+  addServerArgs,
+  archiveFoldersByTar,
+  refusedChangeError,
+  rejectUnsupported,
+  unknownNodeNameError,
+} from '../system/platforms.ts'
 import { getLastStderrLine } from '../system/programs.ts'
 import { installZkDataByShell } from '../zookeeper/install-data.ts'
+import { checkHostAccess } from './access.ts'
 import { hostNodeChangedError, readUnitLog, startSystemdUnit, stopSystemdUnit } from './control.ts'
 import { type HostNode, listHostNodes, listHostPrecautions } from './nodes.ts'
 import { createHostsDialer, openSsh, startOverSsh } from './ssh.ts'
+import { findSettingsProblem, formatSettingsHint, toServiceName, type UnitSelection } from './units.ts'
 
 /** Apache's archive has its tools beside its libraries; packages have them in the PATH, without .sh. */
 const resolveToolPath = (tool: string, broker: HostNode | undefined): string => {
@@ -79,22 +87,21 @@ const buildHostsCommands = (hosts: readonly string[], last: () => readonly HostN
   }
 }
 
-interface HostsSettings {
+interface HostsSettings extends UnitSelection {
   readonly cluster: string
   /** As ssh takes them: names of ~/.ssh/config, user@host. */
   readonly ssh: readonly string[]
-  /** The services of systemd; empty for those with the usual names. */
-  readonly units: readonly string[]
 }
 
 /** Connects to nothing until the first call. Calls throw `host-unreachable`, which proves nothing about the node. */
-export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): PlatformReader & PlatformWriter => {
+export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSettings): PlatformReader & PlatformWriter => {
   const ssh = openSsh()
-  const services = units.map((unit) => (/\.\w+$/.test(unit) ? unit : `${unit}.service`))
+  const selection = { units: units.map(toServiceName), settings }
   let last: readonly HostNode[] = []
 
   const refresh = async (signal: AbortSignal): Promise<readonly HostNode[]> => {
-    const nodes = await listHostNodes(ssh, hosts, services, signal)
+    const seen = last.flatMap(({ name, unit }) => (unit === null ? [] : [name]))
+    const nodes = await listHostNodes(ssh, hosts, selection, signal, seen)
     const hint = `name the services of systemd in the configuration: clusters.${cluster}.platform.hosts.unit`
     if (nodes.length === 0)
       throw usageError(`no Kafka service was found on ${hosts.join(', ')}`, hint, 'no-such-member')
@@ -110,6 +117,15 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
   const findFresh = async (name: string, signal: AbortSignal): Promise<HostNode> => {
     await refresh(signal)
     return find(name, signal)
+  }
+  const listNeighbours = ({ host, name }: HostNode) =>
+    last.filter((other) => other.host === host && other.name !== name)
+  /** kdr stops no node that it could not start again. */
+  const requireKnownWhenStopped = async ({ name, roles, unit }: HostNode, signal: AbortSignal): Promise<void> => {
+    if (unit === null || roles.includes('service')) return
+    const problem = await findSettingsProblem(ssh, unit, selection, signal)
+    if (problem !== null)
+      throw refusedChangeError(`kdr does not stop ${name}: ${problem}`, formatSettingsHint(unit), 'settings-unknown')
   }
   const shell =
     (host: string, signal: AbortSignal): DiskShell =>
@@ -155,11 +171,19 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
     events: async () => [],
     dial: createHostsDialer(findSshHost),
     precautions: async (signal) => listHostPrecautions(await refresh(signal), formatSshCommand),
-    // sudo either works or it does not, and every answer says so.
+    // Each action checks for itself what sudo allows.
     permissions: async () => [],
+    checkAccess: async (signal) => checkHostAccess(ssh, hosts, await refresh(signal), selection, signal),
     close: async () => {},
-    stop: async (ref, { grace }, signal) => stopSystemdUnit(ssh, await findFresh(ref.name, signal), ref, grace, signal),
-    start: async (ref, signal) => startSystemdUnit(ssh, await findFresh(ref.name, signal), ref, signal),
+    stop: async (ref, { grace }, signal) => {
+      const node = await findFresh(ref.name, signal)
+      await requireKnownWhenStopped(node, signal)
+      await stopSystemdUnit(ssh, node, listNeighbours(node), ref, grace, signal)
+    },
+    start: async (ref, signal) => {
+      const node = await findFresh(ref.name, signal)
+      await startSystemdUnit(ssh, node, listNeighbours(node), ref, signal)
+    },
     reconnect: ({ name }) => rejectUnsupported(`${name} runs on a host of its own: its network is that of the host`),
     exec: async (ref, argv, signal) => {
       const { code, stdout, stderr } = await ssh.run((await find(ref.name, signal)).host, argv, signal)

@@ -59,11 +59,11 @@ const hostUnreachableError = (host: string, why: string, cause?: unknown): KdrEr
 
 /**
  * As root where this login may become root without a password: nodes' files often belong to a user of their own. The
- * remote login shell only starts `sh`, so it may be any shell.
+ * remote login shell only starts `sh`, so it may be any shell. A sudo that allows only single commands allows no `env`.
  */
 const wrapInSudo = (argv: readonly string[]): string => {
   const command = ['env', 'LC_ALL=C', ...argv].map(shellQuote).join(' ')
-  return `[ "$(id -u)" = 0 ] || ! sudo -n true 2> /dev/null || exec sudo -n ${command}; exec ${command}`
+  return `[ "$(id -u)" = 0 ] || ! sudo -n env true 2> /dev/null || exec sudo -n ${command}; exec ${command}`
 }
 
 /** Without `input`, the command goes through standard input, so that it may have any length. */
@@ -170,21 +170,31 @@ const DIRECT_CONNECT_TIMEOUT_MS: Millis = 1000
 const ROUTE_CACHE_TTL_MS: Millis = 60_000
 const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|::1)$/i
 
+/** A login of its own, and the connection from there. */
+const ASK_AGAIN_TIMEOUT_MS: Millis = 10_000
+
+/** Over a shared login, ssh does not say why the host could not connect. So kdr asks again, with a login of its own. */
+const explainTunnelFailure = async (sshHost: string, forward: readonly string[], stderr: string): Promise<string> => {
+  if (!/Session open refused by peer/i.test(stderr)) return stderr
+  const args = buildSshArgs(sshHost, [], ['-S', 'none', ...forward])
+  const again = await runProgram('ssh', args, { timeout: ASK_AGAIN_TIMEOUT_MS, maxOutputBytes: MIB })
+  return again.stderr.split('\n').find((line) => line.includes('open failed')) ?? stderr
+}
+
 /** `ssh -W`: the connection that sshd opens from its host, on ssh's own input and output. */
-const openTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex =>
-  openProgramStream(
-    'ssh',
-    buildSshArgs(sshHost, [], ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`]),
-    async ({ child, exit }, stream) => {
-      child.stdin.on('error', () => {})
-      const { code, error, stderr } = await exit
-      if (code === 0) return
-      // ssh also prints "connection refused" when it cannot reach the host itself, which says nothing about the node.
-      const refused = /open failed: connect failed: connection refused/i.test(stderr.slice(-1000))
-      const message = `${host}:${port} through ssh ${sshHost}: ${getLastStderrLine(stderr) || 'the connection ended'}`
-      stream.destroy(error ?? socketError(refused ? 'ECONNREFUSED' : 'EHOSTUNREACH', message))
-    },
-  )
+const openTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex => {
+  const forward = ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`]
+  return openProgramStream('ssh', buildSshArgs(sshHost, [], forward), async ({ child, exit }, stream) => {
+    child.stdin.on('error', () => {})
+    const { code, error, stderr } = await exit
+    if (code === 0 || stream.destroyed) return
+    const why = await explainTunnelFailure(sshHost, forward, stderr.slice(-1000))
+    // ssh also prints "connection refused" when it cannot reach the host itself, which says nothing about the node.
+    const refused = /open failed: connect failed: connection refused/i.test(why)
+    const message = `${host}:${port} through ssh ${sshHost}: ${getLastStderrLine(why) || 'the connection ended'}`
+    stream.destroy(error ?? socketError(refused ? 'ECONNREFUSED' : 'EHOSTUNREACH', message))
+  })
+}
 
 /** `findSshHost` returns the ssh host that an advertised name belongs to; null: none is known. */
 export const createHostsDialer = (

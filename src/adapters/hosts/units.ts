@@ -1,9 +1,18 @@
 // Reads the Kafka services of one host from systemd and /proc: their state, their process and their settings.
+import { unique } from '../../collections.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { parseServerProperties } from '../../model/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeRole, type NodeSettings } from '../../model/node.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from '../nodes/environment.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
+import {
+  findStartCommand,
+  getWorkingDirectory,
+  parseStartCommand,
+  type StartCommand,
+  UNKNOWN_TEXT,
+} from './start-command.ts'
 
 /** A service of systemd, with its file of settings. */
 export interface SystemdUnit {
@@ -14,11 +23,36 @@ export interface SystemdUnit {
   readonly properties: ReadonlyMap<string, string>
   /** Its Java process; null if none runs. */
   readonly process: { readonly pid: number; readonly state: string; readonly args: readonly string[] } | null
-  /** Its settings file; null: neither the process nor the service names one. */
+  /** What `systemctl show` prints. For a masked service, of which systemd knows no command, also its files. */
+  readonly definition: string
+  /** Since its host booted. */
+  readonly hasRun: boolean
+  /** Of its process, or as it would start. */
+  readonly command: StartCommand
+  /** Its settings file; null: kdr has found none. */
   readonly file: string | null
   /** Lines of that file that kdr needs, none of them secret; null: it cannot be read. */
   readonly settings: string | null
+  /** A data folder of these settings has the data of a node. */
+  readonly hasData: boolean
 }
+
+/** Which services kdr reads. */
+export interface UnitSelection {
+  /** With their ending; empty for those with the usual names. */
+  readonly units: readonly string[]
+  /** Settings files that the configuration names, by `kafka` or `kafka-1/kafka`. */
+  readonly settings: Readonly<Record<string, string>>
+}
+
+export const toServiceName = (unit: string): string => (/\.\w+$/.test(unit) ? unit : `${unit}.service`)
+
+export const toShortName = (unit: string): string => unit.replace(/\.service$/, '')
+
+export const getProperty = ({ properties }: SystemdUnit, key: string): string => properties.get(key) ?? ''
+
+export const isInactive = (unit: SystemdUnit): boolean =>
+  ['inactive', 'failed'].includes(getProperty(unit, 'ActiveState'))
 
 export interface HostUnits {
   /** As the host calls itself. */
@@ -32,7 +66,7 @@ export interface HostUnits {
 const SETTING_KEYS_PATTERN = [
   'process\\.roles|node\\.id|broker\\.id|log\\.dirs?|metadata\\.log\\.dir',
   'listeners|advertised\\.listeners|inter\\.broker\\.listener\\.name|controller\\.[a-z.]*',
-  'zookeeper\\.connect|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms',
+  'zookeeper\\.(connect|metadata\\.migration\\.enable)|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms',
   'min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable',
   'dataDir|dataLogDir|clientPort|secureClientPort|server\\.[0-9]+',
   'host\\.name|inter\\.instance\\.[a-z.]*|kafkastore\\.(topic|bootstrap\\.servers|connection\\.url)',
@@ -56,6 +90,15 @@ const UNIT_PROPERTIES = [
   'ControlGroup',
   'WorkingDirectory',
   'ExecStart',
+  'ExecStop',
+  'Environment',
+  'EnvironmentFiles',
+  'Requires',
+  'Wants',
+  'BindsTo',
+  'RequiredBy',
+  'ConsistsOf',
+  'BoundBy',
   'TimeoutStopUSec',
   'MemoryMax',
 ]
@@ -65,76 +108,201 @@ const UNIT_PROPERTIES = [
  */
 const DEFAULT_UNIT_GLOBS = 'kafka*|confluent-*|zookeeper*|schema-registry*|apache-kafka*'
 const MAIN_CLASS_GLOBS =
-  "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*SchemaRegistryMain*|*ConnectDistributed*|*ConnectStandalone*"
+  "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*ZooKeeperServerMain*|*SchemaRegistryMain*|*ConnectDistributed*|*ConnectStandalone*"
+
+/** Passwords in variables and scripts stay on the host. */
+const SECRET_PATTERN = `((pass|secret|token|key)[a-z_.]*=)("[^"]*"|'[^']*'|[^[:space:]"']*)`
+const HIDE_SECRETS_COMMAND = `sed -E ${shellQuote(`s/${SECRET_PATTERN}/\\1/gI`)}`
+const UNIT_FOLDERS = ['/etc', '/run', '/usr/local/lib', '/usr/lib', '/lib'].map((root) => `${root}/systemd/system`)
 
 /**
- * A service may start Java through a script, so the process is searched in its whole control group. The settings file
- * is the first word of the command line that ends as one, without options such as -Dlog4j.configuration. Services that
- * systemd has not loaded are found by their files: list-unit-files takes seconds.
+ * $1: `usual`, to add the services with the usual names; then more services. Those that systemd has not loaded are
+ * found by their files: list-unit-files takes seconds. A service may start Java through a script, so the process is
+ * searched in its whole control group. systemd forgets that a disabled service has run, but its journal does not.
  */
 const READ_UNITS_SCRIPT = `hostname -f 2> /dev/null | say name; hostname | say name2
 while read -r k v; do [ "$k" = btime ] && echo "$v" | say booted; done < /proc/stat
-[ $# -gt 0 ] || set -- $( { systemctl list-units --all --type=service --plain --no-legend --no-pager; ls /etc/systemd/system /usr/lib/systemd/system /lib/systemd/system 2> /dev/null; } |
+u=$1; shift
+[ "$u" != usual ] || set -- "$@" $( { systemctl list-units --all --type=service --plain --no-legend --no-pager; ls ${UNIT_FOLDERS.join(' ')} 2> /dev/null; } |
   while read -r n _; do case $n in *@.service) ;; *.service) case $n in ${DEFAULT_UNIT_GLOBS}) echo "$n" ;; esac ;; esac; done | sort -u)
 for n in "$@"; do
   s=$(systemctl show "$n" --no-pager -p ${UNIT_PROPERTIES.join(',')}) || continue
   case $s in *LoadState=not-found*) continue ;; esac
-  echo "$s" | say "show:$n"
-  g=; m=; w=; x=; j=
+  printf '%s\\n' "$s" | ${HIDE_SECRETS_COMMAND} | say "show:$n"
+  case $s in *LoadState=masked*)
+    { for d in ${UNIT_FOLDERS.join(' ')}; do [ -s "$d/$n" ] && cat "$d/$n" && break; done
+      for f in /usr/lib/systemd/system/"$n".d/*.conf /etc/systemd/system/"$n".d/*.conf; do echo; cat "$f"; done
+    } 2> /dev/null | ${HIDE_SECRETS_COMMAND} | say "files:$n" ;;
+  esac
+  g=; m=; j=
   while read -r l; do
-    case $l in ControlGroup=*) g=\${l#*=} ;; MainPID=*) m=\${l#*=} ;; WorkingDirectory=*) w=\${l#*=} ;; ExecStart=*) x="$x \${l#*=}" ;; esac
+    case $l in ControlGroup=*) g=\${l#*=} ;; MainPID=*) m=\${l#*=} ;; esac
   done << KDR
 $s
 KDR
   for p in $([ -n "$g" ] && cat "/sys/fs/cgroup/systemd$g/cgroup.procs" "/sys/fs/cgroup/unified$g/cgroup.procs" "/sys/fs/cgroup$g/cgroup.procs" 2> /dev/null) $m; do
-    case $(tr '\\0' ' ' < "/proc/$p/cmdline" 2> /dev/null) in ${MAIN_CLASS_GLOBS}) j=$p; break ;; esac
+    case $(tr '\\0' ' ' 2> /dev/null < "/proc/$p/cmdline") in ${MAIN_CLASS_GLOBS}) j=$p; break ;; esac
   done
   if [ -n "$j" ]; then
     echo "$j" | say "pid:$n"
-    tr '\\0' '\\n' < "/proc/$j/cmdline" | say "args:$n"
+    tr '\\0' '\\n' < "/proc/$j/cmdline" | ${HIDE_SECRETS_COMMAND} | say "args:$n"
     while read -r k v _; do [ "$k" = State: ] && echo "$v" | say "state:$n"; done < "/proc/$j/status"
-    w=$(readlink "/proc/$j/cwd")
+    readlink "/proc/$j/cwd" | say "cwd:$n"
+  else
+    case $s in *UnitFileState=disabled*) journalctl -b -q -n 1 -o cat --no-pager "UNIT=$n" JOB_TYPE=start 2> /dev/null | say "ran:$n" ;; esac
   fi
-  f=$( { [ -n "$j" ] && tr '\\0' '\\n' < "/proc/$j/cmdline"; echo "$x" | tr " ;'\\"" '\\n\\n\\n\\n'; } | grep -E '^[^-=][^=]*\\.(properties|cfg|conf)$' | head -n 1)
-  case $f in '') continue ;; /*) ;; *) f=$w/$f ;; esac
-  echo "$f" | say "file:$n"
-  c=$(cat "$f") && echo "$c" | grep -E '^[[:space:]]*(${SETTING_KEYS_PATTERN})[[:space:]]*[=:]' | say "conf:$n"
 done`
 
-const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit => {
-  const pairs = splitFactLines(facts.get(`show:${name}`)).map(
-    (line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const,
-  )
-  const pid = Number(facts.get(`pid:${name}`) ?? 0)
-  return {
-    host,
-    name,
-    properties: new Map(pairs),
-    process:
-      pid === 0
-        ? null
-        : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: splitFactLines(facts.get(`args:${name}`)) },
-    file: facts.get(`file:${name}`)?.trim() || null,
-    settings: facts.get(`conf:${name}`) ?? null,
-  }
+/** A text file without its comments; `unreadable` if this login may not read it, or not look into its folder. */
+const READ_SCRIPT_SCRIPT = `if [ -f "$1" ] && [ -r "$1" ]; then
+  grep -Iq . "$1" && head -c 65536 "$1" | grep -v '^[[:space:]]*#' | ${HIDE_SECRETS_COMMAND} | say text
+elif [ -f "$1" ] || ls -d "$1" 2>&1 | grep -q 'Permission denied'; then echo yes | say unreadable; fi`
+
+const READ_SETTINGS_SCRIPT = `i=0
+for f in "$@"; do
+  if c=$(cat "$f" 2>&1); then
+    printf '%s\\n' "$c" | grep -E '^[[:space:]]*(${SETTING_KEYS_PATTERN})[[:space:]]*[=:]' | say "conf:$i"
+    for d in $(printf '%s\\n' "$c" | sed -nE 's/^[[:space:]]*(log\\.dirs?|metadata\\.log\\.dir|dataDir)[[:space:]]*[=:]//p' | tr ',\\r' '  '); do
+      if [ -e "$d/meta.properties" ] || [ -e "$d/version-2" ]; then echo yes | say "data:$i"; fi
+    done
+  else case $c in *'No such file'* | *'Not a directory'*) ;; *) echo yes | say "unreadable:$i" ;; esac; fi
+  i=$((i + 1))
+done`
+
+const USUAL_SETTINGS_FILES = {
+  kafka: ['/etc/kafka', '/opt/kafka/config', '/usr/local/kafka/config'].flatMap((folder) =>
+    ['server', 'kraft/server'].map((name) => `${folder}/${name}.properties`),
+  ),
+  zookeeper: [
+    ...['/etc/kafka', '/opt/kafka/config', '/usr/local/kafka/config'].map((folder) => `${folder}/zookeeper.properties`),
+    ...['/etc/zookeeper/conf', '/etc/zookeeper', '/opt/zookeeper/conf'].map((folder) => `${folder}/zoo.cfg`),
+  ],
+}
+
+/** By its command, else by its name. null: neither says that it is a node that keeps data. */
+export const getDataProgram = ({ name, command: { program } }: SystemdUnit): 'kafka' | 'zookeeper' | null => {
+  if (program !== null) return program === 'service' ? null : program
+  if (/^(?:(?:apache-|confluent-)?kafka(?:-server|-broker)?|confluent-server)$/.test(toShortName(name))) return 'kafka'
+  return /^(?:confluent-|kafka-)?zookeeper(?:-server)?$/.test(toShortName(name)) ? 'zookeeper' : null
+}
+
+const getConfiguredFile = ({ host, name }: SystemdUnit, { settings }: UnitSelection): string | undefined =>
+  [`${host}/${name}`, name].flatMap((key) => settings[toShortName(key)] ?? settings[key] ?? [])[0]
+
+const readStartCommand = async (
+  ssh: SshClient,
+  unit: SystemdUnit,
+  selection: UnitSelection,
+  signal: AbortSignal,
+): Promise<StartCommand> => {
+  if (unit.process !== null && unit.command.files.length > 0) return unit.command
+  const command = await findStartCommand(unit.definition, async (path) => {
+    const facts = await readHostFacts(ssh, unit.host, READ_SCRIPT_SCRIPT, [path], signal)
+    return facts.has('unreadable') ? { unreadable: true } : (facts.get('text') ?? null)
+  })
+  const configured = getConfiguredFile(unit, selection)
+  return configured === undefined ? command : { ...command, files: [configured] }
 }
 
 /**
- * `named`: the services to read; empty for those with the usual names. Throws `host-unreachable`, `answer-incomplete`.
+ * Adds the settings to services of one host. A file in a usual place is a guess: it counts only for a service whose
+ * command kdr cannot follow, if it is the only one whose folders have data, and no other service has it.
  */
+const readUnitSettings = async (
+  ssh: SshClient,
+  found: readonly SystemdUnit[],
+  selection: UnitSelection,
+  signal: AbortSignal,
+): Promise<readonly SystemdUnit[]> => {
+  const units = await Promise.all(
+    found.map(async (unit) => ({ ...unit, command: await readStartCommand(ssh, unit, selection, signal) })),
+  )
+  const listGuesses = (unit: SystemdUnit): readonly string[] => {
+    const program = unit.command.program === null && unit.command.files.length === 0 ? getDataProgram(unit) : null
+    return program === null ? [] : USUAL_SETTINGS_FILES[program]
+  }
+  const paths = unique(units.flatMap((unit) => [...unit.command.files, ...listGuesses(unit)]))
+  const facts: HostFacts =
+    paths.length === 0 ? new Map() : await readHostFacts(ssh, units[0]?.host ?? '', READ_SETTINGS_SCRIPT, paths, signal)
+  const fact = (key: string, path: string | null) => facts.get(`${key}:${paths.indexOf(path ?? '')}`)
+  const taken = units.flatMap(({ process, command }) => (process === null ? [] : command.files))
+  return units.map((unit) => {
+    const guesses = listGuesses(unit).filter((path) => fact('data', path) !== undefined && !taken.includes(path))
+    const files = guesses.length === 1 ? guesses : unit.command.files
+    const file = files.find((path) => (fact('conf', path) ?? fact('unreadable', path)) !== undefined) ?? null
+    return { ...unit, file, settings: fact('conf', file) ?? null, hasData: fact('data', file) !== undefined }
+  })
+}
+
+/** Why kdr does not have the settings of a service. */
+export const describeMissingSettings = ({ name, file, settings, command: { files } }: SystemdUnit): string => {
+  if (file !== null) return settings === null ? `this login may not read ${file}` : `${file} has no settings of a node`
+  return files.length === 0
+    ? `kdr cannot tell which settings file ${name} starts with`
+    : `the settings file ${files[0]} does not exist`
+}
+
+export const formatSettingsHint = ({ name, file, settings }: SystemdUnit): string =>
+  file !== null && settings === null
+    ? `let this login read ${file}, or allow it sudo`
+    : `name the file in the configuration: platform.hosts.settings: { ${toShortName(name)}: PATH }`
+
+/** Why kdr would not know this node once it has stopped; null: it would. */
+export const findSettingsProblem = async (
+  ssh: SshClient,
+  unit: SystemdUnit,
+  selection: UnitSelection,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const [stopped = unit] =
+    unit.process === null ? [] : await readUnitSettings(ssh, [{ ...unit, process: null }], selection, signal)
+  if (!stopped.settings) return describeMissingSettings(stopped)
+  return stopped.settings === unit.settings || getConfiguredFile(unit, selection) !== undefined
+    ? null
+    : `it runs with ${unit.file}, but its service seems to start with ${stopped.file}`
+}
+
+const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit => {
+  const shown = facts.get(`show:${name}`) ?? ''
+  const properties = new Map(
+    splitFactLines(shown).map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const),
+  )
+  const definition = `${shown}\n${facts.get(`files:${name}`) ?? ''}`
+  const [pid, args] = [Number(facts.get(`pid:${name}`) ?? 0), splitFactLines(facts.get(`args:${name}`))]
+  const folder = facts.get(`cwd:${name}`)?.trim() || getWorkingDirectory(definition)
+  return {
+    host,
+    name,
+    properties,
+    process: pid === 0 ? null : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args },
+    definition,
+    hasRun: Number(properties.get('ExecMainStartTimestampMonotonic')) > 0 || Boolean(facts.get(`ran:${name}`)),
+    command: parseStartCommand(args, folder) ?? { program: null, files: [], args },
+    file: null,
+    settings: null,
+    hasData: false,
+  }
+}
+
+/** Throws `host-unreachable`, `answer-incomplete`. */
 export const readHostUnits = async (
   ssh: SshClient,
   host: string,
-  named: readonly string[],
+  selection: UnitSelection,
   signal: AbortSignal,
 ): Promise<HostUnits> => {
-  const facts = await readHostFacts(ssh, host, READ_UNITS_SCRIPT, named, signal)
-  const names = [...facts.keys()].flatMap((key) => (key.startsWith('show:') ? key.slice(5) : []))
-  const hostname = facts.get('name')?.trim() || facts.get('name2')?.trim() || host
+  const withSettings = Object.keys(selection.settings).map((key) => toServiceName(key.replace(/^.*\//, '')))
+  const args = [selection.units.length === 0 ? 'usual' : 'named', ...unique([...selection.units, ...withSettings])]
+  const facts = await readHostFacts(ssh, host, READ_UNITS_SCRIPT, args, signal)
+  const found = [...facts.keys()].flatMap((key) =>
+    key.startsWith('show:') ? parseUnit(host, key.slice(5), facts) : [],
+  )
+  // An alias is another name of the same service.
+  const units = found.filter((unit) => !found.some((other) => other !== unit && other.name === getProperty(unit, 'Id')))
   return {
-    hostname,
+    hostname: facts.get('name')?.trim() || facts.get('name2')?.trim() || host,
     booted: Number(facts.get('booted') ?? 0),
-    units: names.map((name) => parseUnit(host, name, facts)),
+    units: await readUnitSettings(ssh, units, selection, signal),
   }
 }
 
@@ -154,8 +322,13 @@ const parseOverrides = (args: readonly string[]): readonly (readonly [string, st
     return equals < 0 ? [] : [[text.slice(0, equals), text.slice(equals + 1)] as const]
   })
 
-export const parseUnitProperties = ({ settings, process }: SystemdUnit): ReadonlyMap<string, string> =>
-  new Map([...parseServerProperties(settings ?? ''), ...parseOverrides(process?.args ?? [])])
+/** A value that kdr cannot know replaces a folder, so that the folder is unknown, too. Other such values are left out. */
+export const parseUnitProperties = ({ settings, process, command }: SystemdUnit): ReadonlyMap<string, string> => {
+  const overrides = parseOverrides(process?.args ?? command.args).filter(
+    ([key, value]) => !value.includes(UNKNOWN_TEXT) || /\.dirs?$/.test(key),
+  )
+  return new Map([...parseServerProperties(settings ?? ''), ...overrides])
+}
 
 const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = {
   dataDir: 'ZOO_DATA_DIR',
@@ -190,12 +363,12 @@ const formatServerList = (properties: ReadonlyMap<string, string>): string | und
   [...properties].flatMap(([key, value]) => (/^server\.\d+$/.test(key) ? `${key}=${value}` : [])).join(' ') || undefined
 
 export const getUnitSettings = (
-  { file, settings }: SystemdUnit,
+  unit: SystemdUnit,
   roles: readonly NodeRole[],
   properties: ReadonlyMap<string, string>,
 ): Known<NodeSettings> => {
-  if (file === null) return unknown('neither its process nor its service names a settings file', 'systemctl show')
-  if (settings === null) return unknown('this login may not read it', file)
+  const { file, settings } = unit
+  if (file === null || settings === null) return unknown(describeMissingSettings(unit), file ?? 'systemctl show')
   const get = (key: string) => (key === 'servers' ? formatServerList(properties) : properties.get(key))
   return known(collectNodeSettings(roles, get), file)
 }

@@ -3,6 +3,7 @@ import { type ChildProcessWithoutNullStreams, execFileSync } from 'node:child_pr
 import { accessSync, constants, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Duplex } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Options } from 'execa'
 import { omitUndefined, pick } from '../../collections.ts'
 import { MIB, type Millis } from '../../units.ts'
@@ -180,9 +181,12 @@ export const startDetachedProgram = async (
   return null
 }
 
+/** A program that fails closes its pipes a moment before it exits. */
+const EXIT_WAIT_MS: Millis = 1000
+
 /**
  * Writes go to the program's input, reads come from its output. `watch` destroys the stream with a reason of its own
- * when the program fails.
+ * when the program fails. If the program fails without any output, that reason comes before the end of the stream.
  */
 export const openProgramStream = (
   program: string,
@@ -190,15 +194,19 @@ export const openProgramStream = (
   watch: (running: RunningProgram, stream: Duplex) => unknown,
 ): Duplex => {
   let child: ChildProcessWithoutNullStreams | undefined
+  let awaitReason = async (): Promise<unknown> => null
   const attach = (running: RunningProgram): void => {
     child = running.child
     const { stdout } = child
+    const watched = watch(running, stream)
+    awaitReason = async () =>
+      (await Promise.race([running.exit, sleep(EXIT_WAIT_MS, null, { ref: false })])) !== null && watched
     stdout.resume().on('data', (chunk: Buffer) => {
+      awaitReason = async () => null
       if (!stream.push(chunk)) stdout.pause()
     })
     // A program that did not start has no end of output, only an error.
-    if (child.pid !== undefined) stdout.once('end', () => stream.push(null))
-    watch(running, stream)
+    if (child.pid !== undefined) stdout.once('end', () => void awaitReason().then(() => stream.push(null)))
   }
   const stream: Duplex = new Duplex({
     construct: (done) => {
@@ -207,7 +215,8 @@ export const openProgramStream = (
         .then(() => done(), done)
     },
     read: () => child?.stdout.resume(),
-    write: (chunk: Buffer, _, done) => child?.stdin.write(chunk, done),
+    write: (chunk: Buffer, _, done) =>
+      child?.stdin.write(chunk, (error) => (error ? void awaitReason().then(() => done(error)) : done())),
     final: (done) => child?.stdin.end(done),
     destroy: (error, done) => {
       child?.kill()

@@ -65,6 +65,23 @@ export const requireRecoveryPermissions = async (
 }
 
 /**
+ * What will stop a run that replaces the data of nodes, once it has stopped them. No refusal: the operator may do these
+ * steps by hand.
+ */
+export const listAccessWarnings = async (
+  { ports }: World,
+  need: PermissionScope,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const checks = need === 'restore' ? await ports.platform.checkAccess?.(signal).catch(() => []) : []
+  return (checks ?? []).flatMap(({ need: what, subject, problem }) =>
+    problem !== null && (what === 'control' || what === 'write-data')
+      ? [`${subject}: ${problem.text}; kdr doctor says what to do`]
+      : [],
+  )
+}
+
+/**
  * Whether Jobs of kdr run without these permissions: listing Jobs only names those that other machines have started.
  */
 export const canRunJobsWithout = (missing: readonly PlatformPermission[]): boolean =>

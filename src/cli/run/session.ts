@@ -37,7 +37,7 @@ import {
   STOP_ON_FAILURE,
 } from './approval.ts'
 import { listPastRtoSeconds } from './history.ts'
-import { requireRecoveryPermissions } from './permissions.ts'
+import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'
 
 /** An API server that never answers must not keep the operator waiting. */
@@ -239,6 +239,7 @@ export const buildRunDeps = async <Options>(
   const signal = world.ports.clock.deadline(PREFLIGHT_TIMEOUT_MS, interruption.signal)
   await requireRecoveryPermissions(world, need, signal)
   const { identity } = await world.ports.platform.identity(signal)
+  for (const warning of await listAccessWarnings(world, need, signal)) printWrapped(terminal, `warning: ${warning}`)
   return {
     ...buildRehearsalDeps(invocation, world, session, scenario, options),
     write: world.write,

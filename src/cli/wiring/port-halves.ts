@@ -24,6 +24,7 @@ export const pickPlatformReader = (
     'events',
     'dial',
     'permissions',
+    'checkAccess',
     'rebuild',
     'disks',
     'precautions',

@@ -48,6 +48,10 @@ const START_OBSTACLES: Readonly<
     instead:
       'check dmesg, because a file system becomes read-only after disk errors; mount it writable, then run this again',
   },
+  Masked: {
+    kind: 'fatal-start-up',
+    instead: 'find out why it was masked; run sudo systemctl unmask with its name on that host, then run this again',
+  },
   NoPermission: {
     kind: 'volume',
     instead: 'run kdr as the user that runs the broker, or repair the owner of the directory',

@@ -285,11 +285,13 @@ const checkRestartPolicy = (facts: ReadinessFacts): ReadinessAnswer => {
   const nodes = listActiveDataNodes(facts.survey)
   if (platform !== 'docker' && platform !== 'hosts') return null
   if (!nodes.known) return unknownReadiness(nodes.why)
-  const notStartedAtBoot = new Set(
-    listPrecautions(facts).flatMap(({ member: node, boots }) => (boots === false ? [node] : [])),
+  const notAlwaysStarted = new Set(
+    listPrecautions(facts).flatMap(({ member: node, boots = true, restartsAfterError = true }) =>
+      boots && restartsAfterError ? [] : [node],
+    ),
   )
   const names = nodes.value
-    .filter(({ name, revives }) => revives === 'never' || notStartedAtBoot.has(name))
+    .filter(({ name, revives }) => revives === 'never' || notAlwaysStarted.has(name))
     .map(({ name }) => name)
   if (names.length === 0 && facts.precautions?.known === false) return unknownReadiness(facts.precautions.why)
   if (names.length === 0)

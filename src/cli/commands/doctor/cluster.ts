@@ -15,6 +15,7 @@ import type { Invocation } from '../../invocation.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
+import { checkPlatformAccess } from './platform.ts'
 
 const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
   process: 'check the state file, and whether this user may read the processes',
@@ -201,6 +202,7 @@ export const checkClusterAccess = async (
   return [
     ...checkPlatformVisible(survey),
     ...allowed,
+    ...(await checkPlatformAccess(world.ports.platform, signal)),
     ...checkBrokersReachable(survey),
     checkQuorumVisible(survey),
     ...checkServicesVisible(survey),

@@ -4,7 +4,7 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { listHostNodes } from '../../../../src/adapters/hosts/nodes.ts'
+import { listHostNodes, listHostPrecautions } from '../../../../src/adapters/hosts/nodes.ts'
 import type { SshClient } from '../../../../src/adapters/hosts/ssh.ts'
 
 let folder = ''
@@ -42,7 +42,7 @@ const service = (
 }
 
 const look = (hosts: readonly string[], dead?: readonly string[]) =>
-  listHostNodes(ssh(dead), hosts, [], AbortSignal.timeout(20_000))
+  listHostNodes(ssh(dead), hosts, { units: [], settings: {} }, AbortSignal.timeout(20_000))
 
 describe('a service of systemd', () => {
   it('is known by its settings and its disk, with the way in which it ended', async () => {
@@ -87,5 +87,93 @@ describe('a service of systemd', () => {
 
   it('is not listed at all when no host answers', async () => {
     await expect(look(['kafka-1'], ['kafka-1'])).rejects.toThrow('no route to host')
+  })
+})
+
+describe('the services of a package', () => {
+  const write = (name: string, text: string): string => {
+    const file = path.join(folder, name)
+    mkdirSync(path.dirname(file), { recursive: true })
+    writeFileSync(file, text, { mode: 0o755 })
+    return file
+  }
+  const OFF = 'ActiveState=inactive\nUnitFileState=disabled\nExecMainStartTimestampMonotonic=0'
+  const CRASHED = 'ActiveState=failed\nUnitFileState=enabled\nExecMainStartTimestampMonotonic=5'
+  const KRAFT = 'process.roles=broker\nnode.id=1\ncontroller.quorum.voters=9@kafka-9:9093\n'
+
+  /** Each service has its state, and its settings or its command. */
+  const install = (units: Readonly<Record<string, readonly [state: string, settings: string]>>): void => {
+    for (const [name, [state, settings]] of Object.entries(units)) {
+      const argv = settings.startsWith('/') ? settings : `/usr/bin/start ${write(`${name}.properties`, settings)}`
+      write(`${name}.service`, `Id=${name}.service\n${state}\nExecStart={ path=/x ; argv[]=${argv} ; }\n`)
+    }
+    write('bin/systemctl', `#!/bin/sh\ncd ${folder}\ncase $1 in list-*) ls *.service ;; show) cat "$2" ;; esac\n`)
+    write('bin/journalctl', '#!/bin/sh\n')
+  }
+  const listNames = async () => (await look(['h'])).map(({ name }) => name.slice(2))
+
+  it('are no nodes if they are disabled, never ran and have no data', async () => {
+    install({
+      'confluent-server': [CRASHED, `${KRAFT}log.dirs=${folder}/data`],
+      'confluent-zookeeper': [OFF, `dataDir=${folder}/zk\nclientPort=2181`],
+      'confluent-kafka-connect': [OFF, 'bootstrap.servers=kafka-1:9092\ngroup.id=c\nconfig.storage.topic=c'],
+      'confluent-kafka': [OFF, `broker.id=0\nzookeeper.connect=zk:2181\nlog.dirs=${folder}/sample`],
+    })
+    expect(await listNames()).toEqual(['confluent-server'])
+  })
+
+  it('are no nodes if their data belongs to another service, or to the time before KRaft', async () => {
+    write('data/meta.properties', 'node.id=1\n')
+    write('zk/version-2/snapshot.1', 'x')
+    install({
+      kafka: [CRASHED, `${KRAFT}log.dirs=${folder}/data`],
+      'confluent-kafka': [OFF, `${KRAFT}log.dirs=${folder}/data/`],
+      zookeeper: [OFF, `dataDir=${folder}/zk\nserver.1=zk-1:2888:3888`],
+    })
+    expect(await listNames()).toEqual(['kafka'])
+  })
+
+  it('are nodes, though disabled, if they have data, have run, or may lack only their disk', async () => {
+    write('zk/version-2/snapshot.1', 'x')
+    install({
+      kafka: [OFF, `broker.id=1\nzookeeper.connect=zk-1:2181\nlog.dirs=${folder}/unmounted`],
+      zookeeper: [OFF, `dataDir=${folder}/zk`],
+      'schema-registry': [OFF.replace(/0$/, '5'), 'kafkastore.bootstrap.servers=localhost:9092'],
+    })
+    expect(await listNames()).toEqual(['kafka', 'schema-registry', 'zookeeper'])
+  })
+
+  it('have the overrides of their wrapper script, whose passwords stay on the host', async () => {
+    const file = write('node.properties', `${KRAFT}log.dirs=/sample`)
+    const overrides = `--override ssl.key.password=hunter2 --override log.dirs=${folder}/data`
+    const script = write('run', `#!/bin/sh\nexec /usr/bin/kafka-server-start ${file} ${overrides}\n`)
+    install({ kafka: [`${CRASHED}\nEnvironment=STORE_PASSWORD=hunter2`, script] })
+    const nodes = await look(['h'])
+    expect(nodes[0]?.view.volumes).toMatchObject([{ path: `${folder}/data` }])
+    expect(JSON.stringify(nodes)).not.toContain('hunter2')
+  })
+
+  it('are unknown if kdr cannot follow their script, until the configuration names the file', async () => {
+    install({ kafka: [CRASHED, write('run', '#!/bin/sh\nexec /usr/bin/kafka-server-start $(choose)\n')] })
+    expect((await look(['h']))[0]?.view).toMatchObject({
+      roles: ['broker'],
+      state: { known: false, why: expect.stringContaining('platform.hosts.settings: { kafka: PATH }') },
+    })
+    const settings = { kafka: '/elsewhere', 'h/kafka': write('node.properties', KRAFT) }
+    const [node] = await listHostNodes(ssh(), ['h'], { units: [], settings }, AbortSignal.timeout(20_000))
+    expect(node?.view).toMatchObject({ id: { value: 1 }, state: { value: 'stopped' } })
+  })
+
+  it.each([
+    ['on-failure', true],
+    ['always', true],
+    ['on-abnormal', false],
+    ['on-abort', false],
+    ['on-success', false],
+  ])('with Restart=%s come back after Kafka has halted: %s', async (restart, comesBack) => {
+    install({ kafka: [`${CRASHED}\nRestart=${restart}`, KRAFT] })
+    const nodes = await look(['h'])
+    expect(nodes[0]?.view.revives).toBe(comesBack ? 'crashes' : 'never')
+    expect(listHostPrecautions(nodes, () => '')).toMatchObject([{ restartsAfterError: comesBack }])
   })
 })

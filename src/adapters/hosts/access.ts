@@ -1,0 +1,96 @@
+// Tries on each host what a recovery will need there, and changes nothing: the login, sudo, the settings of a stopped
+// node, its data folders and its log.
+import { compact } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { AccessCheck } from '../../ports/platform.ts'
+import { getLogFile, SYSTEMCTL_FUNCTIONS } from './control.ts'
+import type { HostNode } from './nodes.ts'
+import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
+import { findSettingsProblem, formatSettingsHint, type SystemdUnit, type UnitSelection } from './units.ts'
+import { isMasked } from './unused-units.ts'
+
+/**
+ * $1 service, $2 its log file, then its data folders. Only root and the owner of a folder can leave files there that
+ * the node may use.
+ */
+const TRY_NODE_SCRIPT = `${SYSTEMCTL_FUNCTIONS}n=$1; l=$2; shift 2
+id -un | say user
+is_root && echo yes | say root
+for v in start stop; do may "$v" || echo "$v"; done | say denied
+systemctl -q is-active polkit 2> /dev/null && echo yes | say polkit
+{ [ -n "$(journalctl --system --no-pager -q -n 1 2> /dev/null)" ] || [ -r "$l" ]; } && echo yes | say log
+for t in tar find stat df od; do command -v "$t" > /dev/null || echo "$t"; done | say tools
+for d in "$@"; do
+  ls -A "$d" > /dev/null 2>&1 && [ -z "$(find "$d/" -maxdepth 2 ! -readable ! -name lost+found -print -quit 2> /dev/null)" ] || echo "$d"
+done | say unreadable
+for d in "$@"; do [ -w "$d" ] && { is_root || [ -O "$d" ]; } || echo "$d"; done | say unwritable`
+
+type AccessProblem = AccessCheck['problem']
+
+const toProblem = (text: string, fix: string, proven = true): AccessProblem => ({ text, fix, proven })
+
+const findControlProblem = (unit: SystemdUnit, facts: HostFacts, user: string): AccessProblem => {
+  if (isMasked(unit))
+    return toProblem('it is masked', `ssh ${shellQuote(unit.host)} sudo systemctl unmask ${shellQuote(unit.name)}`)
+  const denied = splitFactLines(facts.get('denied'))
+  if (denied.length === 0) return null
+  const commands = ['start', 'stop', 'restart', 'reset-failed'].map((verb) => `/usr/bin/systemctl ${verb} ${unit.name}`)
+  const fix = `log in as root, allow sudo without a password, or add this with visudo:\n${user} ALL=(root) NOPASSWD: ${commands.join(', ')}`
+  const text = `sudo does not let ${user} ${denied.join(' or ')} it`
+  // Only a real start would show what polkit allows.
+  return facts.has('polkit') ? toProblem(`${text}; only a rule of polkit could`, fix, false) : toProblem(text, fix)
+}
+
+const tryNode = async (
+  ssh: SshClient,
+  node: HostNode,
+  unit: SystemdUnit,
+  selection: UnitSelection,
+  signal: AbortSignal,
+): Promise<readonly AccessCheck[]> => {
+  const paths = node.view.volumes.map(({ path }) => path)
+  const facts = await readHostFacts(ssh, node.host, TRY_NODE_SCRIPT, [unit.name, getLogFile(node), ...paths], signal)
+  const user = facts.get('user')?.trim() ?? 'this login'
+  const list = (key: string) => splitFactLines(facts.get(key)).join(', ')
+  const folderFix = facts.has('root')
+    ? 'check that the disk is mounted, and writable'
+    : `allow ${user} every command with sudo, without a password; or log in as the owner of the data`
+  const findFolderProblem = (key: string, verb: string) =>
+    list(key) === '' ? null : toProblem(`${user} cannot ${verb} ${list(key)}`, folderFix)
+  const settings = await findSettingsProblem(ssh, unit, selection, signal)
+  const check = (need: AccessCheck['need'], problem: AccessProblem) => ({ need, subject: node.name, problem })
+  const toolsProblem = list('tools') === '' ? null : toProblem(`its host has no ${list('tools')}`, 'install them')
+  const logProblem = toProblem(`${user} cannot read its log`, `add ${user} to the group systemd-journal`)
+  return compact([
+    check('control', findControlProblem(unit, facts, user)),
+    !node.roles.includes('service') &&
+      check('settings', settings === null ? null : toProblem(settings, formatSettingsHint(unit))),
+    paths.length > 0 && check('read-data', toolsProblem ?? findFolderProblem('unreadable', 'read')),
+    paths.length > 0 && check('write-data', findFolderProblem('unwritable', 'write to')),
+    check('logs', facts.has('log') ? null : logProblem),
+  ])
+}
+
+/** `nodes`: freshly read. */
+export const checkHostAccess = async (
+  ssh: SshClient,
+  hosts: readonly string[],
+  nodes: readonly HostNode[],
+  selection: UnitSelection,
+  signal: AbortSignal,
+): Promise<readonly AccessCheck[]> => {
+  const tryHost = async (host: string): Promise<readonly AccessCheck[]> => {
+    await readHostFacts(ssh, host, ':', [], signal)
+    const own = nodes.flatMap((node) => (node.host === host && node.unit !== null ? [{ node, unit: node.unit }] : []))
+    const checks = await Promise.all(own.map(({ node, unit }) => tryNode(ssh, node, unit, selection, signal)))
+    const problem = toProblem('kdr finds no node there', 'name its services in platform.hosts.unit', false)
+    return [{ need: 'login', subject: host, problem: own.length === 0 ? problem : null }, ...checks.flat()]
+  }
+  const toFailure = (host: string, error: unknown): readonly AccessCheck[] => {
+    const problem = toProblem(errorMessage(error), `ssh ${shellQuote(host)} true has to work without a question`)
+    return [{ need: 'login', subject: host, problem }]
+  }
+  const all = hosts.map((host) => tryHost(host).catch(unlessAborted(signal, (error) => toFailure(host, error))))
+  return (await Promise.all(all)).flat()
+}

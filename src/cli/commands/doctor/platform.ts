@@ -1,0 +1,41 @@
+// What the platform has tried for doctor, as one finding for each thing that a recovery will need.
+import { groupBy, unique } from '../../../collections.ts'
+import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { joinTruncated } from '../../../judgement/findings.ts'
+import { toEvidence } from '../../../model/evidence.ts'
+import type { AccessCheck, PlatformReader } from '../../../ports/platform.ts'
+import { plural } from '../../../units.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
+
+const CHECKS_BY_NEED = {
+  login: defineDoctorCheck('host-login', 'Login to the hosts', 'required'),
+  control: defineDoctorCheck('host-control', 'Stopping and starting nodes', 'required'),
+  settings: defineDoctorCheck('host-settings', 'Settings of stopped nodes', 'required'),
+  'read-data': defineDoctorCheck('host-read', 'Reading data folders', 'required'),
+  'write-data': defineDoctorCheck('host-write', 'Repairing data folders', 'optional'),
+  logs: defineDoctorCheck('host-logs', 'Logs of nodes', 'optional'),
+} satisfies Record<AccessCheck['need'], unknown>
+
+const toFinding = (need: AccessCheck['need'], checks: readonly AccessCheck[]): DoctorFinding => {
+  const { pass, fail, unknown } = CHECKS_BY_NEED[need]
+  const failed = checks.flatMap(({ subject, problem }) => (problem === null ? [] : [{ subject, ...problem }]))
+  const noun = need === 'login' ? 'host' : 'node'
+  if (failed.length === 0) return pass(toEvidence(checks.length, noun), `checked on ${plural(checks.length, noun)}`)
+  const details = Array.from(
+    groupBy(failed, ({ text }) => text),
+    ([text, same]) => `${joinTruncated(same.map(({ subject }) => subject))}: ${text}`,
+  )
+  // Fixes with the same advice share its line.
+  const fix = unique(failed.flatMap((each) => each.fix.split('\n'))).join('\n')
+  return (failed.some(({ proven }) => proven) ? fail : unknown)(details.join('; '), fix)
+}
+
+/** Empty if the platform has nothing to try. */
+export const checkPlatformAccess = async (
+  { checkAccess }: Pick<PlatformReader, 'checkAccess'>,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> =>
+  checkAccess?.(signal)
+    .then((checks) => Array.from(groupBy(checks, ({ need }) => need)).map(([need, same]) => toFinding(need, same)))
+    .catch(unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), 'kdr diagnose -v')])) ??
+  []

@@ -1,0 +1,153 @@
+// The platform port on services as packages and administrators write them, with the real systemd, ssh and sudo. A
+// script stands for Java: the port knows a node by its command line, its settings and its disk.
+import { once } from 'node:events'
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
+import { openHosts } from '../../src/adapters/hosts/open-hosts.ts'
+import { checkPlatformAccess } from '../../src/cli/commands/doctor/platform.ts'
+import { valueOr } from '../../src/model/known.ts'
+import { waitUntil } from '../real/waiting.ts'
+import { renderWriteFileScript, runOnHost } from './kafka-hosts.ts'
+
+const HOST = 'kafka-1'
+const signal = AbortSignal.timeout(600_000)
+const GRACE = { grace: 120_000 }
+const onHost = async (...lines: readonly string[]) => (await runOnHost(HOST, lines.join('\n'))).trim()
+
+const FILES = {
+  '/opt/pk/java': '#!/bin/sh\nsleep 1000 & wait\n',
+  '/opt/pk/bin/kafka-server-start.sh': '#!/bin/sh\nexec /opt/pk/java kafka.Kafka "$@"\n',
+  '/opt/pk/bin/kafka-server-stop.sh': '#!/bin/sh\ntouch /opt/pk/stopped-all\n',
+  '/opt/pk/bin/zkServer.sh':
+    '#!/bin/sh\n/opt/pk/java org.apache.zookeeper.server.quorum.QuorumPeerMain /opt/pk/bin/../conf/zoo.cfg &\n',
+  '/opt/pk/wrapper': '#!/bin/sh\n. /opt/pk/env\nexec $KAFKA_HOME/bin/kafka-server-start.sh "$CONFIG"\n',
+  '/opt/pk/opaque': '#!/bin/sh\nexec /opt/pk/bin/kafka-server-start.sh $(echo /opt/pk/conf/broker.properties)\n',
+  '/opt/pk/env': 'KAFKA_HOME=/opt/pk\nCONFIG=$KAFKA_HOME/conf/broker.properties\n',
+  '/opt/pk/conf/zoo.cfg': 'dataDir=/opt/pk/zk\nclientPort=2181\n',
+  '/opt/pk/conf/broker.properties': 'broker.id=1\nzookeeper.connect=kafka-1:2181\nlog.dirs=/opt/pk/data\n',
+  '/opt/pk/conf/second.properties': 'broker.id=2\nzookeeper.connect=kafka-1:2181\nlog.dirs=/opt/pk/data2\n',
+  '/opt/pk/data/meta.properties': 'broker.id=1\ncluster.id=abc\n',
+  '/opt/pk/zk/myid': '1\n',
+}
+const ZOOKEEPER = '[Service]\nType=forking\nExecStart=/opt/pk/bin/zkServer.sh start\n'
+const BROKER = '[Service]\nExecStart=/opt/pk/wrapper\n'
+
+const open = (login = HOST, settings = {}) => openHosts({ cluster: 'prod', ssh: [login], units: [], settings })
+type Platform = ReturnType<typeof open>
+
+const readNode = async (platform: Platform, unit: string) => {
+  const node = (await platform.members(signal)).find(({ name }) => name.endsWith(`/${unit}`))
+  if (node === undefined) throw new Error(`${unit} is no node`)
+  return { ...node, ref: { name: node.name, uid: valueOr(node.uid, null) } }
+}
+const stop = async (platform: Platform, unit: string) =>
+  platform.stop((await readNode(platform, unit)).ref, GRACE, signal)
+const start = async (platform: Platform, unit: string) => platform.start((await readNode(platform, unit)).ref, signal)
+const readStates = (...units: readonly string[]) => onHost(`systemctl is-active ${units.join(' ')} | xargs`)
+
+/** Where packages have their units, so that they can be masked. */
+const startUnits = async (units: Readonly<Record<string, string>>): Promise<void> => {
+  await onHost(
+    ...Object.entries(units).map(([name, text]) =>
+      renderWriteFileScript(`/lib/systemd/system/${name}.service`, `${text}[Install]\nWantedBy=multi-user.target\n`),
+    ),
+    `systemctl daemon-reload && systemctl start ${Object.keys(units).join(' ')}`,
+  )
+  await waitUntil('they run', async () =>
+    (await open().members(signal)).every(({ state }) => valueOr(state, null) === 'running'),
+  )
+}
+
+const allowWithSudo = (commands: string) => onHost(`echo 'ops ALL=(root) NOPASSWD: ${commands}' > /etc/sudoers.d/ops`)
+const readDoctor = async (platform: Platform) =>
+  Object.fromEntries((await checkPlatformAccess(platform, signal)).map((finding) => [finding.id, finding]))
+
+beforeAll(async () => {
+  await onHost(
+    ...Object.entries(FILES).map(([name, text]) => renderWriteFileScript(name, text, '755')),
+    "useradd -m -p '*' ops; cp -r /root/.ssh /home/ops/ && chown -R ops /home/ops; rm -f /run/nologin",
+  )
+})
+afterEach(async () => {
+  await onHost(
+    'for u in kafka kafka-second zookeeper; do systemctl unmask $u; systemctl stop $u; rm -f /lib/systemd/system/$u.service; done 2> /dev/null',
+    'rm -f /etc/sudoers.d/ops; systemctl daemon-reload; systemctl reset-failed',
+  )
+})
+afterAll(() => onHost('rm -rf /opt/pk'))
+
+it('stops and starts zkServer.sh and a wrapper script, each alone although one requires the other', async () => {
+  await startUnits({ zookeeper: ZOOKEEPER, kafka: `[Unit]\nRequires=zookeeper.service\n${BROKER}` })
+  expect(Object.values(await readDoctor(open())).map(({ result }) => result)).toEqual(Array(6).fill('PASS'))
+  await stop(open(), 'zookeeper')
+  expect(await readStates('zookeeper', 'kafka')).toBe('inactive active')
+  await stop(open(), 'kafka')
+  expect(await open().members(signal)).toMatchObject([
+    { roles: ['broker'], id: { value: 1 }, state: { value: 'stopped' } },
+    { roles: ['zookeeper'], id: { value: 1 }, state: { value: 'stopped' } },
+  ])
+  await start(open(), 'kafka')
+  expect(await readStates('zookeeper', 'kafka')).toBe('inactive active')
+  await start(open(), 'zookeeper')
+  expect(await readStates('zookeeper', 'kafka')).toBe('active active')
+})
+
+it('does not let kafka-server-stop end the other Kafka process of the host', async () => {
+  await startUnits({
+    kafka: `${BROKER}ExecStop=/opt/pk/bin/kafka-server-stop.sh\n`,
+    'kafka-second': '[Service]\nExecStart=/opt/pk/bin/kafka-server-start.sh /opt/pk/conf/second.properties\n',
+  })
+  await stop(open(), 'kafka')
+  expect(await readStates('kafka', 'kafka-second')).toBe('inactive active')
+  expect(await onHost('ls /opt/pk')).not.toContain('stopped-all')
+})
+
+it('knows a masked node, and neither stops nor starts it', async () => {
+  await startUnits({ kafka: BROKER })
+  await onHost('systemctl mask kafka 2> /dev/null')
+  await expect(stop(open(), 'kafka')).rejects.toMatchObject({ code: 'unit-masked', exit: 'refused' })
+  await onHost('systemctl stop kafka')
+  expect(await readNode(open(), 'kafka')).toMatchObject({ id: { value: 1 }, waiting: { value: { reason: 'Masked' } } })
+  await expect(start(open(), 'kafka')).rejects.toMatchObject({ hint: expect.stringContaining('unmask kafka.service') })
+})
+
+it('stops no node that it would not know afterwards', async () => {
+  await startUnits({ kafka: '[Service]\nExecStart=/opt/pk/opaque\n' })
+  expect((await readDoctor(open()))['host-settings']).toMatchObject({ result: 'FAIL', required: true })
+  await expect(stop(open(), 'kafka')).rejects.toMatchObject({ code: 'settings-unknown' })
+  const named = open(HOST, { kafka: '/opt/pk/conf/broker.properties' })
+  await stop(named, 'kafka')
+  await start(named, 'kafka')
+  expect(await readStates('kafka')).toBe('active')
+})
+
+it('works with the rule for sudo that doctor prints, and stops nothing with less', async () => {
+  await startUnits({ kafka: BROKER })
+  const limited = open(`ops@${HOST}`)
+  await expect(stop(limited, 'kafka')).rejects.toMatchObject({ code: 'permission-missing' })
+  await allowWithSudo('/usr/bin/systemctl stop kafka, /usr/bin/true')
+  await expect(stop(limited, 'kafka')).rejects.toThrow('ops may not start it again')
+  expect(await readStates('kafka')).toBe('active')
+  const before = await readDoctor(limited)
+  expect(before).toMatchObject({
+    'host-control': { required: true, detail: expect.stringContaining('sudo does not let ops start it') },
+    'host-write': { result: 'FAIL', required: false },
+    'host-logs': { result: 'FAIL' },
+  })
+  await allowWithSudo(before['host-control']?.fix?.split('NOPASSWD: ')[1] ?? '')
+  expect((await readDoctor(limited))['host-control']).toMatchObject({ result: 'PASS' })
+  await stop(limited, 'kafka')
+  expect(await readStates('kafka')).toBe('inactive')
+  await start(limited, 'kafka')
+  expect(await readStates('kafka')).toBe('active')
+  await allowWithSudo('ALL')
+  expect((await readDoctor(limited))['host-write']).toMatchObject({ result: 'PASS' })
+})
+
+it('takes a closed port for refused, also over its shared login', async () => {
+  await startUnits({ kafka: BROKER })
+  const platform = open()
+  await platform.members(signal)
+  const stream = platform.dial('localhost', 9092).resume()
+  stream.write('hello')
+  await expect(once(stream, 'end')).rejects.toMatchObject({ code: 'ECONNREFUSED' })
+})

@@ -1,6 +1,15 @@
 // The controller quorum of KRaft. The answer to DescribeQuorum counts as long as a majority of the voters is there. A
 // missing answer proves nothing by itself: the platform must confirm it.
-import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
+import {
+  isKnownAs,
+  isKnownTrue,
+  type Known,
+  known,
+  listKnownValues,
+  mapKnown,
+  unknown,
+  valueOr,
+} from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
   countConfiguredVoters,
@@ -12,7 +21,7 @@ import {
 import { suppressUnhandledRejection } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView, QuorumState } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
-import { seconds } from '../units.ts'
+import { type Instant, seconds } from '../units.ts'
 import { checkKraftConsistency, computeLeaderAge } from './quorum-consistency.ts'
 import { type RequestWave, readInWave, type SurveyContext } from './requests.ts'
 
@@ -95,6 +104,24 @@ const markNeverFetched = (state: QuorumState): QuorumState => ({
   voters: state.voters.map((voter) =>
     isFetching(state, voter) === null ? { ...voter, neverFetched: true as const } : voter,
   ),
+})
+
+/** A voter fetches at least this often, so a younger fetch counts even if the clock of its platform is ahead. */
+const MAX_FETCH_INTERVAL_MS = seconds(1)
+
+/** The leader knows voters by id. A fetch from before the start of a controller was that of its earlier process. */
+export const dropEarlierFetches = (
+  state: QuorumState,
+  nodes: Known<readonly ClusterNode[]>,
+  now: Instant,
+): QuorumState => ({
+  ...state,
+  voters: state.voters.map((voter) => {
+    const node = filterNodesByRole(nodes, 'controller').find(({ id }) => isKnownAs(id, voter.id))
+    const startedAt = node === undefined || isNodeDown(node) ? null : valueOr(node.startedAt, null)
+    const isEarlier = startedAt !== null && (voter.lastFetchAgo ?? 0) > Math.max(now - startedAt, MAX_FETCH_INTERVAL_MS)
+    return isEarlier ? { ...voter, lastFetchAgo: null, lastCaughtUpAgo: null, neverFetched: true as const } : voter
+  }),
 })
 
 /** Right after an election no voter has fetched yet, and a disconnected one never does. Only time tells them apart. */
@@ -191,10 +218,17 @@ export const readKraft = async (
   metadata: Promise<Known<MetadataView>>,
 ): Promise<Known<KraftView>> => {
   const { kafka } = context.ports
-  const describeQuorum = (controllers: readonly string[] | null, wave: RequestWave = 'first'): QuorumAnswer =>
-    readInWave(context, wave, controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE, (signal) =>
-      kafka.quorum(controllers, signal),
+  const describeQuorum = async (controllers: readonly string[] | null, wave: RequestWave = 'first'): QuorumAnswer => {
+    const askedAt = context.clock.now()
+    const answer = await readInWave(
+      context,
+      wave,
+      controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE,
+      (signal) => kafka.quorum(controllers, signal),
     )
+    const listed = await listing
+    return mapKnown(answer, (state) => (state === null ? null : dropEarlierFetches(state, listed, askedAt)))
+  }
   const request = suppressUnhandledRejection(describeQuorum(null))
   const nodes = await listing
   const addresses = listControllerAddresses(nodes)

@@ -5,9 +5,9 @@ import { known, unknown } from '../../../src/model/known.ts'
 import { isVoterActive, type KraftView, type QuorumVoter } from '../../../src/model/quorum.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import type { QuorumState } from '../../../src/ports/kafka.ts'
-import { readKraft } from '../../../src/survey/kraft.ts'
+import { dropEarlierFetches, readKraft } from '../../../src/survey/kraft.ts'
 import type { SurveyContext } from '../../../src/survey/requests.ts'
-import { makeHealthySurvey } from '../../helpers/survey.ts'
+import { changeNode, makeHealthySurvey, SURVEY_TIME } from '../../helpers/survey.ts'
 import { createSimulation, type Simulation } from '../../simulated/simulation.ts'
 
 const never = new AbortController().signal
@@ -113,4 +113,18 @@ it('does not wait for brokers that ask in vain for a leader where the platform s
   expect(
     (await look(() => Promise.reject(new KdrError('no leader', { code: 'no-quorum-leader' })))).quorum,
   ).toMatchObject({ value: false })
+})
+
+describe('a controller that has just started', () => {
+  it.each([
+    ['from before its start', 400, 6000, false],
+    ['since its start', 8000, 6000, true],
+    ['of a moment ago, although the clock of its platform is ahead', -60_000, 300, true],
+  ])('has a fetch %s', (_, uptime, lastFetchAgo, active) => {
+    const now = changeNode(makeHealthySurvey('kraft'), 'ctl2', { startedAt: known(SURVEY_TIME - uptime, 'test') })
+    const voters = [{ id: 102, logEndOffset: 9n, lastFetchAgo, lastCaughtUpAgo: lastFetchAgo }]
+    const state = { leaderId: 101, leaderEpoch: 1, highWatermark: 9n, voters, observers: [] }
+    const judged = dropEarlierFetches(state, now.members, SURVEY_TIME).voters
+    expect(judged.map((voter) => isVoterActive({ leaderId: known(101, 'test') }, voter))).toEqual([active])
+  })
 })

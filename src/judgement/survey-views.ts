@@ -1,8 +1,9 @@
 // Parts of a survey that many judgements need. A list is also empty if it could not be read: check `known` where the
 // difference matters.
 import { unique } from '../collections.ts'
+import { type FileDamage, listFileDamages } from '../model/damaged-files/table.ts'
 import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import { type ClusterNode, filterNodesByRole, type LogSignal } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -63,3 +64,45 @@ export const listLogDirSizes = (broker: SurveyedBroker | undefined): readonly Di
         by: broker.logDirs.by,
       }))
     : []
+
+// What the log of a node says about damaged files.
+
+const ALL_DIRS_FAILED_PATTERN = /all log dirs in .{0,400} have failed/
+/** Kafka reports a file that it may not open in the same words as a damaged one. */
+const UNOPENED_FILE_PATTERN = /AccessDeniedException|Too many open files/
+
+export const hasDied = (signals: readonly LogSignal[]): boolean =>
+  signals
+    .slice(signals.findLastIndex(({ kind }) => kind === 'started') + 1)
+    .some(({ kind, line }) => kind === 'fatal' || ALL_DIRS_FAILED_PATTERN.test(line))
+
+export const listDamageLines = (signals: readonly LogSignal[]): readonly string[] =>
+  signals.flatMap(({ kind, line }) => (kind === 'corrupt-data' ? [line] : []))
+
+interface LoggedDamage {
+  readonly damage: FileDamage
+  readonly line: string
+}
+
+/**
+ * The damage that ended a node, by the signals of one incarnation; null: none. Kafka survives most damage, and clients
+ * can provoke such lines, so they count only if the node died.
+ */
+export const findLoggedDamage = (now: Survey, signals: readonly LogSignal[]): LoggedDamage | null => {
+  if (!hasDied(signals) || signals.some(({ line }) => UNOPENED_FILE_PATTERN.test(line))) return null
+  const lines = listDamageLines(signals)
+  for (const damage of listFileDamages(getKraftView(now) !== null)) {
+    const line = lines.findLast((each) => damage.signature.test(each))
+    if (line !== undefined) return { damage, line }
+  }
+  return null
+}
+
+/** The end of a sentence about nodes that do not run; empty if their logs show no damage. */
+export const describeLoggedDamage = (now: Survey, ...nodes: readonly ClusterNode[]): string => {
+  const causes = nodes.flatMap(({ name, signals }) => {
+    const logged = findLoggedDamage(now, valueOr(signals, []))
+    return logged === null ? [] : [`${nodes.length > 1 ? `on ${name}, ` : ''}${logged.damage.cause}`]
+  })
+  return causes.length === 0 ? '' : `: ${causes.join('; ')}`
+}

@@ -1,4 +1,4 @@
-// Disk faults on this machine: fills the disk of one node, or empties it.
+// Disk faults: fills the disk of one node, empties it, or damages its files.
 import {
   closeSync,
   existsSync,
@@ -13,11 +13,14 @@ import {
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { parsePartitionDirName } from '../adapters/log-dir/replicas.ts'
+import type { DiskShell } from '../adapters/log-dir/shell.ts'
 import { isMountRoot, parseMountPoints } from '../adapters/process/volumes.ts'
 import { isInsideFolder } from '../adapters/system/platforms.ts'
 import { runProgramOrThrow } from '../adapters/system/programs.ts'
 import { sumBy } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
+import { METADATA_LOG_DIR } from '../model/disks.ts'
+import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
 import { MIB } from '../units.ts'
 import { waitForFaultEffect } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
@@ -117,6 +120,37 @@ const fillFileSystem = (folder: string): void => {
   } finally {
     closeSync(file)
   }
+}
+
+/**
+ * As after a power cut and fsck. Each path is a log directory, or a mount with one below. Kafka exits at each of these
+ * alone, but for the snapshot, which older versions do not load while they have the whole log.
+ */
+const DAMAGE_SCRIPT = `
+zeros() { rm -f "$1" && head -c 4096 /dev/zero > "$1" && chmod a+r "$1" || exit 1; }
+for d in "$@"; do for l in "$d" "$d"/*; do
+  [ -f "$l/meta.properties" ] || continue
+  m=$l/${METADATA_LOG_DIR}
+  if [ -d "$m" ]; then
+    s=$m/00000000000000000010-0000000001.checkpoint
+    for f in "$m"/*.checkpoint; do case $f in *[*]* | */00000000000000000000-*) ;; *) s=$f ;; esac; done
+    zeros "$s"; zeros "$m/quorum-state"; zeros "$m/leader-epoch-checkpoint"; zeros "$l/bootstrap.checkpoint"
+  fi
+  [ -f "$l/replication-offset-checkpoint" ] || continue
+  zeros "$l/replication-offset-checkpoint"
+  mkdir -p "$l/lost+found" || exit 1
+  n=0
+  for p in "$l"/${LAB_SAMPLE_TOPIC}-*[0-9] "$l"/__kdr_ledger_*[0-9]; do
+    [ -d "$p" ] && n=$((n + 1)) || continue
+    case $n in 1) zeros "$p/leader-epoch-checkpoint" ;; 2) : > "$p/partition.metadata" ;; esac
+  done
+done; done
+`
+
+/** Throws `not-broken`. */
+export const damageLabFiles = async (run: DiskShell, paths: readonly string[]): Promise<void> => {
+  const { code, stderr } = await run(['sh', '-c', DAMAGE_SCRIPT, 'kdr', ...paths])
+  if (code !== 0) throw new KdrError(`cannot damage ${paths.join(', ')}: ${stderr.trim()}`, { code: 'not-broken' })
 }
 
 export const emptyLabFolder = (path: string, kept: readonly string[] = []): void => {

@@ -1,5 +1,6 @@
 // Breaks a lab of processes on purpose; docker/ has the primitives for containers.
 import { rmdirSync } from 'node:fs'
+import { openLocalShell } from '../adapters/log-dir/data-files.ts'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
 import {
@@ -17,6 +18,7 @@ import type { NodeRole } from '../model/node.ts'
 import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector } from '../ports/faults.ts'
 import {
   canMountTmpfs,
+  damageLabFiles,
   emptyLabFolder,
   fillLabDisks,
   mountLabDisks,
@@ -32,6 +34,7 @@ import {
   requireRoleNodes,
   requireSupportedFault,
   toFaultCandidate,
+  waitForFaultEffect,
 } from './fault-targets.ts'
 import { injectNamedFault } from './inject-fault.ts'
 
@@ -53,6 +56,7 @@ const isCombined = ({ roles }: ProcessNode): boolean => roles.length > 1
 /** Faults that do not work on combined nodes: their disks also hold records, and no ISR shrinks without a quorum. */
 const FAULTS_NOT_FOR_COMBINED: readonly Fault[] = [
   'wipe-controller',
+  'damage-controller-files',
   'wipe-controller-majority',
   'lose-isr',
   'isr-apart',
@@ -81,6 +85,12 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     await waitForBrokerReturn(node.name, address, signal)
     await fillLabDisks(node.name, folders, async () => (await readNodeProcess(node)) === null, signal)
   }
+  const damage = async (node: ProcessNode) => {
+    await kill(node)
+    await damageLabFiles(openLocalShell(signal), await listNodeDataDirs(node))
+    await start(node)
+    await waitForFaultEffect(`the exit of ${node.name}`, async () => (await readNodeProcess(node)) === null, signal)
+  }
   const listRole = (role: NodeRole) => {
     const nodes = state.nodes.filter(({ roles }) => roles.some((each) => each === role))
     return requireRoleNodes(nodes, state.cluster, role, state.mode === 'zookeeper')
@@ -103,7 +113,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
   return {
     cluster: state.cluster,
     signal,
-    actions: { kill, start, stop, wipe, fill, freeze: (node) => freezeNode(node, signal) },
+    actions: { kill, start, stop, wipe, damage, fill, freeze: (node) => freezeNode(node, signal) },
     listBrokers: async () => {
       const views = await listProcessNodes(state)
       return state.nodes.flatMap((node, at) =>

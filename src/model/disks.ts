@@ -142,7 +142,7 @@ export const isStrayFolder = (name: string): boolean => name.endsWith('-stray')
 
 /** null: it is not the folder of a partition. */
 export const parseFolderTopic = (name: string): string | null =>
-  name === METADATA_LOG_DIR ? null : (PARTITION_DIR_PATTERN.exec(name)?.[1] ?? null)
+  name.startsWith('__cluster_metadata-') ? null : (PARTITION_DIR_PATTERN.exec(name)?.[1] ?? null)
 
 /** For each topic one folder that is set aside, and one that is not. */
 const samplePartitionFolders = (names: readonly string[]): readonly string[] => {

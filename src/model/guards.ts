@@ -36,7 +36,12 @@ export const GUARDS = {
   MOVING: { name: 'moving-replicas', refuses: 'moving replicas while another reassignment moves them', force: null },
   CLUSTER: { name: 'other-cluster', refuses: 'joining nodes to a quorum of another cluster', force: null },
   CLAIMS: { name: 'volume-claims', refuses: 'changing a StatefulSet that would delete its volume claims', force: null },
-  RUNNING: { name: 'running-broker', refuses: 'deleting files on the disk of a broker that runs', force: null },
+  RUNNING: { name: 'running-broker', refuses: 'deleting or moving files that a running broker uses', force: null },
+  'LAST-COPY': {
+    name: 'last-copy',
+    refuses: 'moving damaged files aside that may be the last copy of records or metadata',
+    force: null,
+  },
   'OLD-DATA': { name: 'old-data', refuses: 'rebuilding a cluster while a volume may still have its data', force: null },
   OWNER: { name: 'operator', refuses: 'changes to nodes that an operator manages', force: 'yes' },
   PDB: { name: 'disruption-budget', refuses: 'what a PodDisruptionBudget forbids', force: 'yes' },

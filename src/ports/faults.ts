@@ -3,7 +3,17 @@ import { KdrError } from '../errors.ts'
 import type { NodeRole, NodeState, PlatformKind } from '../model/node.ts'
 
 /** What a platform can do to one node. `wipe` kills it first if it runs; the last four are for containers only. */
-export type NodeFaultAction = 'kill' | 'stop' | 'freeze' | 'wipe' | 'fill' | 'pause' | 'disconnect' | 'remove' | 'oom'
+export type NodeFaultAction =
+  | 'kill'
+  | 'stop'
+  | 'freeze'
+  | 'wipe'
+  | 'damage'
+  | 'fill'
+  | 'pause'
+  | 'disconnect'
+  | 'remove'
+  | 'oom'
 
 /** Which nodes a fault hits, and how. */
 export type FaultRecipe =
@@ -15,7 +25,7 @@ export type FaultRecipe =
       readonly count: number
     }
   /** The last running node of the role. */
-  | { readonly hits: 'one'; readonly role: NodeRole; readonly action: 'kill' | 'wipe' }
+  | { readonly hits: 'one'; readonly role: NodeRole; readonly action: 'kill' | 'wipe' | 'damage' }
   /**
    * Kills all nodes of a quorum, then wipes all disks but the first `keptDisks`: a node that still ran would give its
    * data to the others.
@@ -35,7 +45,7 @@ const brokers = (action: NodeFaultAction, from: readonly NodeState[] = ['running
   from,
   count,
 })
-const one = (role: NodeRole, action: 'kill' | 'wipe'): FaultRecipe => ({ hits: 'one', role, action })
+const one = (role: NodeRole, action: 'kill' | 'wipe' | 'damage'): FaultRecipe => ({ hits: 'one', role, action })
 const quorum = (role: NodeRole, keptDisks = Number.POSITIVE_INFINITY): FaultRecipe => ({
   hits: 'quorum',
   role,
@@ -49,11 +59,16 @@ const COMMON_TABLE = {
   'hang-broker': [brokers('freeze'), 'one broker runs but does not answer'],
   'wipe-broker': [brokers('wipe', ANY_STATE), 'one broker is killed and its disk emptied'],
   'stop-broker': [brokers('stop'), 'one broker is shut down'],
+  'damage-broker-files': [brokers('damage'), 'several files of one broker are damaged, and it exits at every start'],
   'kill-two': [brokers('kill', ALIVE, 2), 'two brokers are killed at once'],
   'stop-zookeeper': [quorum('zookeeper'), 'every ZooKeeper node is killed'],
   'stop-controllers': [quorum('controller'), 'every controller is killed; of combined nodes, a majority'],
   'kill-zookeeper': [one('zookeeper', 'kill'), 'one ZooKeeper node is killed, the others still serve'],
   'kill-controller': [one('controller', 'kill'), 'one controller is killed, the others still serve'],
+  'damage-controller-files': [
+    one('controller', 'damage'),
+    'the metadata files of one controller are damaged, and it exits at every start',
+  ],
   'wipe-controller': [one('controller', 'wipe'), 'one controller is killed and its disk emptied'],
   'wipe-zookeeper-majority': [
     quorum('zookeeper', 1),

@@ -1,6 +1,7 @@
 // The platform that runs the nodes: local processes, Docker, Kubernetes or the simulation. All connections go through
 // `dial`. Disk space and rebuilds are optional parts of it.
 import type { Duplex } from 'node:stream'
+import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
 import type { ReplicaOnDisk } from '../model/disks.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
@@ -116,6 +117,11 @@ export interface PlatformReader {
    * cannot reach its disks.
    */
   replicas(node: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]>
+  /**
+   * The small files of the log directories at or directly below these paths of a node. Throws `data-unreachable`, also
+   * where only `PlatformWriter.inspectDataFiles` reaches them.
+   */
+  dataFiles(node: string, paths: readonly string[], signal: AbortSignal): Promise<readonly LogDirFiles[]>
   /** Events on the platform since then; empty if it does not record them. */
   events(since: Instant, signal: AbortSignal): Promise<readonly PlatformEvent[]>
   /**
@@ -200,6 +206,16 @@ export interface PlatformWriter {
    * under the returned name (null: there was none). Throws `member-changed`, `data-unreachable`.
    */
   installZooKeeperData(node: NodeRef, files: readonly ZooKeeperFile[], signal: AbortSignal): Promise<string | null>
+  /**
+   * `PlatformReader.dataFiles` through a pod or container of kdr that mounts the disks read-only, and is deleted when
+   * this resolves. Omitted if the platform has no such way.
+   */
+  readonly inspectDataFiles?: PlatformReader['dataFiles']
+  /**
+   * Moves files and folders to `KEPT_FILES_DIR` of their log directory, each whole or not at all, and skips those that
+   * are gone. Deletes nothing. Returns the folders that have them now. Throws `member-changed`, `data-unreachable`.
+   */
+  moveAside(node: NodeRef, entries: readonly LogDirEntries[], signal: AbortSignal): Promise<readonly string[]>
   /** null: the platform has none. */
   readonly workloads: WorkloadWriter | null
   /** null: kdr cannot rebuild clusters here. */

@@ -1,7 +1,8 @@
 // Log lines of Kafka, ZooKeeper and the JVM that matter for a recovery, and how a survey reads them. The patterns come
 // from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
+import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { isKnownAs, isKnownTrue, type Known, known, mapKnown, valueOr } from '../model/known.ts'
-import type { ClusterNode, LogSignal } from '../model/node.ts'
+import { type ClusterNode, isNodeDown, type LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
@@ -9,7 +10,7 @@ import { readInWave, type SurveyContext } from './requests.ts'
 type LogSignalKind = LogSignal['kind']
 
 /** The first match wins. Causes come before `fatal`, which only says that the process ended. */
-const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
+const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])[] = [
   ['out-of-memory', /java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime Environment/],
   // The last is SIGBUS: the broker wrote to an index that it had mapped, and the disk had no space for that page.
   [
@@ -35,11 +36,11 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
     'bad-configuration',
     /config\.ConfigException|in advertised listeners are already registered by broker|InconsistentBrokerMetadataException/,
   ],
+  ['corrupt-data', { test: hasDamageSignature }],
   [
     'log-dir-failure',
     /all log dirs in .{0,400} have failed|LogDirFailureChannel\)|Too many open files|Failed to acquire lock on file \.lock|AccessDeniedException/,
   ],
-  ['corrupt-data', /CorruptRecordException|CorruptIndexException|Unable to load database on disk/],
   [
     'log-recovery',
     /Recovering unflushed segment (?!.*__cluster_metadata)|(?:Recovering \d+|Attempting recovery for all) logs (?:from|in) .{0,400} since no clean shutdown file/,
@@ -79,6 +80,20 @@ const truncateLine = (line: string): string =>
 const classifyLine = (line: string): LogSignalKind | null =>
   SIGNAL_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
 
+/** An error in the metadata log names no file. Only the line before it says where Kafka was. */
+const METADATA_ERROR_PATTERN = /Got exception while starting SharedServer|Unexpected error in raft IO thread/
+
+const joinHeading = (heading: string | undefined, line: string): string =>
+  heading !== undefined && hasDamageSignature(`${heading}: ${line}`) ? truncateLine(`${heading}: ${line}`) : line
+
+/** Kafka repeats a damaged file for every partition. */
+const MAX_DAMAGE_SIGNALS = 50
+
+const isNewDamage = (signals: readonly LogSignal[], line: string): boolean => {
+  const own = signals.filter(({ kind }) => kind === 'corrupt-data')
+  return own.length < MAX_DAMAGE_SIGNALS && own.every((signal) => signal.line !== line)
+}
+
 /**
  * Signals of the latest incarnation in `lines` (oldest first), in order. Repeated signals appear once, but every fatal
  * line is kept with its cause. Finished log recovery is no signal. For a running one the newest line is kept, because
@@ -87,8 +102,11 @@ const classifyLine = (line: string): LogSignalKind | null =>
 export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] => {
   let signals: LogSignal[] = []
   let afterFatal = false
+  let heading: string | undefined
   for (const full of lines) {
-    const line = truncateLine(full)
+    // A line may quote a file of zeros.
+    const line = joinHeading(heading, truncateLine(full).replaceAll('\0', ''))
+    heading = METADATA_ERROR_PATTERN.exec(truncateLine(full))?.[0]
     if (PROCESS_START_PATTERN.test(line)) signals = []
     if (RECOVERY_DONE_PATTERN.test(line)) signals = signals.filter((signal) => signal.kind !== 'log-recovery')
     if (STACK_FRAME_PATTERN.test(line)) continue
@@ -97,6 +115,7 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
     if (kind === null) continue
     const last = signals.at(-1)
     if (last?.kind !== kind || (kind === 'fatal' && last.line !== line)) signals.push({ kind, line })
+    else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push({ kind, line })
     else if (kind === 'log-recovery') signals[signals.length - 1] = { kind, line }
   }
   return signals
@@ -109,6 +128,8 @@ const RUNNING_TAIL_LINES = 200
  * longer changes.
  */
 const STOPPED_TAIL_LINES = 5000
+
+const isExitedController = (node: ClusterNode): boolean => node.roles.includes('controller') && isNodeDown(node)
 
 /** The logs of brokers that are certainly up are read only for `all-signals`. */
 export const readLogSignals = async (
@@ -130,7 +151,8 @@ export const readLogSignals = async (
   const isCertainlyUp = ({ name, state }: ClusterNode) =>
     isKnownAs(state, 'running') && serving.some(({ member }) => isKnownAs(member, name))
   const read = await mapConcurrently(nodes.value, 8, async (node) =>
-    !node.roles.includes('broker') || (isCertainlyUp(node) && !context.wants('all-signals'))
+    !(node.roles.includes('broker') || isExitedController(node)) ||
+    (isCertainlyUp(node) && !context.wants('all-signals'))
       ? node
       : { ...node, signals: await readNodeSignals(context, node) },
   )

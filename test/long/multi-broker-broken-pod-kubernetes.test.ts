@@ -32,8 +32,8 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
   const recover = (...args: readonly string[]) =>
     deployment.sandbox.kdr(['recover', 'multi-broker', ...deployment.cluster, '--output', 'ndjson', ...args])
   const ofSet = (path: string) => deployment.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
-  /** A folder on the disk of kafka-0 that no broker starts with. */
-  const strangeFolder = (verb: 'mkdir' | 'rmdir') => {
+  /** A folder on the disk of kafka-0 that no broker starts with. It looks like a log directory, so kdr leaves it. */
+  const strangeFolder = (script: string) => {
     const volume = deployment.kubectl(
       'get',
       'persistentvolumeclaim',
@@ -42,7 +42,7 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
       'jsonpath={.spec.volumeName}',
     )
     const folder = deployment.kubectl('get', 'persistentvolume', volume, '-o', 'jsonpath={.spec.hostPath.path}')
-    runOnMachine('node1', verb, `${folder}/data/broken`)
+    runOnMachine('node1', 'sh', '-c', script, 'sh', `${folder}/data/broken`)
   }
 
   describe('with a first pod that never starts', () => {
@@ -57,7 +57,7 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
         env: process.env,
       })
       await faults.inject('scale-to-zero', {}, AbortSignal.timeout(TIMEOUT_MS))
-      strangeFolder('mkdir')
+      strangeFolder('mkdir "$1" && touch "$1/meta.properties"')
     })
 
     it('is a lost majority', async () => {
@@ -98,7 +98,9 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
           /^1\. broker 3: \d+ partitions wait for this broker: it is the only broker in the last known ISR/,
         )
         expect(events.filter(({ type, step }) => type === 'step.intent' && step === 'elect-unclean')).toEqual([])
-        expect(String(events.at(-1)?.['why'])).toMatch(/not back yet: broker 1: /)
+        expect(String(events.at(-1)?.['why'])).toMatch(
+          /not back yet: broker 1: |kafka-0 may have the last copy: .*broken/,
+        )
         await waitUntil(
           'the others serve',
           async () => deployment.kubectl('get', 'pods', '-l', 'app=kafka', '--no-headers').match(/1\/1/g)?.length === 2,
@@ -111,7 +113,7 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
     it(
       'resumes once the pod is repaired, and restores the pod management policy',
       async () => {
-        strangeFolder('rmdir')
+        strangeFolder('rm -r "$1"')
         const result = await deployment.sandbox.kdr([
           'runs',
           'resume',

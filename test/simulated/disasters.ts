@@ -11,12 +11,12 @@ import { getUnmountedDisks } from './inspector.ts'
 import type { Simulation } from './simulation.ts'
 
 /** A problem that makes a node exit at every start, until it is repaired. */
-export type StartupFault = 'strange-folder' | 'disk-full' | 'bad-configuration' | 'torn-log'
+export type StartupFault = 'bad-keystore' | 'disk-full' | 'bad-configuration' | 'torn-log'
 
-/** A folder that belongs to no partition: `LogManager.loadLogs`. */
-const formatStrayFolderLog = (data: string): readonly string[] => [
-  `ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)`,
-  `org.apache.kafka.common.KafkaException: Found directory ${data}/broken, 'broken' is not in the form of topic-partition or topic-partition.uniqueId-delete (if marked for deletion).`,
+/** kdr knows no cure for it, and cannot see a repair. */
+const formatKeyStoreLog = (data: string): readonly string[] => [
+  'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
+  `org.apache.kafka.common.KafkaException: Failed to load SSL keystore ${data}/../broken.jks of type JKS`,
 ]
 
 const formatBadConfigLog = (): readonly string[] => [
@@ -32,7 +32,7 @@ const formatTornTxnLog = (): readonly string[] => [
 ]
 
 const STARTUP_FAULT_LOGS: Readonly<Record<StartupFault, (data: string) => readonly string[]>> = {
-  'strange-folder': formatStrayFolderLog,
+  'bad-keystore': formatKeyStoreLog,
   'disk-full': formatDiskFullLog,
   'bad-configuration': formatBadConfigLog,
   'torn-log': formatTornTxnLog,
@@ -108,7 +108,7 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   format: (name) => {
     getSimNode(cluster, name).formatted = true
   },
-  spoil: (name, broken) => setStartupFault(getSimNode(cluster, name), broken ? 'strange-folder' : null),
+  spoil: (name, broken) => setStartupFault(getSimNode(cluster, name), broken ? 'bad-keystore' : null),
   cutPower: (names) => {
     for (const node of cluster.nodes) if (names === undefined || names.includes(node.name)) injectSimKill(cluster, node)
   },

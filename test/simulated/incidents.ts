@@ -160,7 +160,7 @@ const killNodes = (simulation: Simulation, names: readonly string[]): InjectedIn
   return { description: `killed ${names.join(', ')}`, repair: noop }
 }
 
-const STARTUP_FAILURES: readonly StartupFault[] = ['disk-full', 'strange-folder', 'bad-configuration']
+const STARTUP_FAILURES: readonly StartupFault[] = ['disk-full', 'bad-keystore', 'bad-configuration']
 
 /** Two ZooKeeper servers lose their disks. Starting them again makes the others lose everything. */
 const startBlankMajority = async (simulation: Simulation): Promise<InjectedIncident> => {

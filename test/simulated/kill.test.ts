@@ -10,6 +10,7 @@ const CASES: readonly (readonly [mode: 'zookeeper' | 'kraft', fault: Fault])[] =
   ['zookeeper', 'hang-broker'],
   ['kraft', 'kill-broker'],
   ['kraft', 'wipe-broker'],
+  ['kraft', 'damage-broker-files'],
 ]
 
 describeKills(

@@ -110,7 +110,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: createDrillApprover() })
     const first = await startRun(deps)
     expect(first.outcome, first.why).not.toBe('recovered')
-    expect(first.why).toMatch(/not back yet: broker 1: .*Found directory/)
+    expect(first.why).toMatch(/not back yet: broker 1: .*Failed to load SSL keystore/)
     expect(simulation.world.registered()).toContain(3)
     await simulation.clock.sleep(60_000)
     expect(simulation.world.registered()).toEqual([2, 3])
@@ -140,7 +140,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     expect(detail(events, 'check-order')).toMatch(
       /kafka-2 \(broker 3\) waits until kafka-0 \(CrashLoopBackOff\), kafka-1 \(NotCreated\) are ready/,
     )
-    expect(first.why).toMatch(/not back yet: broker 1: .*Found directory/)
+    expect(first.why).toMatch(/not back yet: broker 1: .*Failed to load SSL keystore/)
     expect(simulation.world.registered()).toEqual([2, 3])
     expect(listViolations(simulation)).toEqual([])
   })

@@ -8,6 +8,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { type ExecResult, type RequestTimeoutReason, setRequestTimeoutReason } from '../../ports/platform.ts'
 import { type Instant, MIB, toInstantOrNull } from '../../units.ts'
+import type { DiskShellOutput } from '../log-dir/shell.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment, parseNodeEnvironment } from '../nodes/environment.ts'
 import { readProcStatFields } from '../system/actor.ts'
 import { compareNodeNames } from '../system/platforms.ts'
@@ -183,12 +184,12 @@ const MAX_EXEC_OUTPUT_BYTES = 16 * MIB
  * Asks the engine for the exit code after the output has ended. Throws `outcome-unknown` (exit unknown) when
  * the command was started and its end was not seen; before the start, throws what `Engine.call` throws.
  */
-export const execInContainer = async (
+export const execInContainerRaw = async (
   engine: DockerEngine,
-  container: DockerContainer,
+  container: Pick<DockerContainer, 'id' | 'name'>,
   argv: readonly string[],
   signal: AbortSignal,
-): Promise<ExecResult> => {
+): Promise<DiskShellOutput> => {
   const what = `run ${argv[0] ?? 'nothing'} in ${container.name}`
   const exec = await engine.call(what, signal, (abortSignal) =>
     engine.docker
@@ -203,13 +204,24 @@ export const execInContainer = async (
     const end = await engine.call(what, signal, (abortSignal) => exec.inspect({ abortSignal }))
     if (end.Running || end.ExitCode === null) throw new Error('its output ended, and it still runs')
     const { stdout, stderr } = demuxFrames(output)
-    return { code: end.ExitCode, stdout: stdout.toString('utf8'), stderr: stderr.toString('utf8') }
+    return { code: end.ExitCode, stdout, stderr: stderr.toString('utf8') }
   } catch (cause) {
     signal.throwIfAborted()
     const message = `cannot tell whether ${argv[0] ?? 'the command'} ended in ${container.name}: ${errorMessage(cause)}`
     const hint = `see whether it still runs: docker top ${shellQuote(container.name)}`
     throw new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', hint, cause })
   }
+}
+
+/** The same with its output as text. */
+export const execInContainer = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  argv: readonly string[],
+  signal: AbortSignal,
+): Promise<ExecResult> => {
+  const output = await execInContainerRaw(engine, container, argv, signal)
+  return { ...output, stdout: output.stdout.toString('utf8') }
 }
 
 // Finds the compose projects that run Kafka, from container metadata alone: it connects to no broker.

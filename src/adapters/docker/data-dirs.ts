@@ -4,15 +4,17 @@
 import { uptime } from 'node:os'
 import { addAbortSignal, pipeline, type Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
-import { onCode } from '../../errors.ts'
+import { hasCode, onCode } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import type { ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { DataDirArchive } from '../../ports/platform.ts'
+import { openLocalShell, type ShellPathResolver } from '../log-dir/data-files.ts'
 import { measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas, readTarReplicas } from '../log-dir/replicas.ts'
+import type { DiskShell } from '../log-dir/shell.ts'
 import { installZkData, type ZkFileOwner } from '../zookeeper/install-data.ts'
-import { type DockerContainer, execInContainer } from './containers.ts'
+import { type DockerContainer, execInContainerRaw } from './containers.ts'
 import type { DockerEngine } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
@@ -148,9 +150,62 @@ export const measureContainerDisks = async (
   } catch (error) {
     signal.throwIfAborted()
     if (container.status !== 'running') throw error
-    return measureDiskUsageByShell(async (argv) => {
-      const { code, stdout, stderr } = await execInContainer(engine, container, argv, signal)
-      return { code, stdout: Buffer.from(stdout), stderr }
-    }, paths)
+    return measureDiskUsageByShell((argv) => execInContainerRaw(engine, container, argv, signal), paths)
   }
+}
+
+// Damaged files. kdr reaches them on this machine if it can, else in the running container, else in one of its own.
+
+/** After this time the container ends and is removed, even if kdr was killed. */
+const DISK_CONTAINER_SECONDS = 900
+
+/** Runs `work` in a container of the node's image and user that has its mounts. Throws what the engine refuses. */
+const withDiskContainer = async <T>(
+  engine: DockerEngine,
+  { id, name, inspected }: DockerContainer,
+  mode: 'ro' | 'rw',
+  work: (run: DiskShell) => Promise<T>,
+  signal: AbortSignal,
+): Promise<T> => {
+  const what = `mount the volumes of ${name}`
+  const own = await engine.call(what, signal, (abortSignal) =>
+    engine.docker.createContainer({
+      Image: inspected.Image,
+      Entrypoint: ['sleep', String(DISK_CONTAINER_SECONDS)],
+      Cmd: [],
+      User: inspected.Config.User,
+      Labels: { 'kdr.dev/purpose': 'damaged-files' },
+      Healthcheck: { Test: ['NONE'] },
+      HostConfig: { VolumesFrom: [`${id}:${mode}`], NetworkMode: 'none', AutoRemove: true },
+      abortSignal,
+    }),
+  )
+  try {
+    await engine.call(what, signal, (abortSignal) => own.start({ abortSignal }))
+    return await work((argv) =>
+      execInContainerRaw(engine, { id: own.id, name: `a container for ${name}` }, argv, signal),
+    )
+  } finally {
+    await own.remove({ force: true }).catch(() => undefined)
+  }
+}
+
+/** `mode`: how a container of kdr may mount the volumes; null: kdr creates none. Throws `data-unreachable`. */
+export const withContainerShell = async <T>(
+  engine: DockerEngine,
+  container: DockerContainer,
+  mode: 'ro' | 'rw' | null,
+  work: (run: DiskShell, resolve?: ShellPathResolver) => Promise<T>,
+  signal: AbortSignal,
+): Promise<T> => {
+  try {
+    await resolveDataHostPaths(engine, container, signal)
+  } catch (error) {
+    if (!hasCode(error, 'data-unreachable')) throw error
+    if (mode !== 'ro' && container.status === 'running')
+      return work((argv) => execInContainerRaw(engine, container, argv, signal))
+    if (mode === null) throw error
+    return withDiskContainer(engine, container, mode, work, signal)
+  }
+  return work(openLocalShell(signal), (path) => resolveVolumeHostPath(engine, container, path, signal))
 }

@@ -6,6 +6,7 @@ import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts
 import { valueOr } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
 import { listNodeAddresses } from '../nodes/environment.ts'
 import { addServerArgs, rejectUnsupported, toGraceSeconds, unknownNodeNameError } from '../system/platforms.ts'
@@ -31,6 +32,7 @@ import {
   placeFilesInContainer,
   readContainerReplicas,
   resolveDataHostPaths,
+  withContainerShell,
 } from './data-dirs.ts'
 import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
@@ -218,6 +220,17 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const findUnchanged = async (ref: NodeRef, signal: AbortSignal) =>
     recheckContainer(engine, ref, (await find(ref.name, signal)).container, signal)
 
+  const createFileReader =
+    (mode: 'ro' | null): PlatformReader['dataFiles'] =>
+    async (name, paths, signal) =>
+      withContainerShell(
+        engine,
+        await requireContainer(name, signal),
+        mode,
+        (run, resolve) => readDataFilesByShell(run, paths, resolve),
+        signal,
+      )
+
   return {
     kind: 'docker',
     commands: buildDockerCommands(settings, () => last),
@@ -236,6 +249,19 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       copyContainerData(engine, await requireContainer(nodeName, signal), signal),
     replicas: async (nodeName, signal) =>
       readContainerReplicas(engine, await requireContainer(nodeName, signal), signal),
+    dataFiles: createFileReader(null),
+    inspectDataFiles: createFileReader('ro'),
+    moveAside: async (ref, entries, signal) => {
+      const current = await findUnchanged(ref, signal)
+      if (current === null) throw notRunningError(ref.name, 'it has no container')
+      return withContainerShell(
+        engine,
+        current,
+        'rw',
+        (run, resolve) => moveAsideByShell(run, entries, resolve),
+        signal,
+      )
+    },
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, project, absentNames),
     precautions: async (signal) =>

@@ -4,6 +4,7 @@ import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLeftoversByShell, measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { readReplicasByShell } from '../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
@@ -167,6 +168,13 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
     replicas: async (name, signal) => {
       const node = await find(name, signal)
       return readReplicasByShell(shell(node.host, signal), listDataPaths(node), true)
+    },
+    dataFiles: async (name, paths, signal) =>
+      readDataFilesByShell(shell((await find(name, signal)).host, signal), paths),
+    moveAside: async (ref, entries, signal) => {
+      const node = await findFresh(ref.name, signal)
+      if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
+      return moveAsideByShell(shell(node.host, signal), entries)
     },
     events: async () => [],
     dial: createHostsDialer(findSshHost),

@@ -3,10 +3,18 @@ import { KdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
 import { growVolumeClaim } from './disks/claims.ts'
-import { copyPodData, openPodDiskReader, readReplicasInPod } from './disks/contents.ts'
-import { clearLeftoversOnClaims, openDiskPodRunner, placeCopyOnClaims, readUnmountedDisks } from './disks/disk-pod.ts'
+import { copyPodData, openPodDiskReader, openPodShell, readReplicasInPod } from './disks/contents.ts'
+import {
+  clearLeftoversOnClaims,
+  moveAsideOnClaims,
+  openDiskPodRunner,
+  placeCopyOnClaims,
+  readDataFilesOnClaims,
+  readUnmountedDisks,
+} from './disks/disk-pod.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
 import { openKubeDialer } from './network/dial.ts'
@@ -132,6 +140,10 @@ const createKubeReader = (
       const { entry, claims } = await readRosterEntry(client, settings, name, signal)
       return inspector.replicas(entry, claims) ?? readReplicasInPod(client, entry, signal)
     },
+    dataFiles: async (name, paths, signal) => {
+      const { entry } = await readRosterEntry(client, settings, name, signal)
+      return readDataFilesByShell(openPodShell(client, entry, signal), paths)
+    },
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
     permissions: (need, signal) => checkKubePermissions(client, need, signal),
     rebuild: {
@@ -196,6 +208,19 @@ const createKubeWriter = (
       const { kept, disks } = await placeCopyOnClaims(client, withDiskPod, entry, files, signal)
       const { claims } = await findWithClaims(ref.name, signal)
       if (claims !== null) inspector.remember(ref.name, claims, { disks, replicas: null })
+      return kept
+    },
+    inspectDataFiles: async (name, paths, signal) =>
+      readDataFilesOnClaims(withDiskPod, await find(name, signal), paths, signal),
+    moveAside: async (ref, entries, signal) => {
+      const { entry, claims } = await findWithClaims(ref.name, signal)
+      if (ref.uid !== null) {
+        if (getPodIncarnation(entry.pod) !== ref.uid) throw podChangedError(ref, getPodIncarnation(entry.pod))
+        return moveAsideByShell(openPodShell(client, entry, signal), entries)
+      }
+      const replicas = inspector.replicas(entry, claims) !== null
+      const { kept, ...contents } = await moveAsideOnClaims(client, withDiskPod, entry, { entries, replicas }, signal)
+      if (claims !== null) inspector.remember(ref.name, claims, contents)
       return kept
     },
     diskSpace: {

@@ -45,8 +45,8 @@ for d in "$@"; do
       s=; e=-; b0=-; t=-; i=0
       for f in "$p"/*.log; do s=$f; done
       [ -f "$s" ] || continue
-      [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do [ -n "$b" ] && e=$a && b0=$b; done < "$p/leader-epoch-checkpoint"
-      [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && t=$v; done < "$p/partition.metadata"
+      [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do case $a$b in *[!0-9-]*) ;; *) [ -n "$b" ] && e=$a && b0=$b ;; esac; done < "$p/leader-epoch-checkpoint"
+      [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && case $v in '' | *[[:space:]]*) ;; *) t=$v ;; esac; done < "$p/partition.metadata"
       z=$(stat -Lc '%s %Y' "$s" 2> /dev/null) && m=\${z#* } && z=\${z% *} || { z=$(wc -c < "$s") && m=-; } || exit 1
       [ "$z" -gt ${FULL_SCAN_MAX_BYTES} ] && [ -f "\${s%.log}.index" ] && i=$(wc -c < "\${s%.log}.index")
       echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0 $m"
@@ -75,6 +75,9 @@ const dataUnreachableError = (text: string): KdrError => new KdrError(text, { co
 const parseOptional = <T>(field: string | undefined, convert: (field: string) => T): T | null =>
   field === undefined || field === '-' ? null : convert(field)
 
+/** null also for a field of a damaged checkpoint. */
+const parseInteger = (field = ''): number | null => (/^-?\d+$/.test(field) ? Number(field) : null)
+
 const parseSeconds = (field: string | undefined): Instant | null => parseOptional(field, (text) => Number(text) * 1000)
 
 interface LogDirListing {
@@ -85,14 +88,18 @@ interface LogDirListing {
 const parseLogDirListing = (text: string, machineSince: number | null): LogDirListing => {
   const [folder = '', ...lines] = text.split('\n')
   const pairs = lines.filter((line) => line.startsWith('h')).map((line) => line.slice(1).split(' '))
-  const watermarks = new Map(pairs.map(([name = '', offset]) => [name, Number(offset)]))
+  const watermarks = new Map(
+    pairs.flatMap(([name = '', offset = '']) =>
+      parseInteger(offset) === null ? [] : [[name, Number(offset)] as const],
+    ),
+  )
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
       const [name = '', segment = '', bytes, epoch, topicId, index, start, changed] = line.slice(1).split(' ')
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
-      const epochs = { epoch: parseOptional(epoch, Number), epochStart: parseOptional(start, Number) }
+      const epochs = { epoch: parseInteger(epoch), epochStart: parseInteger(start) }
       const about = {
         highWatermark: watermarks.get(name) ?? null,
         ...epochs,

@@ -7,6 +7,7 @@ import { uptime } from 'node:os'
 import { join } from 'node:path'
 import { inChunks } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
+import { EPOCH_ENTRY_PATTERN, OFFSET_ENTRY_PATTERN } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { KIB, MIB } from '../../units.ts'
@@ -134,14 +135,17 @@ const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).
 const readTextOrNull = async (path: string): Promise<string | null> =>
   (await readFileOrNull(path))?.toString('utf8') ?? null
 
-/** Lines of a CheckpointFile, which begins with a version and a count. */
-const parseCheckpointLines = (text: string | null): readonly string[] =>
-  (text ?? '').split(/\r?\n/).slice(2).filter(Boolean)
+/** Entries of a CheckpointFile, which begins with a version and a count. Damaged lines are left out. */
+const parseCheckpointLines = (text: string | null, entry: RegExp): readonly string[] =>
+  (text ?? '')
+    .split(/\r?\n/)
+    .slice(2)
+    .filter((line) => entry.test(line))
 
 /** Lines of `topic partition offset`, by partition name. */
 const parseHighWatermarks = (text: string | null): ReadonlyMap<string, number> =>
   new Map(
-    parseCheckpointLines(text).map((line) => {
+    parseCheckpointLines(text, OFFSET_ENTRY_PATTERN).map((line) => {
       const [topic, partition, offset] = line.split(' ')
       return [`${topic}-${partition}`, Number(offset)]
     }),
@@ -164,7 +168,7 @@ const toReplica = (
   const { name, epochs, metadata, segment } = files
   const parsed = parsePartitionDirName(name)
   if (parsed === null) return []
-  const [epoch, start] = parseCheckpointLines(epochs).at(-1)?.split(' ') ?? []
+  const [epoch, start] = parseCheckpointLines(epochs, EPOCH_ENTRY_PATTERN).at(-1)?.split(' ') ?? []
   const { end, writtenAt, ...last } = segment.end
   return [
     {

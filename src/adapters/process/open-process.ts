@@ -5,6 +5,7 @@ import type { Duplex } from 'node:stream'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
+import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { readLogDirReplicas } from '../log-dir/replicas.ts'
 import { archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
@@ -97,6 +98,14 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
           dirs.filter(({ names, own }) => names !== null || !own).map(({ path }) => readLogDirReplicas(path)),
         )
       ).flat()
+    },
+    dataFiles: async (nodeName, paths, signal) => {
+      getNode(nodeName)
+      return readDataFilesByShell(openLocalShell(signal), paths)
+    },
+    moveAside: async (ref, entries, signal) => {
+      await recheckNodeProcess(getNode(ref.name), ref)
+      return moveAsideByShell(openLocalShell(signal), entries)
     },
     // The system keeps no record of events for local processes.
     events: async () => [],

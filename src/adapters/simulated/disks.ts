@@ -1,5 +1,8 @@
 // The disks of simulated nodes: the volumes that the platform shows, and disks that a fault has filled.
+import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import { type DataFile, KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { METADATA_LOG_DIR } from '../../model/disks.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
@@ -8,8 +11,8 @@ import { GIB } from '../../units.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
 import { reconcileCluster } from './controller.ts'
-import { crashWithFault, getSecondLogDir, getSimDataDir } from './lifecycle.ts'
-import { formatDiskFullLog } from './log-lines.ts'
+import { crashWithFault, getSecondLogDir, getSimDataDir, startSimNode } from './lifecycle.ts'
+import { formatDiskFullLog, SIM_FILE_DAMAGES } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { hasNoPod, isInSecondLogDir, type SimNode, type SimPartition } from './state.ts'
 import { SIM_LAST_ZXID } from './zookeeper.ts'
@@ -236,4 +239,87 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
       state: node.secondLogDir.broken ? unknown(error, SIM_PLATFORM_SOURCE) : first.state,
     },
   ]
+}
+
+// Damaged files. Like Kafka, a node names only the first one, and exits.
+
+export type SimFileDamage = keyof typeof SIM_FILE_DAMAGES
+
+interface SimDamagedFile {
+  /** Relative to the data directory. */
+  readonly name: string
+  readonly lines: readonly string[]
+}
+
+const damagedFiles = new WeakMap<SimNode, readonly SimDamagedFile[]>()
+
+const setDamagedFiles = (node: SimNode, files: readonly SimDamagedFile[]): void => {
+  damagedFiles.set(node, files)
+  if (files[0] !== undefined) node.startupFault = { kind: 'damaged-file', lines: files[0].lines }
+  else if (node.startupFault?.kind === 'damaged-file') node.startupFault = null
+}
+
+const listPartitionFolders = (cluster: SimCluster, node: SimNode): readonly string[] =>
+  node.role === 'broker' ? listHostedPartitions(cluster, node).map(({ topic, index }) => `${topic.name}-${index}`) : []
+
+/** The node dies, and again at every start. `folder`: the partition that is hit; default: its first. */
+export const damageSimFiles = (
+  cluster: SimCluster,
+  node: SimNode,
+  kinds: readonly SimFileDamage[],
+  folder = listPartitionFolders(cluster, node)[0] ?? '',
+): void => {
+  const added = kinds.map((kind) => {
+    const [file, formatLog] = SIM_FILE_DAMAGES[kind]
+    const name = file.replace('PARTITION', folder)
+    return { name, lines: formatLog(`${getSimDataDir(node)}/${name}`) }
+  })
+  setDamagedFiles(node, [...(damagedFiles.get(node) ?? []), ...added])
+  if (node.state === 'stopped') startSimNode(cluster, node)
+  crashWithFault(cluster, node)
+}
+
+export const hasDamagedFile = (node: SimNode, name: string): boolean =>
+  damagedFiles.get(node)?.some((file) => file.name === name) === true
+
+/** A damaged file has only zeros. Files that are not damaged are left out, but for one segment in each folder. */
+export const listSimDataFiles = (cluster: SimCluster, node: SimNode): readonly LogDirFiles[] => {
+  if (node.disk === 'blank') return []
+  const damaged = (damagedFiles.get(node) ?? []).map(({ name }) => name.split('/'))
+  const toFile = (name: string): DataFile => ({ name, bytes: 64, content: Buffer.alloc(64) })
+  const listFolder = (name: string, start: number) => ({
+    name,
+    files: [
+      { name: `${String(start).padStart(20, '0')}.log`, bytes: 64, content: null },
+      ...damaged.flatMap(([folder, file]) => (folder === name && file ? [toFile(file)] : [])),
+    ],
+  })
+  // The segments before the snapshot are deleted.
+  const hasSnapshot = hasDamagedFile(node, SIM_FILE_DAMAGES.snapshot[0])
+  const folders = compact([
+    ...listPartitionFolders(cluster, node).map((name) => listFolder(name, 0)),
+    cluster.mode === 'kraft' && listFolder(METADATA_LOG_DIR, hasSnapshot ? 10 : 0),
+    hasDamagedFile(node, 'lost+found') && { name: 'lost+found', files: [] },
+  ])
+  const own = damaged.flatMap(([name = '', file]) =>
+    file === undefined && name !== 'lost+found' ? [toFile(name)] : [],
+  )
+  const files = [...own, { name: 'recovery-point-offset-checkpoint', bytes: 0, content: Buffer.alloc(0) }]
+  return [{ path: getSimDataDir(node), files, folders }]
+}
+
+export const moveSimFilesAside = (cluster: SimCluster, node: SimNode, names: readonly string[]): string => {
+  const isMoved = (name: string) => names.some((moved) => name === moved || name.startsWith(`${moved}/`))
+  setDamagedFiles(
+    node,
+    (damagedFiles.get(node) ?? []).filter(({ name }) => !isMoved(name)),
+  )
+  if (names.includes('.kafka_cleanshutdown')) node.cleanShutdown = false
+  if (node.role === 'controller' && isMoved(METADATA_LOG_DIR)) Object.assign(node, { disk: 'blank', formatted: true })
+  for (const partition of node.role === 'broker' ? listHostedPartitions(cluster, node) : []) {
+    const folder = `${partition.topic.name}-${partition.index}`
+    // With KRaft, a broker drops a folder without a topic id.
+    if (isMoved(cluster.mode === 'kraft' ? `${folder}/partition.metadata` : folder)) cluster.drop(node.id, partition)
+  }
+  return `${getSimDataDir(node)}/${KEPT_FILES_DIR}/kept-1`
 }

@@ -28,7 +28,7 @@ import {
   reassignSimPartition,
 } from './controller.ts'
 import { listSimKafkaNodes } from './deployment.ts'
-import { fillSimDisk } from './disks.ts'
+import { damageSimFiles, fillSimDisk } from './disks.ts'
 import { waitForSimState } from './kafka-client.ts'
 import { killSimNode, pauseSimNode, startSimNode, terminateSimNode } from './lifecycle.ts'
 import type { SimPortContext } from './port-calls.ts'
@@ -64,6 +64,13 @@ const injectPause = (cluster: SimCluster, node: SimNode): void => {
   pauseSimNode(cluster, node)
 }
 
+const injectFileDamage = (cluster: SimCluster, node: SimNode): void => {
+  cluster.recordEffect('fault', 0, 'kill', node.name)
+  const ofBroker = node.role === 'broker' ? (['checkpoint', 'epochs', 'topic-id', 'foreign-folder'] as const) : []
+  const ofKraft = cluster.mode === 'kraft' ? (['snapshot', 'quorum-state'] as const) : []
+  damageSimFiles(cluster, node, [...ofKraft, ...ofBroker])
+}
+
 const injectQuorumFault = (
   cluster: SimCluster,
   recipe: Extract<FaultRecipe, { hits: 'one' | 'quorum' }>,
@@ -77,7 +84,8 @@ const injectQuorumFault = (
   // Scales the StatefulSet to 0: otherwise it would recreate its nodes at once.
   const set = cluster.statefulSets.find((each) => each.role === role)
   if (set !== undefined && recipe.hits === 'quorum') Object.assign(set, { replicas: 0, version: set.version + 1 })
-  for (const node of hit) injectSimKill(cluster, node)
+  const hitNode = recipe.hits === 'one' && recipe.action === 'damage' ? injectFileDamage : injectSimKill
+  for (const node of hit) hitNode(cluster, node)
   const emptied = recipe.hits === 'quorum' ? all.slice(recipe.keptDisks) : hit.filter(() => recipe.action === 'wipe')
   for (const node of emptied) {
     cluster.recordEffect('fault', 0, 'wipe', node.name)
@@ -95,6 +103,7 @@ const BROKER_ACTIONS: Partial<
   kill: injectSimKill,
   freeze: injectPause,
   wipe: injectWipe,
+  damage: injectFileDamage,
   stop: injectStop,
   fill: (cluster, node) => fillSimDisk(cluster, node),
 }

@@ -121,6 +121,55 @@ export const formatDiskFullLog = (data: string): readonly string[] => [
   `ERROR Shutdown broker because all log dirs in ${data} have failed (kafka.log.LogManager)`,
 ]
 
+const formatCheckpointLog = (path: string): readonly string[] => [
+  `ERROR Error while reading checkpoint file ${path} (org.apache.kafka.storage.internals.log.LogDirFailureChannel)`,
+  `java.io.IOException: Malformed line in checkpoint file [${path}]: `,
+  `ERROR Shutdown broker because all log dirs in ${path.replace(/(?<=data)\/.*/, '')} have failed (kafka.log.LogManager)`,
+]
+
+const formatFatalLog = (exception: string): readonly string[] => [
+  'ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',
+  exception,
+]
+
+const formatMetadataLog = (exception: string): readonly string[] => [
+  'ERROR [SharedServer id=1] Got exception while starting SharedServer (kafka.server.SharedServer)',
+  exception,
+  'ERROR Encountered fatal fault: caught exception (org.apache.kafka.server.fault.ProcessTerminatingFaultHandler)',
+]
+
+/** The file that a damage hits, and what the node logs for its path. */
+export const SIM_FILE_DAMAGES = {
+  checkpoint: ['replication-offset-checkpoint', formatCheckpointLog],
+  epochs: ['PARTITION/leader-epoch-checkpoint', formatCheckpointLog],
+  'topic-id': ['PARTITION/partition.metadata', formatCheckpointLog],
+  'foreign-folder': [
+    'lost+found',
+    (path: string) =>
+      formatFatalLog(
+        `org.apache.kafka.common.KafkaException: Found directory ${path}, 'lost+found' is not in the form of ` +
+          'topic-partition or topic-partition.uniqueId-delete (if marked for deletion).',
+      ),
+  ],
+  identity: [
+    'meta.properties',
+    (path: string) => formatFatalLog(`java.lang.RuntimeException: Error: node ID not found in ${path}`),
+  ],
+  snapshot: [
+    '__cluster_metadata-0/00000000000000000010-0000000001.checkpoint',
+    () =>
+      formatMetadataLog(
+        'org.apache.kafka.common.errors.CorruptRecordException: ' +
+          'Record size 0 is less than the minimum record overhead (14)',
+      ),
+  ],
+  'quorum-state': [
+    '__cluster_metadata-0/quorum-state',
+    (path: string) =>
+      formatMetadataLog(`java.io.UncheckedIOException: Error while reading the Quorum status from the file ${path}`),
+  ],
+} as const
+
 /** For the scripted exit, which a restart cures. */
 export const formatScriptedExitLog = (id: number): readonly string[] => [
   `ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`,

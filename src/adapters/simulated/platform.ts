@@ -2,6 +2,7 @@
 import { Duplex } from 'node:stream'
 import { pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import type { LogDirFiles } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
@@ -15,8 +16,11 @@ import {
   applyFreeSpace,
   createSimDiskReader,
   createSimDiskWriter,
+  hasDamagedFile,
   isDiskUninspected,
+  listSimDataFiles,
   listSimVolumes,
+  moveSimFilesAside,
   SIM_NO_POD_REASON,
   SIM_PLATFORM_SOURCE,
 } from './disks.ts'
@@ -149,10 +153,14 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
   const highWatermark = cluster.getCheckpoint(broker, partition)
   if (damage?.kind === 'missing') return buildMissingReplica(partition.topic.name, partition.index, highWatermark)
   const last = records.at(-1)
+  const node = cluster.broker(broker)
+  const hasId =
+    node === undefined || !hasDamagedFile(node, `${partition.topic.name}-${partition.index}/partition.metadata`)
+  const topicId = damage?.kind === 'foreign' ? OTHER_TOPIC_ID : partition.topic.id
   return {
     topic: partition.topic.name,
     partition: partition.index,
-    topicId: damage?.kind === 'foreign' ? OTHER_TOPIC_ID : partition.topic.id,
+    topicId: hasId ? topicId : null,
     end,
     highWatermark,
     epoch: last?.epoch ?? null,
@@ -179,6 +187,15 @@ const dial = (host: string, port: number): Duplex => {
     new KdrError(`the simulation has no sockets: nothing listens on ${host}:${port}`, { code: 'simulated-socket' }),
   )
   return stream
+}
+
+const FILES_MS = 5
+
+const readDataFiles = (cluster: SimCluster, name: string): readonly LogDirFiles[] => {
+  const node = getSimNode(cluster, name)
+  if (cluster.hooks.hidesDisk(node.id) || (cluster.options.revives === 'always' && node.state !== 'running'))
+    throw new KdrError(`cannot read the disk of ${name}`, { code: 'data-unreachable' })
+  return listSimDataFiles(cluster, node)
 }
 
 export const createSimPlatformReader = (context: SimPortContext): PlatformReader => {
@@ -214,6 +231,7 @@ export const createSimPlatformReader = (context: SimPortContext): PlatformReader
           return listReplicasOnDisk(cluster, node)
         throw new KdrError(`cannot read the disk of ${name}: no pod mounts it`, { code: 'data-unreachable' })
       }),
+    dataFiles: (name, _paths, signal) => call('platform.files', signal, () => readDataFiles(cluster, name), FILES_MS),
     events: (_since, signal) => call('platform.events', signal, () => []),
     dial,
     permissions: (_need, signal) => call('platform.permissions', signal, () => []),
@@ -291,6 +309,18 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
         node.claimed = true
         life.inspectedDisks.set(node.name, { boot: node.boot, replicas: false })
         return null
+      }),
+    inspectDataFiles: (name, _paths, signal) =>
+      call('platform.files.inspect', signal, () => {
+        const node = getSimNode(cluster, name)
+        record('look', name)
+        return cluster.hooks.hidesDisk(node.id) ? readDataFiles(cluster, name) : listSimDataFiles(cluster, node)
+      }),
+    moveAside: (ref, entries, signal) =>
+      call('platform.files.move', signal, () => {
+        const node = getUnchangedNode(cluster, ref)
+        record('move-aside', node.name)
+        return entries.map(({ names }) => moveSimFilesAside(cluster, node, names))
       }),
     builder: createSimRebuildWriter(context),
     diskSpace: createSimDiskWriter(context),

@@ -305,6 +305,7 @@ export interface SimEffect {
     | 'pause'
     | 'wipe'
     | 'place'
+    | 'move-aside'
     | 'exit'
     | 'create-topic'
     | 'delete-topic'

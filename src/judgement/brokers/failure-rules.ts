@@ -5,7 +5,7 @@ import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
-import { getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
+import { findLoggedDamage, getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
 
 export type BrokerFailureKind =
@@ -14,6 +14,7 @@ export type BrokerFailureKind =
   | 'oom'
   | 'disk-full'
   | 'fatal-start-up'
+  | 'damaged-file'
   | 'log-recovery'
   | 'hung'
   | 'image'
@@ -362,14 +363,6 @@ const LOGGED_CAUSES: readonly LoggedCause[] = [
     instead: 'find the process that uses the port: another incarnation of this broker may still run',
     measure: checkPort,
   },
-  // Kafka repairs damaged indexes and log tails by itself (LogLoader). Only damage that ended the broker is more than
-  // that.
-  {
-    signal: 'corrupt-data',
-    kind: 'volume',
-    onlyIfFatal: true,
-    instead: 'keep the directory unchanged and check the disk; whether its data may be moved aside is decided by G2',
-  },
 ]
 
 /** `confirm`: kdr cannot measure the cause, so the operator says whether it was repaired. */
@@ -392,8 +385,22 @@ const classifyCause = (
   return { ...buildFailure(kind, 'yes', line, instead, getLogSource(facts)), confirm: true }
 }
 
+const FILE_CHECK_NOTE = 'kdr checks all files before the start, and offers to move damaged ones aside'
+
+/** A full disk comes first: it damages files again. */
+const classifyByDamagedFile: FailureRule = (facts) => {
+  const logged = findLoggedDamage(facts.survey, facts.signals)
+  if (logged === null || findLogSignal(facts, 'disk-full') !== undefined) return null
+  const { cause, unmeasured, byHand = cause } = logged.damage
+  return unmeasured === true
+    ? classifyCause(facts, { kind: 'damaged-file', instead: byHand }, { kind: 'corrupt-data', line: logged.line })
+    : buildFailure('damaged-file', 'yes', `${cause}: ${logged.line}`, FILE_CHECK_NOTE, getLogSource(facts))
+}
+
 /** Errors that a broker repeats at every start until their cause is repaired. */
 export const classifyByLog: FailureRule = (facts) => {
+  const damaged = classifyByDamagedFile(facts)
+  if (damaged !== null) return damaged
   const died = findLogSignal(facts, 'fatal') !== undefined
   for (const cause of LOGGED_CAUSES) {
     const signal = findLogSignal(facts, cause.signal)

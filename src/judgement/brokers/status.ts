@@ -14,7 +14,7 @@ import {
 } from '../../model/survey.ts'
 import { formatDuration, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
-import { listNodesWithoutBroker } from '../survey-views.ts'
+import { describeLoggedDamage, listNodesWithoutBroker } from '../survey-views.ts'
 
 export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
 
@@ -152,10 +152,14 @@ const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNod
   }
   if (node.state.value === 'paused')
     return { status: 'hung', because: `${name} is paused: it exists, but does not run` }
-  if (node.state.value === 'stopped') return { status: 'down', because: `${name} is stopped` }
+  if (node.state.value === 'stopped')
+    return { status: 'down', because: `${name} is stopped${describeLoggedDamage(survey, node)}` }
   if (node.state.value === 'pending') {
     const reason = node.waiting.known && node.waiting.value !== null ? `: ${node.waiting.value.reason}` : ''
-    return { status: 'down', because: `${name} should run but does not yet${reason}` }
+    return {
+      status: 'down',
+      because: `${name} should run but does not yet${reason}${describeLoggedDamage(survey, node)}`,
+    }
   }
   return classifyRunningBroker(survey, broker, node)
 }

@@ -8,19 +8,23 @@ import {
   listContainerNetworks,
   listProjectContainers,
 } from '../../adapters/docker/containers.ts'
-import { resolveDataHostPaths } from '../../adapters/docker/data-dirs.ts'
+import { resolveDataHostPaths, withContainerShell } from '../../adapters/docker/data-dirs.ts'
 import type { DockerEngine } from '../../adapters/docker/engine.ts'
+import { listContainerDataPaths } from '../../adapters/docker/volumes.ts'
+import type { ShellPathResolver } from '../../adapters/log-dir/data-files.ts'
+import type { DiskShell } from '../../adapters/log-dir/shell.ts'
 import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
 import { valueOr } from '../../model/known.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
-import { canMountTmpfs, fillLabDisks, mountLabDisks, waitForBrokerReturn } from '../disk-faults.ts'
+import { canMountTmpfs, damageLabFiles, fillLabDisks, mountLabDisks, waitForBrokerReturn } from '../disk-faults.ts'
 import {
   type FaultPlatform,
   LAB_STOP_GRACE_MS,
   requireRoleNodes,
   requireSupportedFault,
   toFaultCandidate,
+  waitForFaultEffect,
 } from '../fault-targets.ts'
 import { injectNamedFault } from '../inject-fault.ts'
 import { triggerOomKill, wipeContainerVolumes } from './fault-actions.ts'
@@ -58,6 +62,21 @@ const createDockerPlatform = (
     Promise.all(containers.map((container) => wipeContainerVolumes(engine, container, signal)))
   const wipe = (container: DockerContainer) => killAll([container]).then(wipeStopped)
   const oom = (container: DockerContainer) => triggerOomKill(engine, container, signal)
+
+  /** Its restart policy may start it again and again. */
+  const damage = async (container: DockerContainer) => {
+    const paths = listContainerDataPaths(container)
+    const work = async (run: DiskShell, resolve: ShellPathResolver = (path) => path) =>
+      damageLabFiles(run, await Promise.all(paths.map(resolve)))
+    await kill(container)
+    await withContainerShell(engine, { ...container, status: 'exited' }, 'rw', work, signal)
+    await start(container)
+    const hasExited = async () => {
+      const now = await inspectContainer(engine, container.id, signal)
+      return now?.status !== 'running' || now.inspected.RestartCount > 0
+    }
+    await waitForFaultEffect(`the exit of ${container.name}`, hasExited, signal)
+  }
 
   const freeze = async (container: DockerContainer) => {
     await request('freeze', container, (handle, abortSignal) => handle.kill({ signal: 'SIGSTOP', abortSignal }))
@@ -146,7 +165,7 @@ const createDockerPlatform = (
   return {
     cluster: lab.name,
     signal,
-    actions: { kill, start, stop, wipe, freeze, fill, pause, disconnect, remove, oom },
+    actions: { kill, start, stop, wipe, damage, freeze, fill, pause, disconnect, remove, oom },
     // A container between two restarts has no process that could get a signal.
     refuses: (action, state) => state === 'pending' && action !== 'remove',
     listBrokers: async () => {

@@ -1,9 +1,10 @@
 // Kills, stops and wipes the pods of nodes, and scales workloads back up after a fault. faults.ts says which fault uses
 // which.
-import type { V1DeleteOptions, V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
+import type { V1DeleteOptions, V1Deployment, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import type { KubeClient } from '../../adapters/kubernetes/client.ts'
+import { execInPodRaw } from '../../adapters/kubernetes/network/exec.ts'
 import { getSpecVersion } from '../../adapters/kubernetes/objects.ts'
-import { readPod } from '../../adapters/kubernetes/read/pods.ts'
+import { getMainContainer, isPodReady, readPod } from '../../adapters/kubernetes/read/pods.ts'
 import { getWorkloadResource, scaleKubeWorkload } from '../../adapters/kubernetes/workload-writes.ts'
 import { pollUntilTrue } from '../../adapters/system/clock.ts'
 import { compact, unique } from '../../collections.ts'
@@ -11,7 +12,8 @@ import { onCode } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload, VolumeBacking } from '../../model/node.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
-import { FAULT_POLL_INTERVAL_MS, nothingToBreakError } from '../fault-targets.ts'
+import { damageLabFiles } from '../disk-faults.ts'
+import { FAULT_POLL_INTERVAL_MS, nothingToBreakError, waitForFaultEffect } from '../fault-targets.ts'
 
 export interface KubeFaultContext {
   readonly name: string
@@ -70,6 +72,27 @@ export const killLabPod = async (cluster: KubeFaultContext, { name }: ClusterNod
   if (uid === undefined) return
   await deleteLabPod(cluster, name, { ...KILL_POD_OPTIONS, preconditions: { uid } })
   await waitForPodReplaced(cluster, name, uid)
+}
+
+export const hasPodExited = (pod: V1Pod | null): boolean =>
+  pod !== null &&
+  !isPodReady(pod) &&
+  (pod.status?.containerStatuses ?? []).some(
+    ({ restartCount, state }) => restartCount > 0 || state?.terminated !== undefined,
+  )
+
+/** From inside the running pod. Kafka may write some of the files again before it ends, but never all. */
+export const damagePodFiles = async (cluster: KubeFaultContext, node: ClusterNode): Promise<void> => {
+  const { name, volumes } = node
+  const pod = await readLabPod(cluster, name)
+  const container = pod === null ? undefined : getMainContainer(pod)
+  if (container === undefined) throw nothingToBreakError(`${name} does not run`)
+  await damageLabFiles(
+    (argv) => execInPodRaw(cluster.client, name, container.name, argv, cluster.signal),
+    volumes.map(({ path }) => path),
+  )
+  await killLabPod(cluster, node)
+  await waitForFaultEffect(`the exit of ${name}`, () => readLabPod(cluster, name).then(hasPodExited), cluster.signal)
 }
 
 /** Deletes the node's volume claims and its pod. Resolves when new claims exist, so that the node comes back blank. */

@@ -18,6 +18,7 @@ import {
 import { injectLabFault, injectNamedFault, shrinkSchemasToOneReplica } from '../inject-fault.ts'
 import { requireDisposableNamespace } from './disposable.ts'
 import {
+  damagePodFiles,
   deleteLabClaim,
   destroyKubeCluster,
   type KubeFaultContext,
@@ -71,6 +72,7 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
       kill: (node) => killLabPod(cluster, node),
       wipe: (node) => wipePodClaims(cluster, node),
       stop: (node) => scaleDownLastPod(cluster, node),
+      damage: (node) => damagePodFiles(cluster, node),
       fill: (node) => fillPodDisk(cluster, node),
     },
     refuses: (_, state) => state === 'stopped',

@@ -17,6 +17,7 @@ import { readNamespaceMetadata } from './disposable.ts'
 import {
   deleteLabClaim,
   deleteLabPod,
+  hasPodExited,
   type KubeFaultContext,
   readLabPod,
   requireNodeStatefulSet,
@@ -247,11 +248,6 @@ const FILLER_FILE = '/disk/kdr-lab'
 const FILL_SCRIPT = `for i in 1 2; do cat /dev/zero >> ${FILLER_FILE}; done 2> /dev/null; true`
 
 const isReady = (pod: V1Pod | null): boolean => pod !== null && isPodReady(pod)
-const hasExited = (pod: V1Pod | null): boolean =>
-  !isReady(pod) &&
-  (pod?.status?.containerStatuses ?? []).some(
-    ({ restartCount, state }) => restartCount > 0 || state?.terminated !== undefined,
-  )
 
 /**
  * Only for the last pod of a StatefulSet: the others do not stay stopped meanwhile. Throws `not-broken`,
@@ -292,7 +288,7 @@ export const fillPodDisk = async (cluster: KubeFaultContext, broker: ClusterNode
   await disk.run(FILL_SCRIPT)
   await waitForFaultEffect(
     `the end of ${name} on its full disk`,
-    () => readLabPod(cluster, name).then(hasExited),
+    () => readLabPod(cluster, name).then(hasPodExited),
     signal,
   )
   serveOneClaimResize(cluster, volume.claim, () => disk.run(`rm ${FILLER_FILE}`)).catch(() => undefined)

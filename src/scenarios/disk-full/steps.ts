@@ -7,6 +7,7 @@ import { type FailedBroker, identifyFailedBroker } from '../../steps/brokers/fai
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
+import { repairBrokerFiles } from '../../steps/disks/damaged-files.ts'
 import { deleteBrokerLeftovers, stopBrokerForCleanup } from '../../steps/disks/delete-leftovers.ts'
 import { growBrokerVolume, moveLargestReplicas } from '../../steps/disks/grow-or-move.ts'
 import { checkSpaceToStart, measureBrokerDisk } from '../../steps/disks/measure.ts'
@@ -62,6 +63,7 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
       waitForRegistrationExpiry(from),
       inspectBrokerDisks(from),
       ...compareReplicasAndElect(from),
+      ...repairBrokerFiles(from),
       failWhenDiskFull(startFailedBroker(from), failed),
       failWhenDiskFull(waitForBrokerRejoin(from), failed),
     ),

@@ -69,6 +69,7 @@ export const singleBrokerScenario: Scenario = {
       'hang-broker': {},
       'wipe-broker': {},
       'stop-broker': {},
+      'damage-broker-files': {},
       'pause-broker': {},
       'disconnect-broker': {},
       'remove-broker': {},

@@ -7,6 +7,7 @@ import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { reconnectBroker, startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
+import { repairBrokerFiles, repairFailedLogDirs } from '../../steps/disks/damaged-files.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
@@ -20,10 +21,12 @@ export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly Runbo
       'restore',
       'Bring the broker back',
       reconnectBroker(from),
+      repairFailedLogDirs(from),
       stopFailedBroker(from),
       waitForRegistrationExpiry(from),
       inspectBrokerDisks(from),
       ...compareReplicasAndElect(from),
+      ...repairBrokerFiles(from),
       startFailedBroker(from),
       waitForBrokerRejoin(from),
       waitForIsr(from),

@@ -23,7 +23,7 @@ import {
   NO_BROKER_RESTART_WARNINGS,
 } from '../../judgement/quorum/identity.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
-import { getZooKeeperView } from '../../judgement/survey-views.ts'
+import { describeLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, listKnownValues } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
@@ -175,7 +175,14 @@ const quorumLostRule: DiagnosisRule = {
             node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
         )
       const data = describeQuorumData(blank, intact)
-      return { ...ruleMatches('zookeeper', `the ${what} is lost${data}`, view.quorum.by), final: blank }
+      return {
+        ...ruleMatches(
+          'zookeeper',
+          `the ${what} is lost${describeLoggedDamage(survey, ...nodes)}${data}`,
+          view.quorum.by,
+        ),
+        final: blank,
+      }
     }
     // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
     const controllers = filterNodesByRole(survey.members, 'controller')
@@ -235,7 +242,7 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   if (down.length > 0)
     return ruleMatches(
       'at-risk',
-      `there is a controller quorum, but ${joinTruncatedNames(down)} does not run`,
+      `there is a controller quorum, but ${joinTruncatedNames(down)} does not run${describeLoggedDamage(survey, ...down)}`,
       survey.members.by,
     )
   const unreadable = controllers.filter((node) => isRunning(node) === null)
@@ -286,6 +293,7 @@ export const zookeeperScenario: Scenario = {
       'stop-controllers': {},
       'kill-zookeeper': { verdict: 'at-risk' },
       'kill-controller': { verdict: 'at-risk' },
+      'damage-controller-files': { verdict: 'at-risk' },
       'wipe-controller': { verdict: 'at-risk', refusedOn: ['process', 'simulated'] },
       'wipe-zookeeper-majority': {},
       'wipe-controller-majority': { outcome: 'refused' },

@@ -16,6 +16,7 @@ import { type BrokerStartOrder, type PlannedBrokerStart, planStartOrder } from '
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { repairBrokerFiles } from '../disks/damaged-files.ts'
 import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import {
@@ -73,6 +74,7 @@ const buildReviveSteps = (
   outage: Decision<BrokerOutage>,
   broker: number,
   disks: ReplicaDisks,
+  isFirstRound: boolean,
 ): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
   const guards = outageStartGuards()
@@ -82,6 +84,7 @@ const buildReviveSteps = (
     reconnectBroker({ from, guards, disks }),
     stopFailedBroker({ from, guards: deadBrokerStopGuards(), disks }),
     waitForRegistrationExpiry({ from }),
+    ...repairBrokerFiles({ from, disks }, isFirstRound),
     startFailedBroker({ from, guards, disks, continueOnFailure: true }),
     waitForBrokerRejoin({ from, continueOnFailure: true }),
   ]
@@ -113,7 +116,7 @@ export const reviveEachBroker = (
       (plan.valueOrNull()?.order ?? []).map(({ broker }) => ({
         key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
         title: `broker ${broker}`,
-        parts: [getUncleanCheck(broker).step, ...buildReviveSteps(outage, broker, disks)],
+        parts: [getUncleanCheck(broker).step, ...buildReviveSteps(outage, broker, disks, id === 'revive')],
       })),
   })
   return { each, uncleanSeen: () => [...uncleanChecks.values()].flatMap((check) => check.valueOrNull()?.on ?? []) }

@@ -2,7 +2,7 @@
 // kdr deletes nothing on the disk of a running broker. A broker that its platform starts again and again, or that goes
 // on without a full directory, has to stop first.
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Guard, type Step } from '../../engine/step.ts'
+import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import {
   describeFullDisk,
@@ -34,7 +34,8 @@ const restartPossibleGuard: Guard<StopForCleanupTarget> = {
 
 const MAX_STOP_ATTEMPTS = 10
 
-const stopCurrentIncarnation = async (
+/** For a node that its platform starts again and again. */
+export const stopCurrentIncarnation = async (
   { survey, change }: WriteWorld,
   name: string,
   signal: AbortSignal,
@@ -48,6 +49,14 @@ const stopCurrentIncarnation = async (
       if (attempt === MAX_STOP_ATTEMPTS || !hasCode(error, 'member-changed')) throw error
     }
   }
+}
+
+export const checkNodeStopped = (now: Survey, { member }: { readonly member: string }): StepProgress => {
+  const state = getNodeState(findNodeByName(now, member))
+  if (state === null) return { state: 'unknown', detail: `${member} was not seen` }
+  return state === 'stopped'
+    ? { state: 'done', detail: `${member} no longer runs` }
+    : { state: 'not-started', detail: `${member} still runs` }
 }
 
 export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): Step =>
@@ -81,13 +90,7 @@ export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): St
     act: (world, { member }, signal) => stopCurrentIncarnation(world, member, signal),
     expect: (now, { broker, member }) =>
       projectBroker(withNodeStopped(now, member), broker, { reachable: known(false, 'projected') }),
-    done: (now, { member }) => {
-      const state = getNodeState(findNodeByName(now, member))
-      if (state === null) return { state: 'unknown', detail: `${member} was not seen` }
-      return state === 'stopped'
-        ? { state: 'done', detail: `${member} no longer runs` }
-        : { state: 'not-started', detail: `${member} still runs` }
-    },
+    done: checkNodeStopped,
   })
 
 interface DeleteLeftoversTarget extends StopForCleanupTarget {

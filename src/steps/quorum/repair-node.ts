@@ -21,6 +21,8 @@ import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { getLastLogSignal } from '../brokers/start.ts'
+import { repairDamagedFiles } from '../disks/damaged-files.ts'
 import {
   buildReconnectStep,
   buildStartStep,
@@ -102,7 +104,8 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   if (listScaledAwayVoters(now).has(name)) return { state: 'done', detail: describeVotelessNode(name) }
   if (observed.state === 'stopped' && !isAutoRestarting(observed.node)) {
     const exit = valueOr(observed.node.lastExit, null)
-    const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}`
+    const line = getLastLogSignal(observed.node)
+    const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}${line === undefined ? '' : `: ${line}`}`
     return { state: 'not-started', detail: text, fatalReason: text }
   }
   const { held, members, majority } = quorum.value
@@ -196,7 +199,7 @@ export const startQuorumNode = (
     id,
     title: 'Start the node and wait until it takes part',
     why: 'These nodes have the metadata of the cluster on their disks. An empty node copies it from the others.',
-    aspects: QUORUM_ASPECTS,
+    aspects: [...QUORUM_ASPECTS, 'signals'],
     budget: { expected: seconds(30), deadline: minutes(6) },
     guards: [
       ...quorumStartGuards<QuorumNodeTarget>(),
@@ -242,7 +245,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
     id: 'await-member',
     title: 'Wait until the node takes part',
     why: 'kdr continues with the next node only when this one serves and is in sync with its leader.',
-    aspects: QUORUM_ASPECTS,
+    aspects: [...QUORUM_ASPECTS, 'signals'],
     budget: { expected: seconds(20), deadline: minutes(6) },
     resolve: async (world) => {
       const now = await world.survey(QUORUM_ASPECTS)
@@ -330,10 +333,17 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
     },
   })
 
+/** null for a ZooKeeper server. The first round may come before there is a quorum. */
+export const repairControllerFiles = ({ from, member, disks }: QuorumNodeInputs, round: 'files' | 'files-again') =>
+  from.valueOrNull()?.kind === 'kraft'
+    ? repairDamagedFiles({ member: () => member, disks, round, mayPostpone: round === 'files' })
+    : null
+
 /** All steps that one node may need, in order. */
 export const repairQuorumNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => [
   reconnectQuorumNode(inputs),
   stopStuckNode(inputs),
+  ...(repairControllerFiles(inputs, 'files')?.parts ?? []),
   startQuorumNode(inputs),
   waitForQuorumNode(inputs),
 ]

@@ -17,7 +17,7 @@ import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quoru
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { LogSignal } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -40,6 +40,7 @@ import {
 import {
   findQuorumNode,
   type QuorumNodeInputs,
+  repairControllerFiles,
   startQuorumNode,
   startsLaterAsBroker,
   toQuorumNodeTarget,
@@ -151,7 +152,7 @@ const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, '
     withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('blank', 'projected') })),
 }
 
-const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
+const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): Step =>
   act<CorruptDataTarget>({
     id: 'set-data-aside',
     title: 'Move the unreadable data of the node aside',
@@ -162,7 +163,8 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(5) },
     guards: [...quorumStartGuards(), quorumWithoutNodeGuard],
-    resolve: (world) => resolveExitCause(world, nodeInputs),
+    resolve: async (world) =>
+      wasRepaired() ? { nothing: 'its damaged files were moved aside' } : resolveExitCause(world, nodeInputs),
     preview: ({ member, line }) => ({
       sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
       changes: [
@@ -194,12 +196,26 @@ const hasExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
   )
 }
 
-const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] =>
-  compact([
-    !isLateNode(inputs, inputs.member) && moveCorruptDataAside(inputs),
+/** A restart policy starts the controller again and again, so it is never seen stopped. */
+const isCrashingController = (now: Survey, member: string): boolean => {
+  const node = findNodeByName(now, member)
+  return (
+    node?.revives === 'crashes' &&
+    node.roles.includes('controller') &&
+    valueOr(node.restarts, 0) > 0 &&
+    findQuorumNode(now, member)?.serves === false
+  )
+}
+
+const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
+  const files = repairControllerFiles(inputs, 'files-again')
+  return compact([
+    ...(files?.parts ?? []),
+    !isLateNode(inputs, inputs.member) && moveCorruptDataAside(inputs, () => files?.hasMoved() === true),
     startQuorumNode(inputs, 'start-member-again'),
     waitForQuorumNode(inputs),
   ])
+}
 
 /** Runs after every node that has its data was started. */
 export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
@@ -208,7 +224,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
     title: 'each node that exited again: find out why, repair it, start it',
     items: (now) =>
       listFailedNodesWithData(inputs.from.valueOrNull())
-        .filter((member) => hasExited(now, { ...inputs, member }))
+        .filter((member) => hasExited(now, { ...inputs, member }) || isCrashingController(now, member))
         .sort((a, b) => Number(isLateNode(inputs, b)) - Number(isLateNode(inputs, a)))
         .map((member) => ({ key: member, title: member, parts: repairExitedNode({ ...inputs, member }) })),
   })

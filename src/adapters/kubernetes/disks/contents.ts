@@ -7,10 +7,10 @@ import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
-import { parseDfLine } from '../../log-dir/shell.ts'
+import { type DiskShell, parseDfLine } from '../../log-dir/shell.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
-import { getMainContainer, readPod } from '../read/pods.ts'
+import { getMainContainer, getPodIncarnation, readPod } from '../read/pods.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import { readClaimSize } from './claims.ts'
 import { listDataMounts, type PodDisk } from './volumes.ts'
@@ -196,3 +196,14 @@ export const openPodDiskReader = (
   claim: (name, signal) => readClaimSize(client, name, signal),
   canClearUninspected: true,
 })
+
+/** A shell in the node's own pod. Throws `data-unreachable` if that does not run. */
+export const openPodShell = (
+  client: KubeClient,
+  { name, pod, container }: ExpectedPod,
+  signal: AbortSignal,
+): DiskShell => {
+  if (getPodIncarnation(pod) === null || container === undefined)
+    throw dataUnreachableError(`pod ${name} does not run, so kdr cannot read its disk from inside`)
+  return (argv) => execInPodRaw(client, name, container.name, argv, signal)
+}

@@ -3,12 +3,14 @@
 import type { V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
+import type { LogDirEntries, LogDirFiles } from '../../../model/damaged-files/formats.ts'
 import type { ReplicaOnDisk } from '../../../model/disks.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { ZooKeeperFile } from '../../../model/zookeeper-data.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
 import type { DiskCleanupResult } from '../../../ports/platform.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
+import { moveAsideByShell, readDataFilesByShell } from '../../log-dir/data-files.ts'
 import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../log-dir/shell.ts'
@@ -16,8 +18,8 @@ import { installZkDataByShell } from '../../zookeeper/install-data.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
-import { getPodStartProgress } from '../pod-writes.ts'
-import { getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
+import { getPodStartProgress, podChangedError } from '../pod-writes.ts'
+import { getPodIncarnation, getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
 import { buildClaimName, type ExpectedPod, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
 import { listResources, requestPodDeletion } from '../resources.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
@@ -38,6 +40,7 @@ const NAME_PREFIXES = {
   'look-at-disks': 'kdr-look',
   'place-copy': 'kdr-place',
   'clear-leftovers': 'kdr-clear',
+  'move-aside': 'kdr-move',
 } as const
 
 interface DiskPodRequest {
@@ -283,6 +286,47 @@ export const clearLeftoversOnClaims = (
     (run) => deleteLeftoversByShell(run, paths),
     signal,
   )
+}
+
+/** Mounts the claims read-only, at the node's own paths. Throws what `readUnmountedDisks` throws. */
+export const readDataFilesOnClaims = (
+  withDiskPod: DiskPodRunner,
+  entry: ExpectedPod,
+  paths: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly LogDirFiles[]> => {
+  const request = mountForWriting('look-at-disks', listClaimMounts(entry))
+  const mounts = request.mounts.map((mount) => ({ ...mount, readOnly: true }))
+  return withDiskPod(entry, { ...request, mounts }, (run) => readDataFilesByShell(run, paths), signal)
+}
+
+/**
+ * The kubelet starts a container that crashes again and again, also while kdr's pod starts. So kdr moves the files only
+ * once it has ended again. `replicas`: read them afterwards. Throws `member-changed`, and what `readUnmountedDisks`
+ * throws.
+ */
+export const moveAsideOnClaims = (
+  client: KubeClient,
+  withDiskPod: DiskPodRunner,
+  entry: ExpectedPod,
+  { entries, replicas }: { readonly entries: readonly LogDirEntries[]; readonly replicas: boolean },
+  signal: AbortSignal,
+): Promise<UnmountedDiskContents & { readonly kept: readonly string[] }> => {
+  const claims = listClaimMounts(entry)
+  const paths = claims.map(({ path }) => path)
+  const move = async (run: DiskShell) => {
+    const schedule = { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal }
+    const last = await pollPod(client, entry.name, (pod) => getPodIncarnation(pod) === null, schedule)
+    if ('error' in last) throw last.error
+    const uid = getPodIncarnation(last.pod)
+    if (uid !== null) throw podChangedError({ name: entry.name, uid: null }, uid)
+    return {
+      kept: await moveAsideByShell(run, entries),
+      disks: parseDiskScriptOutput(await run(buildDiskCommand(paths))),
+      replicas: replicas ? await readReplicasByShell(run, paths).catch(onCode(null, 'data-unreachable')) : null,
+    }
+  }
+  return withDiskPod(entry, mountForWriting('move-aside', claims), move, signal)
 }
 
 // Puts a copy of a ZooKeeper server's files on its volume claims, mounted at the server's own paths. The copy appears

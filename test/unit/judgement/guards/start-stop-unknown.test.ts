@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { compact } from '../../../../src/collections.ts'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
+import { lastCopyGuard } from '../../../../src/judgement/damaged-files.ts'
 import { runningClientsGuard } from '../../../../src/judgement/guards/clients.ts'
 import { claimRetentionGuard } from '../../../../src/judgement/guards/platform.ts'
 import {
@@ -61,6 +62,7 @@ const build = applyDeployment([], { gone: [], goneNodes: [] })
 const rebuild = by(isWriteStep(build) ? build.guards : [], { source: '', digest: '', changes: [] })
 const clearing = deleteBrokerLeftovers({ from: { taken: () => null } as never }).step
 const clear = by(isWriteStep(clearing) ? clearing.guards : [], { broker: 2, member: 'kafka2', leftovers: [] })
+const moveAside = by([lastCopyGuard()], { member: 'kafka2', findings: [] })
 
 const down = withDeadBroker(makeHealthySurvey(), 2)
 const alone = changeRows(down, (row) => ({ ...row, leader: -1, isr: [2] }))
@@ -86,6 +88,7 @@ const CASES: readonly (readonly [
     startNode,
     changeZooKeeper(makeHealthySurvey(), { clusterId: UNKNOWN_VALUE }),
   ],
+  ['LAST-COPY', 'the platform', moveAside, { ...makeHealthySurvey(), members: UNKNOWN_VALUE }],
   ['CLAIMS', 'the platform', ofSet, { ...makeHealthySurvey(), members: UNKNOWN_VALUE }],
   ['CLAIMS', 'the StatefulSet', ofSet, with2({ workload: UNKNOWN_VALUE })],
   ['OLD-DATA', 'volumes that no node uses', rebuild, { ...makeHealthySurvey(), volumes: UNKNOWN_VALUE }],

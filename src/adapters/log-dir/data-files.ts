@@ -1,0 +1,202 @@
+// Reads the small files of log directories, and moves files aside, by a shell that reaches the disks. The scripts use
+// only POSIX tools and gzip, so they run in any image and on the operator's machine. They judge nothing.
+import { posix } from 'node:path'
+import { promisify } from 'node:util'
+import { gunzip } from 'node:zlib'
+import { groupBy, inChunks, inChunksBySize, sumBy } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import {
+  type DataFile,
+  KEPT_FILES_DIR,
+  type LogDirEntries,
+  type LogDirFiles,
+  SNAPSHOT_NAME_PATTERN,
+} from '../../model/damaged-files/formats.ts'
+import { MIB } from '../../units.ts'
+import { runProgram } from '../system/programs.ts'
+import type { DiskShell } from './shell.ts'
+
+const inflate = promisify(gunzip)
+
+/** A shell on this machine. */
+export const openLocalShell =
+  (signal: AbortSignal): DiskShell =>
+  async ([program = '', ...args]) => {
+    const { code, stdout, stderr, error } = await runProgram(program, args, { signal })
+    signal.throwIfAborted()
+    return { code: code ?? -1, stdout, stderr: error?.message ?? stderr }
+  }
+
+/** Where a shell finds the path that a node has. */
+export type ShellPathResolver = (path: string) => string | Promise<string>
+
+/**
+ * $1 is a log directory, or a mount with log directories one folder below. Lines: @log directory, /folder, and wc's
+ * line for a file. A broker may have a million files, so the script starts no program for a single one.
+ */
+const LIST_SCRIPT = `
+[ -e "$1" ] || { echo end; exit; }
+cd "$1" && ls . > /dev/null || exit 1
+used() { [ -f "$1/meta.properties" ] || [ -f "$1/recovery-point-offset-checkpoint" ]; }
+list() {
+  l=$1; echo "@$l"; set --
+  for p in "$l"/* "$l"/.[!.]*; do
+    [ -f "$p" ] && [ -r "$p" ] && set -- "$@" "$p"
+    [ -d "$p" ] || continue
+    printf '/%s\\n' "$p"
+    first=; last=
+    for f in "$p"/* "$p"/.[!.]*; do
+      n=\${f##*/}
+      case \${n%%.*} in
+        '' | *[!0-9]*) ;;
+        *) case $n in *.*.*) continue ;; *.log) last=$f; first=\${first:-$f}; continue ;; *.txnindex) ;; *) continue ;; esac ;;
+      esac
+      [ -f "$f" ] && [ -r "$f" ] && set -- "$@" "$f"
+      [ "$#" -lt 200 ] || { wc -c "$@" || exit 1; set --; }
+    done
+    [ -z "$first" ] || set -- "$@" "$first"
+    [ "$first" = "$last" ] || set -- "$@" "$last"
+  done
+  [ "$#" -eq 0 ] || wc -c "$@" || exit 1
+}
+if used .; then list .; else
+  below=
+  for d in ./*; do used "$d" && below=1 && list "$d"; done
+  [ -n "$below" ] || list .
+fi
+echo end
+`
+
+/** Compressed, because gzip notices a cut. */
+const READ_SCRIPT = 'cd "$1" && shift && cat "$@" | gzip -c'
+
+const TEXT_FILE_PATTERN =
+  /^(?:[a-z-]+-checkpoint|meta\.properties|partition\.metadata|quorum-state|bootstrap\.checkpoint)$/
+const MAX_FILE_BYTES = 32 * MIB
+/** For the snapshots and transaction indexes of one log directory. kdr holds them in memory. */
+const MAX_BINARY_BYTES = 64 * MIB
+/** The command line and the output of an exec are limited. */
+const EXEC_LIMITS = { bytes: 8 * MIB, files: 200 }
+
+const unreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
+
+interface ListedFile extends Omit<DataFile, 'content'> {
+  /** Relative to the listed path. */
+  readonly path: string
+}
+
+/** All text files. Of the others, the newest snapshots first: Kafka loads only the newest. */
+const selectFilesToRead = (files: readonly ListedFile[]): readonly ListedFile[] => {
+  const small = files.filter(({ bytes }) => bytes <= MAX_FILE_BYTES)
+  const binary = [
+    ...small.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name)).sort((a, b) => (a.name < b.name ? 1 : -1)),
+    ...small.filter(({ name }) => name.endsWith('.txnindex')),
+  ]
+  const [affordable = []] = inChunksBySize(binary, ({ bytes }) => bytes, MAX_BINARY_BYTES)
+  return [...small.filter(({ name }) => TEXT_FILE_PATTERN.test(name)), ...affordable]
+}
+
+/** By path. */
+const readContents = async (run: DiskShell, root: string, files: readonly ListedFile[]) => {
+  const contents = new Map<string, Buffer>()
+  for (const part of inChunksBySize(files, ({ bytes }) => bytes, EXEC_LIMITS.bytes, EXEC_LIMITS.files)) {
+    const { stdout, stderr } = await run(['sh', '-c', READ_SCRIPT, 'kdr', root, ...part.map(({ path }) => path)])
+    const total = sumBy(part, ({ bytes }) => bytes)
+    const all = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
+      throw unreachableError(`the files in ${root} were not read to their end: ${stderr.trim() || errorMessage(cause)}`)
+    })
+    if (all.length !== total) throw unreachableError(stderr.trim() || `a file in ${root} changed while kdr read it`)
+    let at = 0
+    for (const { path, bytes } of part) {
+      contents.set(path, all.subarray(at, at + bytes))
+      at += bytes
+    }
+  }
+  return contents
+}
+
+const readListedDir = async (run: DiskShell, root: string, path: string, listing: string): Promise<LogDirFiles> => {
+  const [dir = '', ...lines] = listing.split('\n')
+  const listed = lines.flatMap((line): ListedFile[] => {
+    const [, bytes, file] = /^\s*(\d+) (\.\/.+)$/.exec(line) ?? []
+    return file === undefined ? [] : [{ path: file, name: posix.basename(file), bytes: Number(bytes) }]
+  })
+  const contents = await readContents(run, root, selectFilesToRead(listed))
+  const byFolder = groupBy(listed, (file) => posix.dirname(file.path))
+  const listFiles = (folder: string): readonly DataFile[] =>
+    (byFolder.get(folder) ?? []).map(({ path: file, ...rest }) => ({ ...rest, content: contents.get(file) ?? null }))
+  const folders = lines.flatMap((line) => (line.startsWith('/') ? [line.slice(1)] : []))
+  return {
+    path: posix.join(path, dir),
+    files: listFiles(dir),
+    folders: folders.map((folder) => ({ name: posix.basename(folder), files: listFiles(folder) })),
+  }
+}
+
+/** For the log directories at or directly below these paths. Throws `data-unreachable`, and what `run` throws. */
+export const readDataFilesByShell = async (
+  run: DiskShell,
+  paths: readonly string[],
+  resolve: ShellPathResolver = (path) => path,
+): Promise<readonly LogDirFiles[]> => {
+  const dirs: LogDirFiles[] = []
+  for (const path of paths) {
+    const root = await resolve(path)
+    const { code, stdout, stderr } = await run(['sh', '-c', LIST_SCRIPT, 'kdr', root])
+    const text = stdout.toString('utf8')
+    if (code !== 0 || !/(?:^|\n)end\n$/.test(text))
+      throw unreachableError(`cannot list the files in ${path}: ${stderr.trim() || `exit ${code}`}`)
+    for (const listing of text.split(/^@/m).slice(1)) dirs.push(await readListedDir(run, root, path, listing))
+  }
+  return dirs
+}
+
+/**
+ * Prints a new folder for what is moved. Kafka 2.8 opens the folder above it like a partition, so that gets the owner
+ * of Kafka's files.
+ */
+const PREPARE_SCRIPT = `
+cd "$1" && mkdir -p ${KEPT_FILES_DIR} || exit 1
+set -- $(ls -ldn meta.properties 2> /dev/null || ls -ldn .)
+chown "$3:$4" ${KEPT_FILES_DIR} 2> /dev/null
+n=1; while [ -e "${KEPT_FILES_DIR}/kept-$n" ]; do n=$((n + 1)); done
+mkdir "${KEPT_FILES_DIR}/kept-$n" && echo "${KEPT_FILES_DIR}/kept-$n"
+`
+
+/**
+ * Each move is one rename, and what is gone already is skipped. lost+found belongs to root, and only its owner may move
+ * a folder. Other users may remove it while it is empty.
+ */
+const MOVE_SCRIPT = `
+cd "$1" || exit 1
+to=$2; shift 2
+for f in "$@"; do
+  [ -e "./$f" ] || [ -L "./$f" ] || continue
+  case $f in */*) mkdir -p "$to/\${f%/*}" || exit 1 ;; esac
+  mv "./$f" "$to/$f" || { [ "$f" = lost+found ] && rmdir ./lost+found; } || exit 1
+done
+`
+
+/** Returns the folders that now have the files. Throws `data-unreachable`, and what `run` throws. */
+export const moveAsideByShell = async (
+  run: DiskShell,
+  entries: readonly LogDirEntries[],
+  resolve: ShellPathResolver = (path) => path,
+): Promise<readonly string[]> => {
+  const kept: string[] = []
+  for (const { dir, names } of entries) {
+    const root = await resolve(dir)
+    const runScript = async (script: string, args: readonly string[]): Promise<string> => {
+      const { code, stdout, stderr } = await run(['sh', '-c', script, 'kdr', root, ...args])
+      if (code === 0) return stdout.toString('utf8').trim()
+      throw new KdrError(`cannot move files in ${dir}: ${stderr.trim() || `exit ${code}`}`, {
+        code: 'data-unreachable',
+        hint: `move these out of ${dir} yourself, then run the same command again: ${names.join(', ')}`,
+      })
+    }
+    const folder = await runScript(PREPARE_SCRIPT, [])
+    for (const part of inChunks(names, EXEC_LIMITS.files)) await runScript(MOVE_SCRIPT, [folder, ...part])
+    kept.push(posix.join(dir, folder))
+  }
+  return kept
+}

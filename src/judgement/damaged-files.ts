@@ -1,0 +1,210 @@
+// Applies the table of damaged files to the files of a node, and its conditions to the cluster: the guard that protects
+// the last copy.
+import { compact, groupBy, unique } from '../collections.ts'
+import type { Guard, GuardRefusal } from '../engine/step.ts'
+import { classifyFolderName, type LogDirEntries, type LogDirFiles } from '../model/damaged-files/formats.ts'
+import { FILE_DAMAGES, type FileDamage, listFileDamages, type MoveCondition } from '../model/damaged-files/table.ts'
+import { isKnownAs, valueOr } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
+import {
+  countConfiguredVoters,
+  countMajority,
+  isVoterActive,
+  MAX_VOTER_SILENCE_MS,
+  type QuorumVoter,
+} from '../model/quorum.ts'
+import { findNodeByName, type Survey } from '../model/survey.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from './findings.ts'
+import { hasQuorumGuard } from './guards/start-stop.ts'
+import { buildRunningIsrLookup } from './loss/compare-replicas.ts'
+import { usesKraft } from './quorum/identity.ts'
+import { getKraftView, hasDied, listDamageLines } from './survey-views.ts'
+
+// The files.
+
+/** One damage on the disks of a node. Journals store it. */
+export interface DamageFinding {
+  /** The id of its row. */
+  readonly damage: string
+  readonly dir: string
+  readonly damaged: string
+  readonly names: readonly string[]
+  readonly partition: string | null
+  /** kdr has seen it in the files, not only in the log. */
+  readonly confirmed: boolean
+  /** The node died with the signature of this damage. */
+  readonly fatal: boolean
+}
+
+export const findDamagedFiles = (
+  now: Survey,
+  dirs: readonly LogDirFiles[],
+  signals: readonly LogSignal[],
+): readonly DamageFinding[] => {
+  const died = hasDied(signals)
+  const found = listFileDamages(usesKraft(now)).flatMap(({ id, signature, find }) => {
+    const lines = listDamageLines(signals).filter((line) => signature.test(line))
+    return dirs.flatMap((dir) =>
+      (find?.({ dir, dirs, lines, died }) ?? []).map(
+        ({ damaged, names, partition = null, unconfirmed }): DamageFinding => ({
+          damage: id,
+          dir: dir.path,
+          damaged,
+          names,
+          partition,
+          confirmed: unconfirmed !== true,
+          fatal: died && lines.length > 0,
+        }),
+      ),
+    )
+  })
+  return [...new Map(found.map((finding) => [`${finding.dir}/${finding.damaged}`, finding])).values()]
+}
+
+const getDamage = ({ damage }: DamageFinding): FileDamage => {
+  const row = FILE_DAMAGES.find(({ id }) => id === damage)
+  if (row === undefined) throw new TypeError(`there is no file damage ${damage}`)
+  return row
+}
+
+/** By log directory, without what is inside a folder that moves. */
+export const listEntriesToMove = (findings: readonly DamageFinding[]): readonly LogDirEntries[] =>
+  Array.from(
+    groupBy(findings, ({ dir }) => dir),
+    ([dir, own]) => {
+      const all = new Set(own.flatMap(({ names }) => names))
+      const names = [...all].filter((name) => !name.includes('/') || !all.has(name.slice(0, name.indexOf('/'))))
+      // A broker that lacks a replica must not count as shut down cleanly: Kafka could elect it (KIP-966).
+      const losesReplica = own.some((finding) => getDamage(finding).condition === 'other-replica')
+      return { dir, names: compact([losesReplica && '.kafka_cleanshutdown', ...names]) }
+    },
+  )
+
+/** One line for each kind of damage. `then`: what follows its files. */
+export const describeFindings = (
+  findings: readonly DamageFinding[],
+  then: (damage: FileDamage) => string = () => '',
+): readonly string[] =>
+  Array.from(groupBy(findings, getDamage), ([damage, own]) => {
+    const files = joinTruncatedBy(own, ({ damaged }) => damaged, 3)
+    return `${damage.cause}${damage.cause.startsWith(files) ? '' : ` (${files})`}${then(damage)}`
+  })
+
+// The conditions.
+
+/** Why a condition does not hold; `lacksData`: that may change within seconds. */
+interface MoveObstacle {
+  readonly because: string
+  readonly lacksData: boolean
+}
+
+const refuse = (because: string): MoveObstacle => ({ because, lacksData: false })
+const refuseForNow = (because: string): MoveObstacle => ({ because, lacksData: true })
+
+/** A quorum that has lost the metadata has a leader too: this node may then have the last copy. */
+const checkQuorum = (now: Survey): MoveObstacle | null => {
+  const refusal = hasQuorumGuard().check(now, undefined)
+  return refusal === null ? null : { because: refusal.because, lacksData: refusal.lacksData === true }
+}
+
+/** A majority of the voters, without this node, has every record that the node may have acknowledged. */
+const checkOtherVoters = (now: Survey, { name, id, roles }: ClusterNode): MoveObstacle | null => {
+  const obstacle = checkQuorum(now)
+  const view = getKraftView(now)
+  if (obstacle !== null || !roles.includes('controller')) return obstacle
+  if (view?.voters.known !== true || !id.known) return refuseForNow('the voters could not be read')
+  const voters = view.voters.value
+  const ownEnd = voters.find((voter) => voter.id === id.value)?.logEndOffset ?? -1n
+  const hasWholeLog = (voter: QuorumVoter): boolean =>
+    isKnownAs(view.leaderId, voter.id) ||
+    (isVoterActive(view, voter) === true &&
+      voter.logEndOffset >= ownEnd &&
+      (voter.lastCaughtUpAgo ?? Number.POSITIVE_INFINITY) <= MAX_VOTER_SILENCE_MS)
+  const whole = voters.filter((voter) => voter.id !== id.value && hasWholeLog(voter)).length
+  return whole >= countMajority(voters.length)
+    ? null
+    : refuseForNow(`without ${name}, only ${whole} of ${voters.length} voters are seen to have the whole log`)
+}
+
+const isOnlyVoter = ({ members }: Survey): boolean => {
+  const servers = valueOr(findCommonSetting(members, 'controller', 'controller.quorum.bootstrap.servers', ''), '')
+  const voters = countConfiguredVoters(members, 'kraft') ?? servers.split(',').filter(Boolean).length
+  return voters === 1 && filterNodesByRole(members, 'controller').length === 1
+}
+
+/** Returns a check for the partitions of this node. */
+const createReplicaCheck = (now: Survey, { name, id }: ClusterNode): ((partition: string) => MoveObstacle | null) => {
+  const obstacle = checkQuorum(now)
+  if (obstacle !== null) return () => obstacle
+  const { partitions } = now
+  if (!partitions.known) return () => refuseForNow(`the partitions could not be read: ${partitions.why}`)
+  if (!id.known) return () => refuseForNow(`kdr cannot see which broker runs in ${name}`)
+  const listInSync = buildRunningIsrLookup(now, [id.value])
+  return (folder) => {
+    const [, topic = '', index] = /^(.+)-(\d+)/.exec(folder) ?? []
+    const row = partitions.value.find({ topic, partition: Number(index) })
+    if (row === undefined) return refuse('kdr sees no such partition in the cluster')
+    if (listInSync(row).length === 0) return refuse('no other broker that runs has the partition in sync')
+    return row.isr.includes(id.value) ? refuseForNow(`broker ${id.value} is still in the ISR`) : null
+  }
+}
+
+interface HeldFinding extends MoveObstacle {
+  readonly finding: DamageFinding
+}
+
+/** The findings whose condition does not hold now, with the reason. */
+export const listHeldFindings = (
+  now: Survey,
+  node: ClusterNode,
+  findings: readonly DamageFinding[],
+): readonly HeldFinding[] => {
+  const [checkReplica, otherVoters] = [createReplicaCheck(now, node), checkOtherVoters(now, node)]
+  const checks: Readonly<Record<MoveCondition, (finding: DamageFinding) => MoveObstacle | null>> = {
+    always: () => null,
+    never: () => refuse('Kafka cannot get it back'),
+    quorum: () => otherVoters,
+    'other-replica': ({ partition }) =>
+      partition === null || classifyFolderName(partition) === 'inactive' ? null : checkReplica(partition),
+    // A start cuts off a log that ends before its snapshot. So only a start shows that the only voter has that log.
+    'no-election': ({ fatal }) =>
+      !node.roles.includes('controller') || (fatal && isOnlyVoter(now)) ? null : otherVoters,
+  }
+  return findings.flatMap((finding) => {
+    const obstacle = checks[getDamage(finding).condition](finding)
+    return obstacle === null ? [] : [{ ...obstacle, finding }]
+  })
+}
+
+/** Names every file, and what a person can do. */
+export const refuseHeldFindings = (member: string, held: readonly HeldFinding[]): GuardRefusal => {
+  const reasons = Array.from(groupBy(held, ({ because }) => because)).flatMap(([because, own]) =>
+    describeFindings(
+      own.map(({ finding }) => finding),
+      () => `, and ${because}`,
+    ),
+  )
+  return buildRefusal(
+    'LAST-COPY',
+    `${member} may have the last copy: ${reasons.join('; ')}`,
+    unique(held.map(({ finding }) => finding.partition ?? member)),
+    unique(compact(held.map(({ finding }) => getDamage(finding).byHand))).join('; ') || undefined,
+    { lacksData: held.every(({ lacksData }) => lacksData) },
+  )
+}
+
+export interface DamagedFilesTarget {
+  readonly member: string
+  readonly findings: readonly DamageFinding[]
+}
+
+/** LAST-COPY: kdr moves only what Kafka can rebuild, or fetch from a node that has it now. Cannot be forced. */
+export const lastCopyGuard = <T extends DamagedFilesTarget>(): Guard<T> => ({
+  name: 'LAST-COPY',
+  check: (now, { member, findings }) => {
+    const node = findNodeByName(now, member)
+    if (node === undefined) return buildUnknownRefusal('LAST-COPY', `${member} could not be read`, [member])
+    const held = listHeldFindings(now, node, findings)
+    return held.length === 0 ? null : refuseHeldFindings(member, held)
+  },
+})

@@ -1,0 +1,122 @@
+// The small files of a log directory as kdr reads them, and whether Kafka could read each one. A check is never
+// stricter than Kafka: kdr must not ask about a file that a start would accept.
+import { parseJsonObject } from '../../collections.ts'
+import { BATCH_FIELD_OFFSET, hasValidBatchCrc, walkBatches } from '../batches/batch.ts'
+
+export interface DataFile {
+  readonly name: string
+  readonly bytes: number
+  /** null: not read, because it is a segment, too large, or of no known format. */
+  readonly content: Buffer | null
+}
+
+export interface DataSubfolder {
+  readonly name: string
+  /** Of the segments only the first and the last. Offset indexes, time indexes and producer snapshots are left out. */
+  readonly files: readonly DataFile[]
+}
+
+export interface LogDirFiles {
+  /** The path at which the node has it. */
+  readonly path: string
+  readonly files: readonly DataFile[]
+  readonly folders: readonly DataSubfolder[]
+}
+
+/** Files and folders of one log directory, relative to it, in the order in which they are moved. */
+export interface LogDirEntries {
+  readonly dir: string
+  readonly names: readonly string[]
+}
+
+/**
+ * Where kdr keeps what it moves aside. A log directory is often a whole disk, so the place must be inside it. Kafka
+ * exits at a folder that is no partition, and deletes partitions that it does not know. It skips only those of this
+ * topic (LogManager.loadLogs).
+ */
+export const KEPT_FILES_DIR = '__cluster_metadata-999'
+
+export const SEGMENT_NAME_PATTERN = /^\d+\.log$/
+export const SNAPSHOT_NAME_PATTERN = /^\d{20}-\d{10}\.checkpoint$/
+
+/** The offset with which the name of a segment or a snapshot begins. */
+export const parseFileOffset = ({ name }: Pick<DataFile, 'name'>): number => Number.parseInt(name, 10)
+
+const splitLines = (content: Buffer): readonly string[] =>
+  content
+    .toString('utf8')
+    .replace(/\r?\n$/, '')
+    .split(/\r?\n/)
+
+/** A version, a count, and that many entries (CheckpointFile). The file may end before the count. */
+const isValidCheckpoint = (content: Buffer, entry: RegExp): boolean => {
+  const [version, count, ...entries] = splitLines(content)
+  if (content.length === 0 || (version === '0' && count === undefined)) return true
+  return version === '0' && count === String(entries.length) && entries.every((line) => entry.test(line))
+}
+
+export const OFFSET_ENTRY_PATTERN = /^\S+\s+\d+\s+-?\d+\s*$/
+export const EPOCH_ENTRY_PATTERN = /^-?\d+\s+-?\d+\s*$/
+
+export const isValidOffsetCheckpoint = (content: Buffer): boolean => isValidCheckpoint(content, OFFSET_ENTRY_PATTERN)
+export const isValidEpochCheckpoint = (content: Buffer): boolean => isValidCheckpoint(content, EPOCH_ENTRY_PATTERN)
+
+/** A topic id is 16 bytes in Base64, and not all zeros (PartitionMetadataReadBuffer). */
+export const isValidPartitionMetadata = (content: Buffer): boolean => {
+  const [version = '', id = ''] = splitLines(content)
+  return /^[^:]*:\s+\d+$/.test(version) && /^[^:]*:\s+(?!A{22})[\w-]{22}(?:==)?$/.test(id)
+}
+
+/** With KRaft, Kafka starts only on a directory that names its cluster and its node (MetaPropertiesEnsemble). */
+export const isValidKraftIdentity = (content: Buffer): boolean =>
+  [/^\s*cluster\.id\s*[=:]\s*\S/m, /^\s*(?:node|broker)\.id\s*[=:]\s*\d+\s*$/m].every((pattern) =>
+    pattern.test(content.toString('latin1')),
+  )
+
+/** One line of JSON (FileQuorumStateStore). */
+export const isValidQuorumState = (content: Buffer): boolean => {
+  try {
+    const line = /^.*\}/.exec(content.toString('utf8'))?.[0] ?? ''
+    return typeof parseJsonObject(Buffer.from(line))?.['data_version'] === 'number'
+  } catch {
+    return false
+  }
+}
+
+/** Whole batches with the right checksums, from a header to a footer. Both are control batches (KIP-630). */
+export const isValidSnapshot = (content: Buffer): boolean => {
+  if (content.length < BATCH_FIELD_OFFSET.records) return false
+  try {
+    const batches = [...walkBatches(content)]
+    const last = batches.at(-1)
+    return last?.control === true && batches.length > 1 && batches.every(({ bytes }) => hasValidBatchCrc(bytes))
+  } catch {
+    return false
+  }
+}
+
+/** A version of two bytes, and four offsets and ids of eight (AbortedTxn). */
+const ABORTED_TRANSACTION_BYTES = 34
+
+/** Kafka rebuilds an index with impossible offsets itself, but exits at an unknown version (TransactionIndex). */
+export const isValidTransactionIndex = (content: Buffer): boolean => {
+  for (let at = 0; at + ABORTED_TRANSACTION_BYTES <= content.length; at += ABORTED_TRANSACTION_BYTES)
+    if (content.readInt16BE(at) > 0) return false
+  return true
+}
+
+/** The folder of a partition that Kafka deletes, copies between directories, or has set aside. */
+const INACTIVE_FOLDER_PATTERN = /^\S+-\d+\.[^\s.]+-(?:delete|future|stray)$/
+
+/** `active`: Kafka serves a partition from it. `ignored`: Kafka does not load it as one (LogManager.loadLogs). */
+export const classifyFolderName = (name: string): 'active' | 'inactive' | 'ignored' | 'foreign' => {
+  const isInactive = INACTIVE_FOLDER_PATTERN.test(name)
+  if (name === 'remote-log-index-cache') return 'ignored'
+  if (!isInactive && !/^.+-\d{1,9}$/.test(name)) return 'foreign'
+  if (/^(?:__cluster_metadata|@metadata)-\d+(?:\.|$)/.test(name)) return 'ignored'
+  return isInactive ? 'inactive' : 'active'
+}
+
+/** Kafka takes it for a part of a segment by its ending, and fails to read an offset from its name (LogLoader). */
+export const isMisnamedFile = ({ name }: DataFile): boolean =>
+  /\.(?:log|index|timeindex|txnindex|snapshot|cleaned|swap)$/.test(name) && !/^\d+\./.test(name)

@@ -1,0 +1,462 @@
+// The files that can stop a start or a replica: what Kafka logs, the cause, when kdr may move the file aside, and how
+// Kafka gets it back. The survey, the diagnosis and the repair all read this table. The signatures come from the source
+// of Kafka 2.8 to 3.9, and from brokers 3.5.2 and 4.3.1 whose files were damaged on purpose.
+//
+// Not in the table, because Kafka repairs them itself: producer snapshots, a missing index, the end of a segment after
+// a crash, `.kafka_cleanshutdown`, `.lock`, and the remains of a compaction or a deletion.
+import { METADATA_LOG_DIR } from '../disks.ts'
+import {
+  classifyFolderName,
+  type DataFile,
+  type DataSubfolder,
+  isMisnamedFile,
+  isValidEpochCheckpoint,
+  isValidKraftIdentity,
+  isValidOffsetCheckpoint,
+  isValidPartitionMetadata,
+  isValidQuorumState,
+  isValidSnapshot,
+  isValidTransactionIndex,
+  type LogDirFiles,
+  parseFileOffset,
+  SEGMENT_NAME_PATTERN,
+  SNAPSHOT_NAME_PATTERN,
+} from './formats.ts'
+
+/**
+ * When kdr may move it.
+ * - `always`: it holds no record that Kafka serves.
+ * - `other-replica`: another broker leads the partition, and this one is not in its ISR.
+ * - `no-election`: the node has no vote, is the only voter, or the other voters have a quorum.
+ * - `quorum`: the other nodes have a quorum, and the whole metadata log.
+ * - `never`: only a person can repair it.
+ */
+export type MoveCondition = 'always' | 'other-replica' | 'no-election' | 'quorum' | 'never'
+
+/** One instance of a damage. Names are relative to the log directory. */
+export interface DamageSite {
+  readonly damaged: string
+  /** What has to be moved. */
+  readonly names: readonly string[]
+  /** For `other-replica`. */
+  readonly partition?: string
+  /** Only the log says so, and the log does not show a repair. */
+  readonly unconfirmed?: true
+}
+
+export interface DamageSearch {
+  readonly dir: LogDirFiles
+  /** All log directories of the node. */
+  readonly dirs: readonly LogDirFiles[]
+  /** The lines of the node's log that have the signature of this row. */
+  readonly lines: readonly string[]
+  /** The node ended itself with an error. */
+  readonly died: boolean
+}
+
+export interface FileDamage {
+  /** Journals store it. */
+  readonly id: string
+  /** Omitted: with ZooKeeper and with KRaft. */
+  readonly mode?: 'kraft' | 'zookeeper'
+  readonly signature: RegExp
+  readonly cause: string
+  readonly condition: MoveCondition
+  /** What happens after the move. */
+  readonly cure: string
+  /** What a person can do if the condition does not hold. */
+  readonly byHand?: string
+  /** kdr cannot see in the files whether it was repaired. */
+  readonly unmeasured?: true
+  /** Omitted: the line names nothing that kdr could move. */
+  readonly find?: (search: DamageSearch) => readonly DamageSite[]
+}
+
+type FileCheck = (content: Buffer) => boolean
+type FileList = Pick<DataSubfolder, 'files'>
+
+const findFile = ({ files }: FileList, name: string): DataFile | undefined => files.find((file) => file.name === name)
+
+const isInvalid = (file: DataFile | undefined, isValid: FileCheck): boolean =>
+  file?.content != null && !isValid(file.content)
+
+const toSite = (name: string): DamageSite => ({ damaged: name, names: [name] })
+
+const listFolders = ({ folders }: LogDirFiles, ...kinds: readonly ReturnType<typeof classifyFolderName>[]) =>
+  folders.filter(({ name }) => kinds.includes(classifyFolderName(name)))
+const listPartitionFolders = (dir: LogDirFiles) => listFolders(dir, 'active', 'inactive')
+const listMetadataFolders = ({ folders }: LogDirFiles) => folders.filter(({ name }) => name === METADATA_LOG_DIR)
+const listAllLogFolders = (dir: LogDirFiles) => [...listPartitionFolders(dir), ...listMetadataFolders(dir)]
+const listSegments = ({ files }: FileList) => files.filter(({ name }) => SEGMENT_NAME_PATTERN.test(name))
+
+const inLogDir =
+  (name: string, isValid: FileCheck) =>
+  ({ dir }: DamageSearch): readonly DamageSite[] =>
+    isInvalid(findFile(dir, name), isValid) ? [toSite(name)] : []
+
+const inFolders =
+  (select: (dir: LogDirFiles) => readonly DataSubfolder[], name: string, isValid: FileCheck) =>
+  ({ dir }: DamageSearch): readonly DamageSite[] =>
+    select(dir).flatMap((folder) =>
+      isInvalid(findFile(folder, name), isValid) ? [toSite(`${folder.name}/${name}`)] : [],
+    )
+
+/** The first of these lines is logged for every error, the others name a wrong format in the words of 2.8 and later. */
+const buildCheckpointSignature = (file: string): RegExp =>
+  new RegExp(
+    `(?:Error while reading|Malformed line in|entries in|version.{0,40} (?:in|of the)) checkpoint file.{0,300}/${file}`,
+  )
+
+const buildCheckpointRow = (file: string, cure: string): FileDamage => ({
+  id: file,
+  signature: buildCheckpointSignature(file),
+  cause: `${file} is damaged`,
+  condition: 'always',
+  cure,
+  find: inLogDir(file, isValidOffsetCheckpoint),
+})
+
+// Folders that are no partitions. Only a broker minds them, and only in a directory of log.dirs.
+
+const FOREIGN_FOLDER_SIGNATURE = /Found directory .{1,300} is not in the form of topic-partition/
+
+const listForeignFolders = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] =>
+  findFile(dir, 'recovery-point-offset-checkpoint') !== undefined || lines.some((line) => line.includes(`${dir.path}/`))
+    ? listFolders(dir, 'foreign')
+    : []
+
+const isLogDir = (folder: DataSubfolder): boolean => findFile(folder, 'meta.properties') !== undefined
+
+const hasActiveFolder = (dir: LogDirFiles, name: string): boolean => dir.folders.some((folder) => folder.name === name)
+
+/** `orders-0` for `orders-0.bak`, if that has segments and the node has no `orders-0`. */
+const findRenamedPartition = ({ dirs }: DamageSearch, folder: DataSubfolder): string | null => {
+  const partition = /^(.+-\d+)\D/.exec(folder.name)?.[1]
+  if (partition === undefined || isLogDir(folder) || listSegments(folder).length === 0) return null
+  return dirs.some((dir) => hasActiveFolder(dir, partition)) ? null : partition
+}
+
+// partition.metadata. With KRaft, Kafka deletes or sets aside a folder without it, so the file is never moved alone.
+
+const TOPIC_ID_SIGNATURE =
+  /(?:partition metadata file|checkpoint file).{0,300}\/partition\.metadata|logs loading: java\.lang\.NullPointerException|does not have a topic ID, which is not allowed/
+
+/** Only some versions exit if the file is missing. */
+const listFoldersWithoutId = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] =>
+  listPartitionFolders(dir).filter((folder) => {
+    const file = findFile(folder, 'partition.metadata')
+    return file === undefined
+      ? lines.some((line) => line.includes('does not have a topic ID'))
+      : isInvalid(file, isValidPartitionMetadata)
+  })
+
+const hasServedRecords = (folder: DataSubfolder): boolean =>
+  classifyFolderName(folder.name) === 'active' &&
+  listSegments(folder).some((segment) => segment.bytes > 0 || parseFileOffset(segment) > 0)
+
+const toFolderSite = (partition: string, file: string): DamageSite => ({
+  damaged: `${partition}/${file}`,
+  names: [partition],
+  partition,
+})
+
+// Segments and their indexes. kdr does not read terabytes, so it goes by the file that the log names.
+
+const listLoggedFiles = ({ dir, lines }: DamageSearch) =>
+  lines.flatMap((line) => {
+    const [, folder = '', file = ''] = /\/([^/\s]+)\/(\d{20}\.[a-z]+)/.exec(line) ?? []
+    return classifyFolderName(folder) === 'active' && hasActiveFolder(dir, folder) ? [{ folder, file }] : []
+  })
+
+/** Kafka rebuilds all indexes of a segment if its offset index is missing, so that one goes first. */
+const toIndexSite = (partition: string, file: string): DamageSite => ({
+  damaged: `${partition}/${file}`,
+  names: ['index', 'timeindex', 'txnindex'].map((ending) => `${partition}/${file.replace(/[a-z]+$/, ending)}`),
+  partition,
+})
+
+const findDamagedIndexes = (search: DamageSearch): readonly DamageSite[] => {
+  const folders = listPartitionFolders(search.dir)
+  const wasRead = (name: string, file: string) =>
+    folders.some((folder) => folder.name === name && findFile(folder, file)?.content != null)
+  return [
+    ...folders.flatMap((folder) =>
+      folder.files
+        .filter((file) => file.name.endsWith('.txnindex') && isInvalid(file, isValidTransactionIndex))
+        .map((file) => toIndexSite(folder.name, file.name)),
+    ),
+    ...listLoggedFiles(search)
+      .filter(({ folder, file }) => !wasRead(folder, file))
+      .map(({ folder, file }): DamageSite => ({ ...toIndexSite(folder, file), unconfirmed: true })),
+  ]
+}
+
+const COPY_FOLDER_FIRST = 'Kafka cuts a log off at a damaged batch, so copy the folder of the partition first'
+
+// The metadata log. Kafka loads the newest snapshot, then the segments after it.
+
+const SNAPSHOT_SIGNATURE =
+  /fault in MetadataLoader#handleLoadSnapshot|(?:starting SharedServer|raft IO thread).{0,200}CorruptRecordException|CorruptRecordException.{0,300}\d{10}\.checkpoint/
+
+const inspectSnapshots = (folder: DataSubfolder) => {
+  const all = folder.files.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name))
+  const newestFirst = all.sort((a, b) => (a.name < b.name ? 1 : -1))
+  const usable = newestFirst.find((file) => !isInvalid(file, isValidSnapshot))
+  const damaged = usable === undefined ? newestFirst : newestFirst.slice(0, newestFirst.indexOf(usable))
+  const segments = listSegments(folder)
+  const start = Math.min(...segments.map(parseFileOffset))
+  // The snapshot at offset 0 has the first voters, and no log has them before the first election.
+  const isRedundant =
+    segments.some(({ bytes }) => bytes > 0) &&
+    start <= (usable === undefined ? 0 : parseFileOffset(usable)) &&
+    damaged.every((file) => parseFileOffset(file) > 0)
+  const lacksSnapshot = segments.length > 0 && start > (usable === undefined ? 0 : parseFileOffset(usable))
+  return { damaged: damaged.map(({ name }) => `${folder.name}/${name}`), isRedundant, lacksSnapshot }
+}
+
+const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly DamageSite[] =>
+  listMetadataFolders(dir).flatMap((folder): readonly DamageSite[] => {
+    const { damaged, isRedundant, lacksSnapshot } = inspectSnapshots(folder)
+    const whole = toSite(folder.name)
+    if (damaged[0] !== undefined) return isRedundant ? [] : [{ ...whole, damaged: damaged[0] }]
+    if (lacksSnapshot) return [whole]
+    return died && lines.length > 0 ? [{ ...whole, unconfirmed: true }] : []
+  })
+
+const RESTORE_QUORUM_FIRST =
+  'bring the other controllers back first: kdr recover zookeeper. If most of them are damaged, ' +
+  `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run kdr diagnose`
+
+/** A log line stands for the first row whose signature it has. */
+export const FILE_DAMAGES: readonly FileDamage[] = [
+  buildCheckpointRow('replication-offset-checkpoint', 'the broker learns the high watermarks again from the replicas'),
+  buildCheckpointRow(
+    'recovery-point-offset-checkpoint',
+    'the broker checks every segment at its start, which takes long',
+  ),
+  buildCheckpointRow(
+    'log-start-offset-checkpoint',
+    'each log begins at its first segment: records that kafka-delete-records has hidden may be readable again',
+  ),
+  buildCheckpointRow('cleaner-offset-checkpoint', 'the log cleaner compacts each log from its beginning'),
+  {
+    id: 'leader-epoch-checkpoint',
+    signature: buildCheckpointSignature('leader-epoch-checkpoint'),
+    cause: 'leader-epoch-checkpoint is damaged',
+    condition: 'always',
+    cure: 'Kafka writes it again from the records',
+    find: inFolders(listAllLogFolders, 'leader-epoch-checkpoint', isValidEpochCheckpoint),
+  },
+  {
+    id: 'metadata-topic-id',
+    mode: 'kraft',
+    signature: /__cluster_metadata-0\/partition\.metadata|starting SharedServer.{0,200}NullPointerException/,
+    cause: `partition.metadata in ${METADATA_LOG_DIR} is damaged`,
+    condition: 'always',
+    cure: 'Kafka writes it again',
+    find: inFolders(listMetadataFolders, 'partition.metadata', isValidPartitionMetadata),
+  },
+  {
+    id: 'topic-id',
+    mode: 'zookeeper',
+    signature: TOPIC_ID_SIGNATURE,
+    cause: 'partition.metadata is damaged',
+    condition: 'always',
+    cure: 'the controller sends the topic id again',
+    find: inFolders(listPartitionFolders, 'partition.metadata', isValidPartitionMetadata),
+  },
+  {
+    id: 'replica-without-id',
+    mode: 'kraft',
+    signature: TOPIC_ID_SIGNATURE,
+    cause: 'partition.metadata is damaged',
+    condition: 'other-replica',
+    cure: 'the whole folder goes, and the broker copies the partition from its leader',
+    byHand:
+      'copy partition.metadata from another partition of the topic, or write its two lines: ' +
+      '"version: 0" and "topic_id: ID". Do not delete it: Kafka then drops the partition',
+    find: (search) =>
+      listFoldersWithoutId(search)
+        .filter(hasServedRecords)
+        .map(({ name }) => toFolderSite(name, 'partition.metadata')),
+  },
+  {
+    id: 'empty-replica-without-id',
+    mode: 'kraft',
+    signature: TOPIC_ID_SIGNATURE,
+    cause: 'partition.metadata is damaged in a folder from which Kafka serves no record',
+    condition: 'always',
+    cure: 'the whole folder goes, and the broker creates it again if it needs it',
+    find: (search) =>
+      listFoldersWithoutId(search)
+        .filter((folder) => !hasServedRecords(folder))
+        .map(({ name }) => toFolderSite(name, 'partition.metadata')),
+  },
+  {
+    id: 'index',
+    signature:
+      /Unexpected aborted transaction version|no larger than the last (?:offset|timestamp) appended.{0,300}\.(?:time)?index/,
+    cause: 'an index of a segment is damaged',
+    condition: 'other-replica',
+    cure: 'Kafka builds the indexes again from the segment',
+    byHand: `${COPY_FOLDER_FIRST}. Then remove .index, .timeindex and .txnindex of that segment`,
+    find: findDamagedIndexes,
+  },
+  {
+    id: 'misnamed-file',
+    signature: /logs loading: java\.lang\.NumberFormatException/,
+    cause: 'a file in the folder of a partition is named like a segment, but without an offset',
+    condition: 'always',
+    cure: 'Kafka does not need it',
+    find: ({ dir }) =>
+      listAllLogFolders(dir).flatMap(({ name, files }) =>
+        files.filter(isMisnamedFile).map((file) => toSite(`${name}/${file.name}`)),
+      ),
+  },
+  {
+    id: 'foreign-folder',
+    signature: FOREIGN_FOLDER_SIGNATURE,
+    cause: 'a folder in the log directory is no partition',
+    condition: 'always',
+    cure: 'Kafka does not need it. If it comes back, as lost+found does, set log.dirs to a folder on the disk',
+    find: (search) =>
+      listForeignFolders(search)
+        .filter((folder) => !isLogDir(folder) && findRenamedPartition(search, folder) === null)
+        .map(({ name }) => toSite(name)),
+  },
+  {
+    id: 'renamed-partition',
+    signature: FOREIGN_FOLDER_SIGNATURE,
+    cause: 'the folder of a partition was renamed',
+    condition: 'other-replica',
+    cure: 'the broker copies the partition from its leader',
+    byHand: 'give the folder its old name again, or move it out of the log directory if its topic was deleted',
+    find: (search) =>
+      listForeignFolders(search).flatMap((folder) => {
+        const partition = findRenamedPartition(search, folder)
+        return partition === null ? [] : [{ ...toSite(folder.name), partition }]
+      }),
+  },
+  {
+    id: 'nested-log-dir',
+    signature: FOREIGN_FOLDER_SIGNATURE,
+    cause: 'a folder in the log directory is a log directory itself',
+    condition: 'never',
+    cure: 'none',
+    byHand: 'correct log.dirs if that folder has the data of the broker, else move it out of the log directory',
+    find: (search) =>
+      listForeignFolders(search)
+        .filter(isLogDir)
+        .map(({ name }) => toSite(name)),
+  },
+  {
+    id: 'duplicate-partition',
+    signature: /Duplicate log directories for \S+ are found in both/,
+    cause: 'a partition is in two log directories',
+    condition: 'other-replica',
+    cure: 'both folders go, and the broker copies the partition from its leader',
+    byHand: 'compare both folders with kafka-dump-log, and move the shorter one out of its log directory',
+    // Kafka itself sets aside a folder of an older topic, so only its log tells.
+    find: ({ dir, dirs, lines }) => {
+      const elsewhere = new Set(dirs.flatMap((other) => (other === dir ? [] : other.folders.map(({ name }) => name))))
+      return listFolders(dir, 'active')
+        .filter(({ name }) => lines.length > 0 && elsewhere.has(name))
+        .map(({ name }) => ({ ...toSite(name), partition: name }))
+    },
+  },
+  {
+    id: 'meta-properties',
+    mode: 'kraft',
+    signature: /Error: (?:node|cluster) ID not found in |Failed to find required property (?:cluster|node)\.id/,
+    cause: 'meta.properties is damaged',
+    condition: 'never',
+    cure: 'none',
+    byHand:
+      'put back a copy of it. If there is none and the disk is certainly that of this node, ' +
+      'write version=1, cluster.id and node.id into it. Do not empty the directory',
+    find: inLogDir('meta.properties', isValidKraftIdentity),
+  },
+  {
+    id: 'bootstrap-checkpoint',
+    mode: 'kraft',
+    signature: /Exception.{0,300}\/bootstrap\.checkpoint/,
+    cause: 'bootstrap.checkpoint is damaged',
+    condition: 'always',
+    cure: 'Kafka needs it only for the first start of a new cluster',
+    find: inLogDir('bootstrap.checkpoint', isValidSnapshot),
+  },
+  {
+    id: 'quorum-state',
+    mode: 'kraft',
+    signature: /Error while reading the Quorum status from the file/,
+    cause: `quorum-state in ${METADATA_LOG_DIR} is damaged`,
+    condition: 'no-election',
+    cure: 'the node keeps its log, and learns the epoch and the leader again',
+    byHand: RESTORE_QUORUM_FIRST,
+    find: inFolders(listMetadataFolders, 'quorum-state', isValidQuorumState),
+  },
+  {
+    id: 'metadata-snapshot',
+    mode: 'kraft',
+    signature: SNAPSHOT_SIGNATURE,
+    cause: `a snapshot in ${METADATA_LOG_DIR} is damaged`,
+    condition: 'no-election',
+    cure: 'the node reads the same metadata from its log',
+    byHand: RESTORE_QUORUM_FIRST,
+    find: ({ dir }) =>
+      listMetadataFolders(dir)
+        .map(inspectSnapshots)
+        .flatMap(({ damaged, isRedundant }) => (isRedundant ? damaged.map(toSite) : [])),
+  },
+  {
+    id: 'metadata-log',
+    mode: 'kraft',
+    signature: new RegExp(
+      `${SNAPSHOT_SIGNATURE.source}|Inconsistent snapshot state|CorruptRecordException.{0,300}/${METADATA_LOG_DIR}/`,
+    ),
+    cause: `the metadata log in ${METADATA_LOG_DIR} is damaged or incomplete`,
+    condition: 'quorum',
+    cure: `the whole of ${METADATA_LOG_DIR} goes, and the node copies it from the leader of the controllers`,
+    byHand: RESTORE_QUORUM_FIRST,
+    find: findUnusableMetadataLog,
+  },
+  {
+    id: 'segment',
+    signature: /CorruptRecordException.{0,100} in file .{1,300}\d{20}\.log/,
+    cause: 'a segment is damaged',
+    condition: 'other-replica',
+    cure: 'the whole folder goes, and the broker copies the partition from its leader',
+    byHand: `${COPY_FOLDER_FIRST}. Then check the disk`,
+    unmeasured: true,
+    find: (search) =>
+      (search.died ? listLoggedFiles(search) : []).map(({ folder, file }) => ({
+        ...toFolderSite(folder, file),
+        unconfirmed: true,
+      })),
+  },
+  // The step `set-data-aside` moves it.
+  {
+    id: 'zookeeper-data',
+    mode: 'zookeeper',
+    signature: /Unable to load database on disk/,
+    cause: 'a snapshot or a transaction log in version-2 is damaged',
+    condition: 'quorum',
+    cure: 'the leader sends all data again',
+    unmeasured: true,
+  },
+  {
+    id: 'unnamed-file',
+    signature: /CorruptRecordException|CorruptIndexException/,
+    cause: 'a file is damaged, and the log does not name it',
+    condition: 'never',
+    cure: 'none',
+    byHand: 'check the disk, and read the log lines before it. Delete no segment',
+    unmeasured: true,
+  },
+]
+
+export const listFileDamages = (kraft: boolean): readonly FileDamage[] =>
+  FILE_DAMAGES.filter(({ mode }) => mode === undefined || (mode === 'kraft') === kraft)
+
+/** For the survey, which knows no mode. */
+export const hasDamageSignature = (line: string): boolean => FILE_DAMAGES.some(({ signature }) => signature.test(line))

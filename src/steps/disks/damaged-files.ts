@@ -1,0 +1,413 @@
+// Before a broker or a controller starts, kdr checks all its files at once: Kafka names only the first damaged one at
+// each start. What Kafka can rebuild or fetch again is moved aside. Nothing is deleted.
+import { posix } from 'node:path'
+import { compact, sumBy } from '../../collections.ts'
+import { describeRefusal, GUARD_RETRY_TIMEOUT_MS } from '../../engine/approval.ts'
+import {
+  act,
+  forEach,
+  type Guard,
+  inspect,
+  type RunbookPart,
+  type Step,
+  type StepResolution,
+} from '../../engine/step.ts'
+import { errorMessage } from '../../errors.ts'
+import { isBrokerUp, listFailedLogDirs } from '../../judgement/brokers/status.ts'
+import {
+  type DamagedFilesTarget,
+  type DamageFinding,
+  describeFindings,
+  findDamagedFiles,
+  lastCopyGuard,
+  listEntriesToMove,
+  listHeldFindings,
+  refuseHeldFindings,
+} from '../../judgement/damaged-files.ts'
+import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
+import { recordLossGuard } from '../../judgement/guards/replicas.ts'
+import { checkBrokerStartOnNode, deadBrokerStopGuards, quorumStopGuards } from '../../judgement/guards/start-stop.ts'
+import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import type { ClusterNode, LogSignal } from '../../model/node.ts'
+import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { parseLogSignals } from '../../survey/log-signals.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import type { BrokerStartInputs } from '../brokers/stop.ts'
+import {
+  getNodeState,
+  listNodeVolumes,
+  type NodeTarget,
+  observeNode,
+  unknownNodeState,
+  withNodeStopped,
+} from '../nodes.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { callWithin, surveyUntil } from '../polling.ts'
+import { checkNodeStopped, stopCurrentIncarnation } from './delete-leftovers.ts'
+
+interface FileRepairInputs {
+  readonly member: () => string
+  readonly disks: ReplicaDisks
+  /**
+   * Part of the keys of the steps. `files`: before a start; `files-again`: after one has failed; `failed-dirs`: in the
+   * log directories that a serving broker has given up.
+   */
+  readonly round: 'files' | 'files-again' | 'failed-dirs'
+  /** The run comes back to this node once more nodes run, so a condition that does not hold yet does not end it. */
+  readonly mayPostpone?: boolean
+}
+
+/** What this process has seen. A resumed run checks again: the operator may have repaired the files. */
+interface FileCheckState {
+  signals: readonly LogSignal[]
+  dirs: Known<readonly LogDirFiles[]>
+  needsRepair: boolean
+  /** A pod or container of kdr has tried to read the files. */
+  inspected: boolean
+  /** null: nothing was moved. */
+  kept: readonly string[] | null
+}
+
+type FileRepairContext = FileRepairInputs & { readonly state: FileCheckState }
+
+const READ_TIMEOUT_MS = minutes(5)
+/** How long a node that its platform restarts may take to reach the damage again. */
+const CRASH_TIMEOUT_MS = minutes(2)
+const LOG_TAIL_LINES = 5000
+const FILES_SOURCE = 'the files of the node'
+const NODE_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination']
+
+const findBrokerId = (now: Survey, member: string): number | null => listBrokersOnNodes(now, [member])[0] ?? null
+
+const isServing = (now: Survey, member: string): boolean => {
+  const broker = findBrokerId(now, member)
+  if (broker !== null) return isBrokerUp(now, broker)
+  return valueOr(getQuorumStatus(now), null)?.members.some(({ name, serves }) => name === member && serves) === true
+}
+
+const listFailedDirPaths = (now: Survey, member: string): readonly string[] =>
+  listBrokersOnNodes(now, [member]).flatMap((broker) => listFailedLogDirs(now, broker).map(({ path }) => path))
+
+const listPathsToCheck = (now: Survey, { member, round }: FileRepairInputs): readonly string[] =>
+  round === 'failed-dirs' ? listFailedDirPaths(now, member()) : listNodeVolumes(now, member()).map(({ path }) => path)
+
+const readFiles = (clock: Clock, read: (signal: AbortSignal) => Promise<readonly LogDirFiles[]>) =>
+  callWithin(clock, READ_TIMEOUT_MS, read).then(
+    (dirs): FileCheckState['dirs'] => known(dirs, FILES_SOURCE),
+    (error: unknown): FileCheckState['dirs'] => unknown(errorMessage(error), FILES_SOURCE),
+  )
+
+const readNodeFiles = ({ clock, platform }: ReadWorld, now: Survey, inputs: FileRepairInputs) =>
+  readFiles(clock, (signal) => platform.dataFiles(inputs.member(), listPathsToCheck(now, inputs), signal))
+
+/** A log that cannot be read has no signals: the files still tell. */
+const readSignals = async ({ clock, platform }: ReadWorld, member: string, previous: boolean) =>
+  parseLogSignals(
+    await callWithin(clock, seconds(15), (signal) =>
+      platform.logs(member, { tail: LOG_TAIL_LINES, previous }, signal),
+    ).catch(() => []),
+  )
+
+/** Until the incarnation that runs has ended or serves. */
+const waitForCrash = (world: ReadWorld, now: Survey, member: string): Promise<Survey> => {
+  const isOver = (next: Survey) => {
+    const observed = observeNode(next, member)
+    const hasEnded =
+      observed !== null && (observed.state !== 'running' || observed.uid !== observeNode(now, member)?.uid)
+    return hasEnded || isServing(next, member)
+  }
+  const onWait = () => world.reportProgress({ detail: `waiting to see whether ${member} exits again` })
+  return surveyUntil(world, isOver, { aspects: NODE_ASPECTS, timeout: CRASH_TIMEOUT_MS, onWait })
+}
+
+/** The signals of its last exit, if its platform starts the node again and again into the same damage; else null. */
+const findCrashLoop = async (
+  world: ReadWorld,
+  now: Survey,
+  node: ClusterNode,
+): Promise<readonly LogSignal[] | null> => {
+  const { name, revives, restarts } = node
+  if (revives === 'never' || valueOr(restarts, 0) === 0 || isServing(now, name)) return null
+  const logs = [await readSignals(world, name, false), await readSignals(world, name, true)]
+  const signals = logs.find((each) => findLoggedDamage(now, each) !== null)
+  if (signals === undefined || getNodeState(node) !== 'running') return signals ?? null
+  // It may have been repaired since, and be recovering its logs.
+  const later = await waitForCrash(world, now, name)
+  return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
+}
+
+const describeCheck = (member: string, { dirs }: FileCheckState, findings: readonly DamageFinding[]): string => {
+  if (!dirs.known) return `the files of ${member} were not checked: ${dirs.why}`
+  if (findings.length > 0) return describeFindings(findings).join('; ')
+  const folders = sumBy(dirs.value, (dir) => dir.folders.length)
+  return `found nothing that stops a start in ${plural(folders, 'folder')}; kdr does not read segments`
+}
+
+const checkFiles = (context: FileRepairContext): Step =>
+  inspect<{ readonly result: string }>({
+    id: 'check-files',
+    title: 'Check the files of the node',
+    why: 'Kafka exits at the first damaged file. kdr finds all of them before a start.',
+    budget: { expected: seconds(2), deadline: minutes(10) },
+    resolve: async (world) => {
+      const { state, round } = context
+      const [member, now] = [context.member(), await world.survey(NODE_ASPECTS)]
+      const observed = observeNode(now, member)
+      if (observed === null) return { nothing: `kdr cannot tell whether ${member} runs` }
+      const signals =
+        observed.state === 'stopped' || round === 'failed-dirs'
+          ? await readSignals(world, member, false)
+          : await findCrashLoop(world, now, observed.node)
+      if (signals === null) return { nothing: `${member} is ${observed.state}` }
+      Object.assign(state, { signals, dirs: await readNodeFiles(world, now, context) })
+      const findings = findDamagedFiles(now, valueOr(state.dirs, []), signals)
+      state.needsRepair = state.dirs.known ? findings.length > 0 : findLoggedDamage(now, signals) !== null
+      return { target: { result: describeCheck(member, state, findings) } }
+    },
+    summary: ({ result }) => result,
+  })
+
+/** Without its uid: a node that crashes at every start has another one every few seconds. */
+interface CrashLoopTarget {
+  readonly member: string
+}
+
+/** The stop guards of a controller, or those of a dead broker. */
+const listCrashLoopGuards = (): readonly Guard<CrashLoopTarget>[] => {
+  const isController = (now: Survey, member: string) => findNodeByName(now, member)?.roles.includes('controller')
+  return [
+    ...quorumStopGuards().map(
+      ({ name, check }): Guard<CrashLoopTarget> => ({
+        name,
+        check: (now, { member }) => (isController(now, member) ? check(now, { member, clusterId: null }) : null),
+      }),
+    ),
+    ...deadBrokerStopGuards().map(
+      ({ name, check }): Guard<CrashLoopTarget> => ({
+        name,
+        check: (now, { member }) =>
+          isController(now, member) ? null : check(now, { broker: findBrokerId(now, member) ?? -1 }),
+      }),
+    ),
+  ]
+}
+
+const stopCrashLoop = ({ member: getMember }: FileRepairContext): Step =>
+  act<CrashLoopTarget>({
+    id: 'stop-crash-loop',
+    title: 'Stop the node, so that its platform does not start it again',
+    why: 'kdr moves no file while Kafka may open it.',
+    effect: 'stop',
+    recheckOnResume: true,
+    aspects: ['members'],
+    budget: { expected: seconds(10), deadline: minutes(10) },
+    guards: listCrashLoopGuards(),
+    challenge: ({ member }) => member,
+    resolve: async (world) => {
+      const member = getMember()
+      const observed = observeNode(await world.survey(['members']), member)
+      if (observed === null) return unknownNodeState(member)
+      if (observed.state === 'stopped') return { nothing: `${member} does not run` }
+      return observed.node.revives === 'crashes'
+        ? { target: { member } }
+        : { nothing: `${member} cannot be kept stopped: kdr waits for its next exit` }
+    },
+    preview: ({ member }, commands) => ({
+      sentence: `stop ${member}, which exits at every start`,
+      changes: [`${member} stays stopped until kdr starts it`],
+      commands: [commands.stop(member, GRACEFUL_STOP_MS)],
+    }),
+    act: (world, { member }, signal) => stopCurrentIncarnation(world, member, signal),
+    expect: (now, { member }) => withNodeStopped(now, member),
+    done: checkNodeStopped,
+  })
+
+const inspectFiles = (context: FileRepairContext): Step =>
+  act<{ readonly member: string; readonly paths: readonly string[] }>({
+    id: 'look-at-files',
+    title: 'Read the files of the node through a pod or container',
+    why: 'The log of the node shows a damaged file, and kdr cannot reach its disks from here.',
+    effect: 'probe',
+    aspects: ['members'],
+    budget: { expected: seconds(15), deadline: minutes(10) },
+    guards: [],
+    resolve: async (world) => ({
+      target: { member: context.member(), paths: listPathsToCheck(await world.survey(['members']), context) },
+    }),
+    preview: ({ member }) =>
+      `mount the disks of ${member} read-only in a pod or container of kdr, read the small files, then delete it`,
+    act: async ({ clock, change }, { member, paths }) => {
+      const { inspectDataFiles } = change.platform
+      if (inspectDataFiles !== undefined)
+        context.state.dirs = await readFiles(clock, (signal) => inspectDataFiles(member, paths, signal))
+      context.state.inspected = true
+    },
+    expect: (now, { member }) => withNodeStopped(now, member),
+    done: (now, { member }) => {
+      const { state } = context
+      if (!state.inspected) return { state: 'not-started', detail: `the files of ${member} were not read yet` }
+      const findings = findDamagedFiles(now, valueOr(state.dirs, []), state.signals)
+      return { state: 'done', detail: describeCheck(member, state, findings) }
+    },
+  })
+
+interface MoveFilesTarget extends DamagedFilesTarget, NodeTarget {
+  /** What stays, with the reason. */
+  readonly left: readonly string[]
+}
+
+/** Kafka does not touch a log directory again after it has failed (KIP-112). */
+const filesUnusedGuard: Guard<MoveFilesTarget> = {
+  name: 'RUNNING',
+  check: (now, { member, findings }) => {
+    const state = getNodeState(findNodeByName(now, member))
+    const failed = listFailedDirPaths(now, member).map((path) => posix.join(path, '.'))
+    if (state === 'stopped' || (findings.length > 0 && findings.every(({ dir }) => failed.includes(dir)))) return null
+    if (state === null) return buildUnknownRefusal('RUNNING', `kdr cannot tell whether ${member} runs`, [member])
+    const because = `${member} is ${state}, and kdr moves no file that Kafka may use`
+    return buildRefusal('RUNNING', because, [member], 'kdr diagnose', { lacksData: !isServing(now, member) })
+  },
+}
+
+/** Once the files are gone, nothing keeps the platform from starting the node. */
+const startsByItself = (now: Survey, { member, uid }: MoveFilesTarget): boolean =>
+  uid === null && findNodeByName(now, member)?.revives === 'always'
+
+const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesTarget>[] => [
+  noToolManagesNodeGuard(),
+  filesUnusedGuard,
+  lastCopyGuard(),
+  {
+    name: 'G2',
+    check: (now, target) =>
+      startsByItself(now, target) && findBrokerId(now, target.member) !== null
+        ? checkBrokerStartOnNode(now, target.member)
+        : null,
+  },
+  // The leader itself may lack records that only this replica has.
+  recordLossGuard(disks.facts, (now, target) =>
+    startsByItself(now, target) || (target.uid === null && target.findings.some(({ partition }) => partition !== null))
+      ? listBrokersOnNodes(now, [target.member])
+      : [],
+  ),
+]
+
+/** kdr has not read the files. A dry run goes on as if the pod or container had found what the log says. */
+const resolveUnreadFiles = (now: Survey, { member, state }: FileRepairContext): StepResolution<MoveFilesTarget> => {
+  if (!state.inspected) return { target: { member: member(), uid: null, findings: [], left: [] } }
+  const line = findLoggedDamage(now, state.signals)?.line
+  return { nothing: `NOT REPAIRED: ${describeCheck(member(), state, [])}. Its log says: ${line}` }
+}
+
+const resolveFilesToMove = async (
+  world: ReadWorld,
+  context: FileRepairContext,
+): Promise<StepResolution<MoveFilesTarget>> => {
+  const { state, round, disks } = context
+  const member = context.member()
+  const isIdle = (now: Survey) => observeNode(now, member)?.state === 'stopped' || isServing(now, member)
+  const first = await surveyUntil(world, isIdle, { timeout: CRASH_TIMEOUT_MS })
+  const observed = observeNode(first, member)
+  if (observed === null) return unknownNodeState(member)
+  if (round !== 'failed-dirs' && observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }
+  const fresh = await readNodeFiles(world, first, context)
+  if (fresh.known) state.dirs = fresh
+  if (!state.dirs.known) return resolveUnreadFiles(first, context)
+  const all = findDamagedFiles(first, state.dirs.value, state.signals)
+  const listHeld = (now: Survey) => listHeldFindings(now, observed.node, all)
+  const isDecided = (now: Survey) => !listHeld(now).some(({ lacksData }) => lacksData)
+  const now = isDecided(first) ? first : await surveyUntil(world, isDecided, { timeout: GUARD_RETRY_TIMEOUT_MS })
+  const held = listHeld(now)
+  const refusal = held.length === 0 ? null : refuseHeldFindings(member, held)
+  // Some versions of Kafka start with such a file, and the log does not show a repair. Then only a start tells.
+  if (refusal !== null && !context.mayPostpone && held.some(({ finding }) => finding.fatal && finding.confirmed))
+    return { blocked: describeRefusal(refusal), hint: refusal.instead ?? 'kdr diagnose' }
+  const stays = new Set(held.map(({ finding }) => finding))
+  const findings = all.filter((finding) => !stays.has(finding))
+  const left = refusal === null ? [] : [`NOT MOVED: ${refusal.because}`]
+  if (findings.length === 0) return { nothing: left[0] ?? 'no file is damaged any more' }
+  if (observed.uid === null) await disks.refresh(world, now, listBrokersOnNodes(now, [member]))
+  return { target: { member, uid: observed.uid, findings, left } }
+}
+
+const moveFilesAside = (context: FileRepairContext): Step => {
+  const { state, disks } = context
+  return act<MoveFilesTarget>({
+    id: 'move-files-aside',
+    title: 'Move the damaged files aside',
+    why: 'Kafka rebuilds these files, or copies them from other nodes, once they are gone.',
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: ['members'],
+    budget: { expected: seconds(5), deadline: minutes(15) },
+    guards: listMoveGuards(context),
+    resolve: (world) => resolveFilesToMove(world, context),
+    preview: ({ member, findings, left }) => ({
+      sentence: `move the damaged files of ${member} aside`,
+      changes: compact([
+        ...describeFindings(findings, ({ cure }) => `: ${cure}`),
+        findings.length === 0 && 'kdr names them once it has read them',
+        ...left,
+        `nothing is deleted: they stay in ${KEPT_FILES_DIR} of the log directory, which Kafka ignores`,
+      ]),
+    }),
+    act: async (world, { member, uid, findings }, signal) => {
+      disks.expire(listBrokersOnNodes(await world.survey(['members']), [member]))
+      state.kept = await world.change.platform.moveAside({ name: member, uid }, listEntriesToMove(findings), signal)
+    },
+    expect: (now) => now,
+    // No survey shows the files. A resumed run reads them again, and moves what is left.
+    done: (_, { member }) =>
+      state.kept === null
+        ? { state: 'not-started', detail: `${member} may still have damaged files` }
+        : { state: 'done', detail: `they are kept in ${state.kept.join(', ')}` },
+  })
+}
+
+interface FileRepair {
+  readonly parts: readonly RunbookPart[]
+  /** Whether this process has moved files: the last log of the node is outdated then. */
+  readonly hasMoved: () => boolean
+}
+
+export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
+  const dirs = unknown<readonly LogDirFiles[]>('not read yet', FILES_SOURCE)
+  const state: FileCheckState = { signals: [], dirs, needsRepair: false, inspected: false, kept: null }
+  const context = { ...inputs, state }
+  const { round } = inputs
+  const listParts = () =>
+    compact([
+      round !== 'failed-dirs' && stopCrashLoop(context),
+      !state.dirs.known && inspectFiles(context),
+      moveFilesAside(context),
+    ])
+  const repair = forEach({
+    id: `damaged-${round}`,
+    title: 'if files are damaged: move aside what Kafka can rebuild or fetch again',
+    items: () => (state.needsRepair ? [{ key: round, title: inputs.member(), parts: listParts() }] : []),
+  })
+  return { parts: [checkFiles(context), repair], hasMoved: () => state.kept !== null }
+}
+
+export const repairBrokerFiles = ({ from, disks }: BrokerStartInputs, mayPostpone = false): readonly RunbookPart[] =>
+  repairDamagedFiles({ member: () => from.value().member, disks, round: 'files', mayPostpone }).parts
+
+/** A broker with several log directories serves on without a damaged one. Its restart would fail on the same files. */
+export const repairFailedLogDirs = ({ from, disks }: BrokerStartInputs): RunbookPart =>
+  forEach({
+    id: 'failed-log-dirs',
+    title: 'if the broker serves without a log directory: check the files in it',
+    items: (now) => {
+      const member = from.valueOrNull()?.member
+      if (member === undefined || !isServing(now, member) || listFailedDirPaths(now, member).length === 0) return []
+      const { parts } = repairDamagedFiles({ member: () => member, disks, round: 'failed-dirs' })
+      return [{ key: member, title: member, parts }]
+    },
+  })

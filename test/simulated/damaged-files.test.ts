@@ -1,0 +1,100 @@
+// Nodes whose files are damaged: kdr finds all of them at once, and moves none that may be a last copy.
+import { describe, expect, it } from 'vitest'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
+import { damageSimFiles, type SimFileDamage } from '../../src/adapters/simulated/disks.ts'
+import { rehearse } from '../../src/engine/rehearsal.ts'
+import { startRun } from '../../src/engine/runner.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { minutes } from '../../src/units.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
+import { composeRun, makeGrantApprover, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
+
+const NO_ABORT = new AbortController().signal
+const ALL: readonly SimFileDamage[] = ['snapshot', 'quorum-state', 'checkpoint', 'epochs', 'topic-id', 'foreign-folder']
+
+const damage = ({ state }: Simulation, name: string, kinds: readonly SimFileDamage[], folder?: string) =>
+  damageSimFiles(state, getSimNode(state, name), kinds, folder)
+
+const listEffects = ({ world }: Simulation, what: string): readonly string[] =>
+  world.effects.flatMap((effect) => (effect.by === 'kdr' && effect.what === what ? [effect.target] : []))
+
+const expectHealed = async (simulation: Simulation) =>
+  expect(listRecoveryProblems(simulation, await followDiagnosis(simulation))).toEqual([])
+
+describe('damaged files', () => {
+  it.each([
+    ['a broker', {}, 'kafka3', ALL],
+    ['a pod in a crash loop', { revives: 'always', set: true }, 'kafka-2', ALL],
+    ['a combined node', { combined: 3 }, 'kafka3', ALL],
+    ['a controller', {}, 'ctl2', ['snapshot', 'quorum-state']],
+    ['a controller in a crash loop', { revives: 'always' }, 'ctl2', ['snapshot', 'quorum-state']],
+  ] as const)('of %s are named, and moved aside in one step', async (_, options, name, kinds) => {
+    const simulation = openSimulation({ mode: 'kraft', ...options })
+    damage(simulation, name, kinds)
+    await simulation.clock.sleep(minutes(1))
+    const now = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
+    expect(diagnoseCluster(now).because).toContain('a snapshot in __cluster_metadata-0 is damaged')
+    await expectHealed(simulation)
+    expect(listEffects(simulation, 'move-aside')).toEqual([name])
+    expect(listEffects(simulation, 'start').length).toBeLessThanOrEqual(1)
+  })
+
+  it.each(['zookeeper', 'kraft'] as const)('of two brokers are repaired after a power cut, with %s', async (mode) => {
+    const simulation = openSimulation({ mode })
+    getDisasters(simulation).cutPower(simulation.world.members().map(({ name }) => name))
+    damage(simulation, 'kafka1', ['topic-id', 'checkpoint'])
+    damage(simulation, 'kafka2', ['epochs', 'foreign-folder'])
+    await expectHealed(simulation)
+    expect(new Set(listEffects(simulation, 'move-aside'))).toEqual(new Set(['kafka1', 'kafka2']))
+  })
+
+  it('stay in a dry run, and without a grant', async () => {
+    const simulation = openSimulation({ mode: 'kraft' })
+    damage(simulation, 'kafka3', ALL)
+    await simulation.clock.sleep(minutes(1))
+    const { gates } = await rehearse(composeRun(simulation).deps)
+    expect(gates[0]?.text.join('\n')).toMatch(/kafka3 aside.*replication-offset-checkpoint.*lost\+found/s)
+    const { deps } = composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart') })
+    expect(await startRun(deps)).toMatchObject({ exit: 'approvalMissing' })
+    expect(listEffects(simulation, 'move-aside')).toEqual([])
+  })
+})
+
+describe('the last copy', () => {
+  it.each([
+    ['of a partition', ['topic-id'], /single-0.*no other broker that runs has the partition in sync/],
+    ['of an identity', ['identity', 'checkpoint'], /meta.properties is damaged/],
+  ] as const)('%s stays', async (_, kinds, why) => {
+    const simulation = openSimulation({
+      mode: 'kraft',
+      topics: [{ name: 'single', partitions: 1, assignments: [[3]] }],
+    })
+    damage(simulation, 'kafka3', kinds, 'single-0')
+    await simulation.clock.sleep(minutes(1))
+    expect(await startRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({
+      why: expect.stringMatching(why),
+    })
+    expect([...listEffects(simulation, 'move-aside'), ...listEffects(simulation, 'start')]).toEqual([])
+  })
+
+  it('of the metadata stays while the other controllers have no quorum', async () => {
+    const simulation = openSimulation({ mode: 'kraft' })
+    for (const name of ['ctl2', 'ctl3']) damage(simulation, name, ['snapshot'])
+    const result = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
+    expect(result.why).toMatch(/last-copy refuses: ctl\d may have the last copy.*quorum is lost/)
+    expect(listEffects(simulation, 'move-aside')).toEqual([])
+  })
+
+  it('of the metadata stays on a broker whose controllers have forgotten it', async () => {
+    const simulation = openSimulation({ mode: 'kraft' })
+    getDisasters(simulation).forgetQuorum()
+    damage(simulation, 'kafka3', ['snapshot'])
+    await simulation.clock.sleep(minutes(1))
+    expect(await startRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({ exit: 'refused' })
+    expect(listEffects(simulation, 'move-aside')).toEqual([])
+  })
+})

@@ -1,0 +1,87 @@
+// Many kinds of damage on one lab of processes, with ZooKeeper and with KRaft.
+import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { describe, expect, it } from 'vitest'
+import { KEPT_FILES_DIR } from '../../src/model/damaged-files/formats.ts'
+import { METADATA_LOG_DIR } from '../../src/model/disks.ts'
+import { LAB_SAMPLE_TOPIC } from '../../src/model/lab.ts'
+import { DAMAGE_TIMEOUT_MS, listMovedFiles, testDamagedFiles, waitForVerdict } from '../lab/damaged-files.suite.ts'
+import { expectRecovery, runRecover, useLab, waitForHealthyLab } from '../lab/test-lab.ts'
+import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
+import { openProcessTestLab, type ProcessTestLab } from '../real/process-lab.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+
+const FIRST_SEGMENT = '00000000000000000000'
+
+const testMoreDamage = (getLab: () => ProcessTestLab): void => {
+  const inData = (node: string, name: string) => getLab().nodePath(node, 'data', name)
+  const waitForExit = (node: string) =>
+    waitUntil(`${node} has exited`, async () => (await getLab().snapshot())[node] === 'stopped', 180_000)
+
+  it(
+    'repairs two killed brokers before their first start',
+    async () => {
+      const lab = getLab()
+      await lab.injectFault('kill-two')
+      const write = (name: string, content: string | Buffer) => writeFileSync(inData('kafka2', name), content)
+      write('recovery-point-offset-checkpoint', '0\n7\norders 0 1')
+      write('log-start-offset-checkpoint', Buffer.from([0xff, 0xfe, 0x0a]))
+      write('cleaner-offset-checkpoint', Buffer.alloc(100))
+      write(`${LAB_SAMPLE_TOPIC}-0/${FIRST_SEGMENT}.txnindex`, Buffer.alloc(68, 0x7f))
+      write(`${LAB_SAMPLE_TOPIC}-1/copy.log`, 'x')
+      renameSync(inData('kafka2', `${LAB_SAMPLE_TOPIC}-2`), inData('kafka2', `${LAB_SAMPLE_TOPIC}-2.bak`))
+      mkdirSync(inData('kafka3', 'old files'))
+      if (lab.mode === 'kraft') {
+        // The log no longer begins at offset 0, and no snapshot has what is missing.
+        const folder = inData('kafka3', METADATA_LOG_DIR)
+        for (const name of readdirSync(folder)) if (/\.(?:log|checkpoint)$/.test(name)) rmSync(`${folder}/${name}`)
+        writeFileSync(`${folder}/00000000000000000050.log`, '')
+      }
+      await waitForVerdict(lab, 'multi-broker')
+      const events = await expectRecovery(lab, 'multi-broker')
+      expect(listMovedFiles(events).map(({ length }) => length)).toEqual([6, lab.mode === 'kraft' ? 2 : 1])
+      expect(events.filter(({ type, step }) => type === 'step.intent' && step === 'start-broker')).toHaveLength(2)
+      expect(existsSync(inData('kafka2', `${KEPT_FILES_DIR}/kept-1/${LAB_SAMPLE_TOPIC}-2.bak`))).toBe(true)
+      await waitForHealthyLab(lab)
+    },
+    DAMAGE_TIMEOUT_MS,
+  )
+
+  it(
+    'leaves the only copy of a partition alone, and names the repair',
+    async ({ skip }) => {
+      const lab = getLab()
+      if (lab.mode !== 'kraft') skip('with ZooKeeper, the controller sends the topic id again')
+      const at = { topic: '__kdr_only_copy', partition: 0 }
+      await lab.clients.kafka.createTopic(at.topic, [[3]], { 'min.insync.replicas': '1' }, newDeadline())
+      const produce = () => lab.clients.kafka.produce(at, [{ key: null, value: Buffer.from('only') }], newDeadline())
+      await waitUntil('the partition takes a record', () =>
+        produce().then(
+          () => true,
+          () => false,
+        ),
+      )
+      await lab.injectFault('kill-broker', 3)
+      const file = inData('kafka3', `${at.topic}-0/partition.metadata`)
+      const intact = readFileSync(file)
+      writeFileSync(file, '')
+      await lab.startNode('broker', 3)
+      await waitForExit('kafka3')
+      const refused = await runRecover(lab, 'single-broker', '--broker', '3', ...grantRecovery(lab.name))
+      expect(flattenOutput(expectExit(refused, 5))).toMatch(/last-copy refuses.*"topic_id: ID"/)
+      expect(readFileSync(file)).toHaveLength(0)
+      writeFileSync(file, intact)
+      const result = await runRecover(lab, 'multi-broker', ...grantRecovery(lab.name, 'delete'))
+      // The only replica has crashed, so kdr may not be able to prove that nothing was lost.
+      expect([0, 9], flattenOutput(result)).toContain(result.code)
+      const { records } = await lab.clients.kafka.fetch(at, 0n, { maxBytes: 1 << 20, maxWait: 500 }, newDeadline())
+      expect(records[0]?.value?.toString()).toBe('only')
+      await lab.clients.kafka.deleteTopic(at.topic, newDeadline())
+    },
+    DAMAGE_TIMEOUT_MS,
+  )
+}
+
+describe.each(['4', '3.5'] as const)('lab of Kafka %s', (kafka) => {
+  const getLab = useLab(() => openProcessTestLab(`damaged-${kafka.replace('.', '')}`, kafka))
+  testDamagedFiles(getLab, () => testMoreDamage(getLab))
+})

@@ -100,7 +100,10 @@ const SECRET_WORD_PATTERN =
 const NAME_CHAR_PATTERN = /[\w.-]/
 const ASSIGNMENT_PATTERN = new RegExp(String.raw`(\\?["']?\s*[=:]\s*)(${VALUE_SOURCE})`, 'iy')
 /** "invalid credentials: the server said": here a sentence follows, not a value. */
-const PROSE_PATTERNS = { ends: /(?:credential|secret|token)s?$/i, goesOn: /: [a-z]+,? [a-z]+\b/iy }
+const PROSE_PATTERNS = {
+  ends: /(?:(?:credential|secret|token)s?|passwords|passphrases)$/i,
+  goesOn: /: [a-z]+,? [a-z]+\b/iy,
+}
 
 const matchAt = (pattern: RegExp, text: string, at: number): RegExpExecArray | null => {
   pattern.lastIndex = at

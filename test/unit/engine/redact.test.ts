@@ -111,6 +111,12 @@ describe('patterns', () => {
     },
   )
 
+  it('keeps the advice for a password that Kafka does not reveal', () => {
+    const advice = 'Kafka does not reveal passwords: set the password again'
+    expect(none(advice)).toBe(advice)
+    expect(none('password: set the table')).not.toContain('set')
+  })
+
   it('hides what a JVM was started with', () => {
     expect(none('java -Djavax.net.ssl.keyStorePassword=hunter22 kafka.Kafka --password=hunter22')).not.toContain(
       'hunter22',

@@ -1,5 +1,6 @@
 // The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary. A check passes only on what
 // it has examined, and UNKNOWN never becomes PASS.
+import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
@@ -389,6 +390,20 @@ const HEALTH_CHECKS: readonly (readonly [
   ['canary-time', 'Canary records come back in time', checkCanaryLatency],
 ]
 
+/** What a check needs that a service may not offer, by the id of the check. */
+const CAPABILITY_BY_CHECK: Readonly<Record<string, Capability>> = {
+  quorum: 'quorum',
+  'under-min-isr': 'minIsr',
+  disk: 'diskSizes',
+  'log-dirs': 'logDirs',
+}
+
+const skipIfLacking = (survey: Survey, id: string, outcome: SourcedOutcome): SourcedOutcome => {
+  const capability = CAPABILITY_BY_CHECK[id]
+  const why = outcome.result === 'UNKNOWN' && capability !== undefined ? findLack(survey, capability) : null
+  return why === null ? outcome : withSource(outcome.source, skipCheck(why))
+}
+
 /** `before`: problems that existed before the run and do not fail a check. If omitted, every problem counts. */
 export const checkClusterHealth = (
   survey: Survey,
@@ -400,5 +415,9 @@ export const checkClusterHealth = (
     before: before ?? NO_PREEXISTING_PROBLEMS,
     asBefore: before === null ? () => false : buildIsNoWorseThanBefore(before),
   }
-  return HEALTH_CHECKS.map(([id, title, check]) => ({ id, title, ...check(survey, criteria) }))
+  return HEALTH_CHECKS.map(([id, title, check]) => ({
+    id,
+    title,
+    ...skipIfLacking(survey, id, check(survey, criteria)),
+  }))
 }

@@ -1,5 +1,6 @@
 // The contents of a cluster, as far as a restore needs them: topics with their settings and offsets, ACLs, quotas and
 // consumer groups. They are plain text and sets, so that a step can compare what exists with what it expects.
+import { days, type Millis } from '../units.ts'
 import type { Known } from './known.ts'
 import type { ReadonlyPartitionMap } from './partitions.ts'
 
@@ -188,8 +189,38 @@ export interface RunningClients {
 /** A value that no owner of a topic would choose. It has no effect during a load, when nothing is compacted. */
 export const LOAD_MARKER = { key: 'delete.retention.ms', value: '86400537' } as const
 
+// A cluster may refuse or ignore that marker, or other settings of a load. There the last digits of retention.ms are
+// the marker: every service has that setting.
+const MARKED_RETENTION = { modulus: 100_000, rest: 537 } as const
+
+/** The longest marked retention up to this one. It is less than 200 s shorter. */
+export const markRetention = (ms: Millis): string =>
+  String((Math.floor(ms / MARKED_RETENTION.modulus) - 1) * MARKED_RETENTION.modulus + MARKED_RETENTION.rest)
+
+/** For a load, this is forever. Redpanda takes at most 292 years. */
+export const CENTURY_MS: Millis = days(36_500)
+
+type TopicOverrideValues = ReadonlyMap<string, string | null>
+
+const hasMarkedRetention = (overrides: TopicOverrideValues): boolean =>
+  Number(overrides.get('retention.ms')) % MARKED_RETENTION.modulus === MARKED_RETENTION.rest &&
+  Number(overrides.get('retention.ms')) > MARKED_RETENTION.modulus
+
+/** The proof that kdr has set the settings of a load: a topic that keeps its records forever may have all others. */
+export const hasLoadMarker = (overrides: TopicOverrideValues): boolean =>
+  hasMarkedRetention(overrides) ||
+  (overrides.get(LOAD_MARKER.key) === LOAD_MARKER.value && hasUsualLoadConfigs(overrides))
+
 /** Whether a topic still has the settings of an interrupted restore, also of an older kdr, which set no marker. */
-export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>): boolean =>
+export const hasLoadModeConfigs = (overrides: TopicOverrideValues): boolean =>
+  hasMarkedRetention(overrides) || hasUsualLoadConfigs(overrides)
+
+/** Whether a loading topic neither expires nor compacts records. Not every cluster allows that. */
+export const keepsLoadedRecords = (overrides: TopicOverrideValues): boolean =>
+  hasUsualLoadConfigs(overrides) ||
+  (overrides.get('retention.ms') === markRetention(CENTURY_MS) && !overrides.get('cleanup.policy')?.includes('compact'))
+
+const hasUsualLoadConfigs = (overrides: TopicOverrideValues): boolean =>
   overrides.get('retention.ms') === '-1' &&
   overrides.get('retention.bytes') === '-1' &&
   overrides.get('cleanup.policy') === 'delete' &&

@@ -1,6 +1,7 @@
 // A survey is one immutable snapshot of the whole system, taken through every adapter at once. Values that could not
 // be read are unknown, never assumed, and every value has its source.
 import type { Instant, Millis } from '../units.ts'
+import { type ClusterCapabilities, findLack } from './capabilities.ts'
 import type { AccessAndGroups, ClusterContents, GroupProgress, RunningClients } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
 import { type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
@@ -162,6 +163,8 @@ export interface Survey {
   /** What the deployment files would create or change. */
   readonly deployment: Known<DeploymentPlan>
   readonly canary: Known<CanaryResult>
+  /** Read without a platform, and with `contents`. */
+  readonly capabilities?: Known<ClusterCapabilities>
 }
 
 /** Parts of a survey that a waiting step reads again. The rest comes from the last full survey. */
@@ -218,6 +221,10 @@ export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
   'connect',
   'registry',
 ]
+
+/** The cluster is a service that does not show its quorum. kdr judges it by the rest. */
+export const isQuorumHidden = (survey: Pick<Survey, 'coordination' | 'capabilities'>): boolean =>
+  !survey.coordination.known && findLack(survey, 'quorum') !== null
 
 /** Empty also if the brokers could not be read. */
 export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] =>

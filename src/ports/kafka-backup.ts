@@ -19,6 +19,8 @@ export interface TopicMetadata {
 
 export interface TopicListing extends Pick<MetadataView, 'clusterId' | 'brokers' | 'complete'> {
   readonly topics: readonly TopicMetadata[]
+  /** A service may have groups and transactions without showing Kafka's topics for them. */
+  readonly mayHideInternal?: true
   /** Requested topics that the cluster does not have or does not show, with Kafka's error name. */
   readonly missing: readonly { readonly topic: string; readonly error: string }[]
 }
@@ -194,7 +196,15 @@ export interface KafkaRestoreReader extends KafkaBackupReader {
 export interface ProducerIdentity {
   readonly id: bigint
   readonly epoch: number
+  /** Its first batch in each partition must have sequence number 0. */
+  readonly countsFromZero?: true
 }
+
+/**
+ * `unassigned`: with an id that no other producer has, not even one that has outlived an earlier cluster. `plain`: with
+ * the id that the cluster gives it, for a service that refuses any other.
+ */
+export type ProducerKind = 'unassigned' | 'plain'
 
 /**
  * A batch ready to be stored: base offset 0, leader epoch -1, the producer's id, epoch and sequence, and a correct CRC.
@@ -239,8 +249,8 @@ export interface KafkaRestoreWriter {
   setShareGroupOffsets(group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void>
   /** Changes only the named keys. Throws `api-not-offered` if the cluster has no settings of this type. */
   alterClientSettings(settings: ClientSettings, signal: AbortSignal): Promise<void>
-  /** With an id that no other producer has, not even one that has outlived an earlier cluster. */
-  producer(signal: AbortSignal): Promise<ProducerIdentity>
+  /** `unassigned` by default. */
+  producer(signal: AbortSignal, kind?: ProducerKind): Promise<ProducerIdentity>
   /**
    * acks=all, one batch for each partition, in one request to each leader; never repeats by itself. Rejects only if
    * there is no known answer (`broker-silent`, `broker-refused`, `broker-unreachable`). Up to 5 may run at a time for

@@ -1,5 +1,6 @@
 // The requests that kdr sends to Kafka. A partition without a leader or a hung broker never makes a call fail: missing
 // values are reported for each broker or partition.
+import type { ClusterCapabilities } from '../model/capabilities.ts'
 import type { GroupDescription } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
@@ -148,6 +149,8 @@ export interface BrokerServerInfo {
 export type ConfigValues = ReadonlyMap<string, string | null>
 
 export interface KafkaReader {
+  /** What the cluster offers. It is asked once. Omitted where it offers everything. Throws `no-broker-answered`. */
+  capabilities?(signal: AbortSignal): Promise<ClusterCapabilities>
   /** Asks all these endpoints (`host:port`) in parallel. */
   ping(endpoints: readonly string[], signal: AbortSignal): Promise<readonly BrokerPing[]>
   /**
@@ -228,7 +231,10 @@ export interface KafkaReader {
 
 /** What probes may do: only on topics that kdr created for them, whose names begin with `__kdr_`. */
 export interface KafkaProbe {
-  /** Partition i gets `assignments[i]`, preferred leader first. Resolves when Metadata shows every leader. */
+  /**
+   * Partition i gets `assignments[i]`, preferred leader first. A managed service places the partitions itself, and gets
+   * no settings. Resolves when Metadata shows every leader.
+   */
   createTopic(
     name: string,
     assignments: readonly (readonly number[])[],

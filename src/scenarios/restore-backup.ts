@@ -14,6 +14,7 @@ import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/re
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
+import { tryTarget } from '../steps/restore/trial.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
 import { hours } from '../units.ts'
@@ -40,11 +41,12 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     steps: (options) => {
       const tracker = trackRestoreTopics(options, opening(options))
       const { open } = tracker
+      const trial = tryTarget(options, open)
       const from = {
         options,
         open,
         chosen: chooseBackupChain(options, open),
-        plan: checkRestoreTarget(options, open),
+        plan: checkRestoreTarget(options, open, trial),
         ...omitUndefined({ sharing }),
       }
       const clients = findRunningClients(from)
@@ -58,6 +60,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           'look',
           'Look before touching anything',
           from.chosen.step,
+          trial.step,
           from.plan.step,
           checkRestorePermissions(from),
           clients.step,

@@ -23,7 +23,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE } from './replica-details.ts'
 
 /** Broker settings that limit what a topic may have, or that it inherits. */
-const BROKER_DEFAULT_KEYS: readonly string[] = [
+export const BROKER_DEFAULT_KEYS: readonly string[] = [
   'log.message.timestamp.difference.max.ms',
   'log.message.timestamp.before.max.ms',
   'log.message.timestamp.after.max.ms',

@@ -1,8 +1,11 @@
 // What a survey reads first: the platform, Metadata, the quorum and Connect. These answers decide what kdr asks next
 // about brokers and partitions, and what it may trust.
+import { omitUndefined } from '../collections.ts'
+import { type ClusterCapabilities, describeMissingSetting, findLack } from '../model/capabilities.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, type TargetIdentity } from '../model/node.ts'
-import { type ConnectWorker, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
+import type { TopicInfo } from '../model/partitions.ts'
+import { type ConnectWorker, isQuorumHidden, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
 import { mapConcurrently, suppressUnhandledRejection } from '../ports/async.ts'
 import type { BrokerPing, ControllerMetadata, MetadataView } from '../ports/kafka.ts'
 import {
@@ -74,6 +77,7 @@ const readConnect = async (
 export interface DiscoveryResult
   extends Pick<Survey, 'target' | 'members' | 'coordination' | 'reassigning' | 'groups' | 'connect'> {
   readonly metadata: Known<MetadataView>
+  readonly capabilities: Survey['capabilities']
   readonly zookeeper: ZooKeeperResponses | null
   readonly earlyPings: Promise<readonly BrokerPing[]>
   readonly logDirs: Promise<BrokerSources['logDirs']>
@@ -164,6 +168,35 @@ const skipIfQuorumLost = <T>(
   return Promise.race([request, lost])
 }
 
+const TOPIC_SETTING_CAPABILITIES = [
+  ['minIsr', 'min.insync.replicas'],
+  ['uncleanElection', 'unclean.leader.election.enable'],
+] as const
+
+/** A service that replicates in its own way does not have these settings. Only its topics show that. */
+const addMissingSettings = (table: ClusterCapabilities, metadata: Known<MetadataView>): ClusterCapabilities => {
+  const topics = table.isService && metadata.known ? metadata.value.partitions.topics : []
+  const lacking = { ...table.lacking }
+  for (const [capability, key] of TOPIC_SETTING_CAPABILITIES) {
+    const isMissing = ({ [capability]: value }: TopicInfo) => !value.known && value.why === describeMissingSetting(key)
+    if (topics.length > 0 && topics.every(isMissing)) lacking[capability] = 'the topics have no such setting'
+  }
+  return { ...table, lacking }
+}
+
+const readCapabilityTable = async (
+  context: SurveyContext,
+  metadata: Promise<Known<MetadataView>>,
+): Promise<Survey['capabilities']> => {
+  const { capabilities } = context.ports.kafka
+  if (capabilities === undefined || !(context.settings.kafkaOnly === true || context.wants('contents')))
+    return context.base?.capabilities
+  const table = await readInWave(context, 'second', 'ApiVersions', capabilities)
+  // One late answer does not turn a service into another kind of cluster.
+  if (!table.known) return context.base?.capabilities ?? table
+  return known(addMissingSettings(table.value, await metadata), table.by)
+}
+
 /** `pendingMetadata` is already being read. */
 export const discoverCluster = async (
   context: SurveyContext,
@@ -185,7 +218,7 @@ export const discoverCluster = async (
   const quorum = readCoordination(context, nodes, pendingMetadata)
   const readReassignments = () =>
     readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))
-  const [target, members, metadata, coordination, reassigning, groups, connect] = await Promise.all([
+  const [target, members, metadata, coordination, reassigning, groups, connect, capabilities] = await Promise.all([
     readTargetIdentity(context),
     nodes,
     pendingMetadata,
@@ -197,12 +230,21 @@ export const discoverCluster = async (
       readKnown(context, timeout, 'ListGroups', (signal) => kafka.groups(signal)),
     ),
     readAspect(context, 'connect', 'Connect', () => readConnect(context, nodes)),
+    readCapabilityTable(context, pendingMetadata),
   ])
-  return { target, members, metadata, ...coordination, reassigning, groups, connect, earlyPings, logDirs }
+  const found = { target, members, metadata, ...coordination, reassigning, groups, connect, capabilities }
+  const hidden =
+    context.ports.coordination === null && capabilities !== undefined && findLack({ capabilities }, 'quorum')
+  return { ...found, ...(hidden && { coordination: unknown(hidden, 'ApiVersions') }), earlyPings, logDirs }
 }
 
-const getDiscoveredQuorum = (first: DiscoveryResult): Known<boolean> =>
-  first.coordination.known ? first.coordination.value.quorum : unknown(first.coordination.why, first.coordination.by)
+/** Whether Metadata counts. A service does not show its quorum, so its Metadata is all that there is to judge by. */
+const getDiscoveredQuorum = ({ coordination, capabilities }: DiscoveryResult): Known<boolean> => {
+  if (coordination.known) return coordination.value.quorum
+  return isQuorumHidden({ coordination, ...omitUndefined({ capabilities }) })
+    ? known(true, coordination.by)
+    : coordination
+}
 
 const getMetadataClusterId = (metadata: Known<MetadataView>): Known<string> => {
   if (!metadata.known) return metadata

@@ -1,7 +1,7 @@
 // Takes a survey: all ports in parallel, each request with its own deadline. A value that fails or comes late is
 // unknown, with the reason. A hung broker, a partition without a leader or a dead server never delays or fails the
 // whole survey.
-import { pick } from '../collections.ts'
+import { omitUndefined, pick } from '../collections.ts'
 import type { RunningClients } from '../model/contents.ts'
 import { type Known, unknown } from '../model/known.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
@@ -209,6 +209,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       coordination: first.coordination,
       partitions,
       ...pick(first, ['reassigning', 'groups', 'connect']),
+      ...omitUndefined({ capabilities: first.capabilities }),
       ...details,
       ...(await contents),
       ...(await rebuilding),

@@ -95,6 +95,8 @@ export interface SurveySettings {
   readonly firstDeadline?: Millis
   /** The operator chose the deadline: it does not grow with the cluster. */
   readonly fixed?: boolean
+  /** kdr knows no platform. The cluster may be a managed service. */
+  readonly kafkaOnly?: boolean
 }
 
 /** Shares of the deadline after which each group of requests must have ended. */

@@ -55,9 +55,9 @@ const describeGaps = (
   ])
 
 /** null: the topic that shows it may be hidden. */
-const hasUsedTransactions = ({ topics, complete }: TopicListing): boolean | null => {
+const hasUsedTransactions = ({ topics, complete, mayHideInternal }: TopicListing): boolean | null => {
   if (topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC)) return true
-  return complete.known ? false : null
+  return complete.known && mayHideInternal !== true ? false : null
 }
 
 /** Reads committed offsets before log end offsets, so that none looks higher than the log end. */

@@ -2,6 +2,7 @@
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
+import { noneIfLacking, readCapabilities } from './admin/capabilities.ts'
 import {
   alterClientSettings,
   alterResourceConfigs,
@@ -52,7 +53,7 @@ import {
   validateNewTopics,
 } from './admin/topics.ts'
 import { describeProducers, listAllTransactions } from './admin/transactions.ts'
-import { ClusterClient } from './connection/cluster.ts'
+import { type CapabilityCache, ClusterClient } from './connection/cluster.ts'
 import type { LinkSettings } from './connection/link.ts'
 import { RawFetcher } from './data/raw-fetch.ts'
 import { initProducerId, RawProducer } from './data/raw-produce.ts'
@@ -61,13 +62,15 @@ import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from './data
 export interface KafkaSettings extends LinkSettings {
   /** `host:port`, as advertised inside the platform. */
   readonly bootstrap: readonly string[]
+  /** Shared by the adapters of one cluster. If omitted, every refusal counts as a missing permission. */
+  readonly capabilities?: CapabilityCache
 }
 
 /** Connects only when called. All methods throw KdrErrors, or the signal's reason once it is aborted. */
 export const openKafka = (
   settings: KafkaSettings,
 ): KafkaReader & KafkaProbe & KafkaWriter & KafkaRestoreReader & KafkaRestoreWriter => {
-  const cluster = new ClusterClient(settings.bootstrap, settings)
+  const cluster = new ClusterClient(settings.bootstrap, settings, settings.capabilities)
   const leaders = new RecordLeaderCache(cluster)
   const log = new MetadataLogReader(cluster)
   const fetcher = new RawFetcher(cluster, settings)
@@ -78,6 +81,7 @@ export const openKafka = (
   }
   return {
     ...logs,
+    capabilities: (signal) => readCapabilities(cluster, signal),
     ping: (endpoints, signal) => pingBrokers(cluster, endpoints, signal),
     metadata: (signal) => readMetadataView(cluster, signal),
     partialMetadata: (topics, signal) => readPartialMetadata(cluster, topics, signal),
@@ -118,15 +122,17 @@ export const openKafka = (
     append: (at, records, signal) => produceRecords(cluster, leaders, at, records, settings.requestTimeout, signal),
     topics: (names, signal) => readBackupTopics(cluster, names, signal),
     topicOverrides: (topics, signal) => readTopicOverrides(cluster, topics, signal),
-    acls: (signal) => listAclBindings(cluster, signal),
-    quotas: (signal) => listClientQuotas(cluster, signal),
-    scramUsers: (signal) => listScramUsers(cluster, signal),
-    brokerSettings: (signal) => readDynamicBrokerConfigs(cluster, signal),
+    acls: (signal) => noneIfLacking(cluster, 'acls', listAclBindings(cluster, signal), signal),
+    quotas: (signal) => noneIfLacking(cluster, 'quotas', listClientQuotas(cluster, signal), signal),
+    scramUsers: (signal) => noneIfLacking(cluster, 'scramUsers', listScramUsers(cluster, signal), signal),
+    brokerSettings: (signal) =>
+      noneIfLacking(cluster, 'brokerSettings', readDynamicBrokerConfigs(cluster, signal), signal),
     sizes: (signal) => readPartitionSizes(cluster, signal),
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
     runningGroups: (signal) => listRunningGroups(cluster, signal),
     shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, logs, signal),
-    clientSettings: (groups, signal) => readClientSettings(cluster, groups, signal),
+    clientSettings: (groups, signal) =>
+      noneIfLacking(cluster, 'clientSettings', readClientSettings(cluster, groups, signal), signal),
     delegationTokens: (signal) => listDelegationTokens(cluster, signal),
     groupNames: (signal) => listGroupIds(cluster, signal),
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
@@ -148,7 +154,7 @@ export const openKafka = (
     commitOffsets: (group, offsets, signal) => commitConsumerOffsets(cluster, group, offsets, signal),
     setShareGroupOffsets: (group, offsets, signal) => alterShareGroupOffsets(cluster, group, offsets, signal),
     alterClientSettings: (changed, signal) => alterClientSettings(cluster, changed, signal),
-    producer: (signal) => initProducerId(cluster, signal),
+    producer: (signal, kind = 'unassigned') => initProducerId(cluster, kind, signal),
     produceRaw: (rows, signal) => producer.produce(rows, signal),
   }
 }

@@ -52,8 +52,9 @@ interface CutContext {
 }
 
 /** Whether the cluster has never had a transaction. A service that hides one internal topic may hide the other. */
-export const lacksTransactions = ({ topics, complete }: TopicListing): boolean =>
+export const lacksTransactions = ({ topics, complete, mayHideInternal }: TopicListing): boolean =>
   complete.known &&
+  mayHideInternal !== true &&
   topics.some(({ name }) => name === OFFSETS_TOPIC) &&
   !topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC)
 
@@ -269,7 +270,7 @@ export const findBackupCut = async (
   await watcher.addPlans(
     planned,
     (plan) => (hanging.has(formatPartition(plan)) ? 'a transaction hangs there' : plan.problem),
-    cluster.topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC),
+    cluster.mayHideInternal === true || cluster.topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC),
   )
   const cut = await watchUntilProven(context)
   const scans = [...watcher.scans.values()]

@@ -2,7 +2,7 @@
 // A backup names them and does not read them. After the load, they begin again in the chain (incremental.ts).
 // A dead restore may leave a topic in load mode for good. Once applications write to it, incremental backups read it.
 import { inChunks } from '../../collections.ts'
-import { hasLoadModeConfigs, LOAD_MARKER } from '../../model/contents.ts'
+import { hasLoadMarker } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'
 import { parseInstant } from '../../units.ts'
@@ -13,15 +13,8 @@ import type { CreateBackupPorts } from './options.ts'
 /** The next backup finds this text in the manifest, so it must not change. */
 const LOADING_REASON = 'a restore has not finished loading the topic'
 
-/**
- * The settings of a load are no proof without the marker: a topic that keeps its records forever may have all of them.
- */
 export const findLoadingTopics = (topics: readonly TopicBackup[]): ReadonlySet<string> =>
-  new Set(
-    topics
-      .filter(({ configs }) => configs?.[LOAD_MARKER.key] === LOAD_MARKER.value)
-      .flatMap(({ name, configs }) => (hasLoadModeConfigs(new Map(Object.entries(configs ?? {}))) ? [name] : [])),
-  )
+  new Set(topics.flatMap(({ name, configs }) => (hasLoadMarker(new Map(Object.entries(configs ?? {}))) ? [name] : [])))
 
 export const describeLoadingTopic = (topic: string): InconsistentApplication => ({
   what: `topic ${topic}`,

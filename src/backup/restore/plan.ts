@@ -1,11 +1,12 @@
 // Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those
 // to continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire
 // right afterwards. Pure.
-import { compact, sumBy } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { type ClusterContents, hasLoadModeConfigs, type TopicContents } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import type { ProducerKind } from '../../ports/kafka-backup.ts'
 import { formatBytes, formatDuration, type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
@@ -65,6 +66,20 @@ export interface RestorePlan {
   readonly notRestored: readonly NotRestoredItem[]
   /** Notes for the operator before the approval, one line each. */
   readonly notes: readonly string[]
+  readonly producer: ProducerKind
+}
+
+/** How a plan has to differ, because the target refuses or ignores something. */
+export interface TargetFit {
+  /** The topics that differ, by their names in the target. */
+  readonly topics: ReadonlyMap<string, FittedTopic>
+  /** Why kdr cannot fill a partition up to the offset of its first record; null: it can. */
+  readonly unfillable: string | null
+  readonly producer: ProducerKind
+}
+
+export interface FittedTopic extends Pick<TopicRestorePlan, 'replicationFactor' | 'load' | 'final'> {
+  readonly notRestored: readonly NotRestoredItem[]
 }
 
 type RestorePlanResult = { readonly plan: RestorePlan } | { readonly refused: string; readonly hint: string }
@@ -97,6 +112,7 @@ interface RestorePlanInput {
   readonly emptyTopics: ReadonlySet<string>
   /** Old records must not expire before the operator agrees. */
   readonly keepOld: boolean
+  readonly fit?: TargetFit
 }
 
 /** A live topic has records that no backup has, so kdr never advises to delete it. */
@@ -137,6 +153,8 @@ const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicC
       `partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.checkpoint), 'record')} ` +
         'since the last restore',
     )
+  if (input.fit?.unfillable != null && facts.some(({ checkpoint }) => checkpoint?.state === 'filling'))
+    return replace('it has the empty records of an earlier restore, and this cluster cannot delete them')
   const foreign = facts.find(({ checkpoint }) => checkpoint?.state === 'foreign')
   if (foreign?.checkpoint?.state !== 'foreign') return { selected, existing, was: 'there', because: null }
   return replace(`partition ${foreign.stored.partition} is not empty, and ${foreign.checkpoint.because}`)
@@ -183,19 +201,22 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
 }
 
 const chooseReplicationFactor = (
-  { options, contents }: RestorePlanInput,
+  { options, contents, fit }: RestorePlanInput,
   { selected, existing, was }: TopicComparison,
   notRestored: NotRestoredItem[],
 ): number => {
   if (existing !== null && was === 'there') return existing.replicationFactor
   const requested = options.replicationFactor ?? selected.source.replicationFactor
   const brokerCount = Math.max(1, contents.brokers)
-  if (requested > brokerCount)
+  const possible = Math.min(requested, brokerCount)
+  const chosen = fit?.topics.get(selected.name)?.replicationFactor ?? possible
+  const why = chosen === possible ? `the cluster has only ${brokerCount} brokers` : 'the cluster refuses it'
+  if (chosen !== requested)
     notRestored.push({
       what: `topic ${selected.name}: replication factor ${requested}`,
-      why: `the cluster has only ${brokerCount} brokers, so kdr uses ${brokerCount}`,
+      why: `${why}, so kdr uses ${chosen}`,
     })
-  return Math.min(requested, brokerCount)
+  return chosen
 }
 
 /** Offsets after the end of the backup or after `--to-time`; all of them in a topic that is not the backup's own. */
@@ -257,7 +278,8 @@ const planTopic = (
   // If the topic existed before its data, its settings stay.
   const overrides = own === null ? (source.configs ?? {}) : Object.fromEntries(own)
   const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults)
-  notRestored.push(...final.notRestored)
+  const fitted = input.fit?.topics.get(name)
+  notRestored.push(...final.notRestored, ...(fitted?.notRestored ?? []))
   if (final.configs['message.timestamp.type'] === 'LogAppendTime')
     notRestored.push({
       what: `topic ${name}: timestamp type of its records`,
@@ -273,8 +295,8 @@ const planTopic = (
     was,
     replaces: was === 'replace' ? (input.ids.get(name) ?? null) : null,
     unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
-    load: buildLoadModeConfigs(final.configs, largest, defaults),
-    final: final.configs,
+    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largest, defaults),
+    final: fitted?.final ?? final.configs,
   }
 }
 
@@ -284,8 +306,13 @@ const planTopic = (
  */
 const MAX_FILLED_OFFSETS = 1_000_000_000n
 
+/** A compacted topic refuses the empty records, and their deletion. */
+const explainUnfillable = ({ fit }: RestorePlanInput, { load }: TopicRestorePlan): string | null =>
+  fit?.unfillable ??
+  (load['cleanup.policy']?.includes('compact') ? 'this cluster cannot turn compaction on after the load' : null)
+
 const planPartition = (
-  { contents }: RestorePlanInput,
+  input: RestorePlanInput,
   topic: TopicRestorePlan,
   facts: PartitionRestoreFacts,
 ): PartitionRestorePlan => {
@@ -301,10 +328,11 @@ const planPartition = (
   })
   if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole'))
     return buildPlan(checkpoint.how, checkpoint.base)
-  const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[stored.partition] : undefined
+  const extent =
+    topic.was === 'there' ? input.contents.topics.get(topic.target)?.partitions[stored.partition] : undefined
   const end = extent?.known === true ? extent.value.end : 0n
-  if (preserve !== null && preserve >= end && preserve - end <= MAX_FILLED_OFFSETS)
-    return buildPlan('preserved', preserve)
+  const fillable = explainUnfillable(input, topic) === null ? MAX_FILLED_OFFSETS : 0n
+  if (preserve !== null && preserve >= end && preserve - end <= fillable) return buildPlan('preserved', preserve)
   return buildPlan('mapped', end)
 }
 
@@ -416,6 +444,14 @@ const describeNewOffsets = (count: number, total: number): string =>
   `${count} of ${plural(total, 'partition')} get new offsets: ` +
   'reset consumers that store offsets outside Kafka (Flink, Connect sinks)'
 
+/** Why this cluster does not give records their old offsets, as Apache Kafka would. */
+const describeUnfilled = (input: RestorePlanInput, topics: readonly TopicRestorePlan[]): readonly string[] => {
+  const needsFilling = ({ topic }: TopicRestorePlan) =>
+    (input.partitions.get(topic) ?? []).some(({ preserve }) => (preserve ?? 0n) > 0n)
+  const reasons = topics.filter(needsFilling).map((topic) => explainUnfillable(input, topic))
+  return unique(compact(reasons)).map((why) => `kdr translates offsets, as with --offsets mapped: ${why}`)
+}
+
 export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const comparisons = input.selected.map((selected) => compareTopic(input, selected))
   const refused = findRefusal(input, comparisons)
@@ -459,8 +495,10 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
         ...gone.map(({ what, why }) => `${what}: ${why}`),
         short.length > 0 && describeShortenedPartitions(short.length),
         moved !== 0 && describeMovedRecords(moved),
+        ...describeUnfilled(input, loaded),
         mapped !== 0 && describeNewOffsets(mapped, partitions.length),
       ]),
+      producer: input.fit?.producer ?? 'unassigned',
     },
   }
 }

@@ -78,7 +78,7 @@ export class PartitionSender {
     this.topic = at.topic
     this.partition = at.partition
     this.#next = at.next
-    this.#sequence = Number(at.next % BigInt(SEQUENCE_MODULUS))
+    this.#sequence = identity.countsFromZero ? 0 : Number(at.next % BigInt(SEQUENCE_MODULUS))
     this.#end = at.end
     this.feed = feed
     this.#identity = identity

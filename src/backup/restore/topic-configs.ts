@@ -46,7 +46,7 @@ const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
 }
 
 /** kdr sets these before the load, so that old records can leave the brokers' disks while it runs. */
-const TIERING_KEYS = ['remote.storage.enable', 'local.retention.ms', 'local.retention.bytes']
+export const TIERING_KEYS = ['remote.storage.enable', 'local.retention.ms', 'local.retention.bytes']
 
 /**
  * The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no
@@ -132,8 +132,8 @@ export const buildFinalTopicConfigs = (
 }
 
 /** Reserve above the largest batch: the broker counts a little more than the archive. */
-const BATCH_HEADROOM_BYTES = 64 * KIB
-const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
+export const BATCH_HEADROOM_BYTES = 64 * KIB
+export const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
 
 /** The settings during the load, which override the final ones. */
 export const buildLoadModeConfigs = (

@@ -1,7 +1,7 @@
 // kdr diagnose: surveys the cluster, and says what is broken, which command repairs it and what not to do, as text or
 // as JSON (docs/json.md). Repeats with --watch.
 import { type ExitName, errorMessage } from '../../errors.ts'
-import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/diagnose.ts'
+import { type ClientImpact, computeClientImpact, listNotChecked } from '../../judgement/diagnosis/diagnose.ts'
 import { valueOr } from '../../model/known.ts'
 import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -139,6 +139,7 @@ const formatDiagnosis = (
     ...formatBulletList('Do not:', warnings, columns),
     ...formatEvidenceList(view, 'for', columns),
     ...formatBulletList('Unknown:', verdict === 'unknown' ? [] : notSeen, columns),
+    ...formatBulletList('Not checked:', listNotChecked(view.survey), columns),
     ...(verbose ? formatEvidenceList(view, 'against', columns) : []),
   ]
 }
@@ -170,6 +171,7 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
     compound,
     incidents: incidents.map((incident) => ({ ...incident, next: addClusterArgs(incident.next, view) })),
     notSeen,
+    notChecked: listNotChecked(survey),
     doNot,
     next: addClusterArgs(next, view),
     instead,

@@ -259,6 +259,7 @@ export const composeWorld = async (
   const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
   const kafkaSettings = {
     bootstrap: endpoints,
+    capabilities: { selfRun: settings.platform.kind !== 'none' },
     clientId: 'kdr',
     tls,
     tlsNames: nameKafkaTlsSettings(chosen),
@@ -301,6 +302,7 @@ export const composeWorld = async (
     ...(settings.connect === null ? {} : { connect: settings.connect.urls }),
     registry: settings.schemaRegistry,
     fixed: timeoutFlag !== undefined,
+    kafkaOnly: settings.platform.kind === 'none',
   }
   // The first survey gets less time: the search for addresses is part of the same wait.
   const firstDeadline = surveyTimeout - Math.max(0, clock.monotonic() - began - ADDRESS_LOOKUP_TIME.usual)

@@ -37,6 +37,7 @@ export const pickPlatformReader = (
 
 export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
   ...pick(kafka, [
+    'capabilities',
     'ping',
     'servers',
     'metadata',

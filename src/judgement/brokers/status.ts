@@ -9,6 +9,7 @@ import {
   type DiagnosisClue,
   findBrokerById,
   findBrokerNode,
+  isQuorumHidden,
   type Survey,
   type SurveyedBroker,
 } from '../../model/survey.ts'
@@ -34,9 +35,12 @@ export const BROKER_STARTUP_MS = minutes(2)
 export const hasQuorum = (survey: Survey): boolean =>
   survey.coordination.known && isKnownTrue(survey.coordination.value.quorum)
 
+/** A service does not show its quorum: there the list of brokers in Metadata counts. */
+const trustsRegistrations = (survey: Survey): boolean => hasQuorum(survey) || isQuorumHidden(survey)
+
 /** A quorum no longer has the broker registered: the cluster itself treats it as dead. */
 const isUnregistered = (survey: Survey, broker: SurveyedBroker): boolean =>
-  hasQuorum(survey) && isKnownFalse(broker.registered)
+  trustsRegistrations(survey) && isKnownFalse(broker.registered)
 
 const NOT_RUNNING_STATES = new Set(['stopped', 'paused', 'pending'])
 
@@ -139,7 +143,7 @@ const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNod
   // If the platform reports no state, the registration in a quorum and the broker's own answer are the two sources.
   if (
     node?.state.known === false &&
-    hasQuorum(survey) &&
+    trustsRegistrations(survey) &&
     isKnownTrue(broker.registered) &&
     isKnownTrue(broker.reachable)
   )

@@ -1,6 +1,7 @@
 // Diagnoses a cluster from one survey: the runbook that fits, what to do next, and the impact on clients.
 import { compact, unique } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { valueOr } from '../../model/known.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
@@ -10,12 +11,14 @@ import {
   type DiagnosisAdvice,
   type DiagnosisClue,
   type Incident,
+  isQuorumHidden,
   listSurveyedBrokerIds,
   type Survey,
 } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
 import { evidenceAgainst, evidenceFor, joinTruncated, sortIds } from '../findings.ts'
+import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
 import { REBUILD_ON_NEW_DISKS_ADVICE, usesKraft } from '../quorum/identity.ts'
 import { getZooKeeperView, isMisadvertised } from '../survey-views.ts'
 import {
@@ -23,7 +26,9 @@ import {
   type DiagnosisContext,
   type DiagnosisFacts,
   type DiagnosisTableRule,
+  RULE_NOT_APPLICABLE,
   type RuleResult,
+  ruleUnknown,
 } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 
@@ -245,10 +250,10 @@ const buildProblemDiagnosis = (
   }
 }
 
-const describeHealthy = (brokers: number, partitions: number): string => {
+const describeHealthy = (survey: Survey, brokers: number, partitions: number): string => {
   const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
   const replicas = partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'
-  return `${up}, there is a quorum, and ${replicas}`
+  return `${up}, ${isQuorumHidden(survey) ? '' : 'there is a quorum, '}and ${replicas}`
 }
 
 /**
@@ -271,7 +276,7 @@ const buildHealthyDiagnosis = (
   return {
     verdict: claimGoodNews('healthy', up),
     brokers: [],
-    because: describeHealthy(up.count, partitions.value.size),
+    because: describeHealthy(facts.survey, up.count, partitions.value.size),
     evidence: counterEvidence.map((item) => evidenceFor('healthy', item.what, item.source)),
     compound: [],
     incidents: [],
@@ -281,6 +286,36 @@ const buildHealthyDiagnosis = (
     instead: null,
   }
 }
+
+/** Instead of the rules about the quorum, for a service that does not show it. */
+const VANISHED_TOPICS_RULE: DiagnosisTableRule = {
+  layer: 'quorum',
+  verdict: 'at-risk',
+  serves: true,
+  scenario: null,
+  doNot: [],
+  evaluate: ({ survey, context }) => {
+    const vanished = findVanishedTopics(survey, context.earlier ?? [])
+    return vanished === null
+      ? RULE_NOT_APPLICABLE
+      : ruleUnknown(`whether this cluster has lost its topics: ${vanished}`)
+  },
+}
+
+const selectRules = (survey: Survey, { rows }: DiagnosisTable): readonly DiagnosisTableRule[] =>
+  isQuorumHidden(survey) ? [...rows.filter(({ layer }) => layer !== 'quorum'), VANISHED_TOPICS_RULE] : rows
+
+/** What a diagnosis of this cluster cannot cover, because the cluster does not offer it. */
+export const listNotChecked = (survey: Survey): readonly string[] =>
+  describeLacks(
+    survey,
+    compact<Capability>([
+      isQuorumHidden(survey) && 'quorum',
+      findLack(survey, 'logDirs') === null ? 'diskSizes' : 'logDirs',
+      'minIsr',
+      !survey.transactions.known && 'transactions',
+    ]),
+  )
 
 /** Pure; errors: none. Source of the table: kafka-operations.md §1. */
 export const createDiagnoser =
@@ -294,7 +329,7 @@ export const createDiagnoser =
       const why = 'a ZooKeeper-to-KRaft migration is running (KIP-866): kdr does not change such clusters'
       return buildUnknownDiagnosis(why, facts, [evidenceFor('unknown', why, migrating.by)], MIGRATION_ADVICE)
     }
-    const evaluated = table.rows.map((row): EvaluatedRule => ({ row, answer: row.evaluate(facts) }))
+    const evaluated = selectRules(survey, table).map((row): EvaluatedRule => ({ row, answer: row.evaluate(facts) }))
     const lastQuorumRule = table.rows.findLast(({ layer, serves }) => layer === 'quorum' && serves !== true)
     const counterEvidence: DiagnosisClue[] = []
     for (const each of evaluated) {

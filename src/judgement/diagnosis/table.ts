@@ -1,6 +1,7 @@
 // The diagnosis table: the rules of all scenarios and the rules that no scenario repairs, in the order in which the
 // diagnosis evaluates them.
 import { compact, unique } from '../../collections.ts'
+import { findLack } from '../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -153,6 +154,7 @@ const checkFailedLogDirs = (survey: Survey): RuleResult => {
     listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })),
   )
   if (failed.length > 0) return diagnoseFailedLogDirs(survey, failed)
+  if (findLack(survey, 'logDirs') !== null) return RULE_NOT_APPLICABLE
   const unreadable = valueOr(survey.brokers, []).find(({ logDirs }) => !logDirs.known)
   if (unreadable?.logDirs.known === false)
     return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
@@ -185,6 +187,7 @@ const adviseMoreReplicas = (topics: readonly string[]): string =>
  * acks=all.
  */
 const checkTooFewReplicas = (survey: Survey): RuleResult => {
+  if (findLack(survey, 'minIsr') !== null) return RULE_NOT_APPLICABLE
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const refusing: PartitionRow[] = []
@@ -249,7 +252,7 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   const { transactions } = survey
   // Not every survey reads transactions. Then this check says nothing.
   if (!transactions.known)
-    return transactions.why === NOT_ASKED_REASON
+    return transactions.why === NOT_ASKED_REASON || findLack(survey, 'transactions') !== null
       ? RULE_NOT_APPLICABLE
       : ruleUnknown(`hanging transactions: ${transactions.why}`)
   const all = listHangingTransactions(survey)

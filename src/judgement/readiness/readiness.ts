@@ -1,5 +1,6 @@
 // All readiness checks and their overall result: what would hurt if disaster struck now, the worst first.
 import { compact } from '../../collections.ts'
+import { type Capability, findLack, isManagedService } from '../../model/capabilities.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
 import {
@@ -136,7 +137,8 @@ export const READINESS_CHECK_IDS: readonly string[] = READINESS_CHECKS.map(({ id
 export interface ReadinessResult {
   readonly id: string
   readonly title: string
-  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN'
+  /** NOT_CHECKED: a managed service does not offer what the check needs. */
+  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
   /** What it would cost, or what is not known. */
   readonly severity: ReadinessSeverity
   readonly evidence: string
@@ -147,7 +149,27 @@ export interface ReadinessResult {
   readonly accepted: boolean
 }
 
-const RESULT_RANK = { FAIL: 0, UNKNOWN: 1, PASS: 2 } as const
+const RESULT_RANK = { FAIL: 0, UNKNOWN: 1, NOT_CHECKED: 2, PASS: 3 } as const
+
+/** What a check needs that a service may not offer, by the id of the check. */
+const CAPABILITY_BY_CHECK: Readonly<Record<string, Capability>> = {
+  disks: 'diskSizes',
+  'min-isr': 'minIsr',
+  'min-isr-blocks': 'minIsr',
+  'unclean-election': 'uncleanElection',
+}
+/** A service chooses these itself. Its requests do not show a release of Kafka. */
+const SERVICE_OWNED_CHECKS: ReadonlySet<string> = new Set(['new-topics', 'version'])
+
+const explainNotChecked = (
+  { survey }: ReadinessFacts,
+  id: string,
+  { result }: NonNullable<ReadinessAnswer>,
+): string | null => {
+  if (SERVICE_OWNED_CHECKS.has(id) && isManagedService(survey)) return 'the service decides this'
+  const capability = CAPABILITY_BY_CHECK[id]
+  return result === 'UNKNOWN' && capability !== undefined ? findLack(survey, capability) : null
+}
 
 const compareResults = (a: ReadinessResult, b: ReadinessResult): number =>
   Number(a.accepted) - Number(b.accepted) ||
@@ -160,7 +182,10 @@ export const checkReadiness = (facts: ReadinessFacts, accepted: readonly string[
   READINESS_CHECKS.flatMap(({ id, title, severity, evaluate }): ReadinessResult[] => {
     const answer = evaluate(facts)
     if (answer === null) return []
-    if (!('fix' in answer)) return [{ id, title, severity, ...answer, fix: null, commands: [], accepted: false }]
+    const settled = { id, title, severity, fix: null, commands: [], accepted: false }
+    const skipped = explainNotChecked(facts, id, answer)
+    if (skipped !== null) return [{ ...settled, result: 'NOT_CHECKED', evidence: skipped }]
+    if (!('fix' in answer)) return [{ ...settled, ...answer }]
     return [{ id, title, ...answer, severity: answer.severity ?? severity, accepted: accepted.includes(id) }]
   }).sort(compareResults)
 

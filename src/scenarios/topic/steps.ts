@@ -18,6 +18,7 @@ import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics } from '../../steps/restore/topics.ts'
+import { tryTarget } from '../../steps/restore/trial.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
@@ -40,7 +41,8 @@ export const buildTopicSteps = ({
       return { archives: [(await combine(world, incident.value(), request, signal)).archive], lossy: null }
     }
     const chosen = chooseBackupChain(options, open)
-    const from = { options, open, chosen, plan: planTopicRestore(incident, { options, open }) }
+    const trial = tryTarget(options, open)
+    const from = { options, open, chosen, plan: planTopicRestore(incident, { options, open }, trial) }
     const clients = findRunningClients(from)
     const withoutClients = refuseRunningClients(from, clients)
     const groups = translateGroupOffsets(from, clients)
@@ -55,6 +57,7 @@ export const buildTopicSteps = ({
           why: 'A resumed run must find the same records in the store.',
           preview: () => ({ sentence: 'write their digest to the journal', changes: [], commands: [] }),
         },
+        trial.step,
         from.plan.step,
         checkRestorePermissions(from),
         clients.step,

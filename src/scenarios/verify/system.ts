@@ -9,10 +9,11 @@ import { failCheck, type HealthCheck, isFailedOrUnknown, joinTruncated } from '.
 import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { applySoftDeletes, checkRegistryHealth, getRegistryView } from '../../judgement/schema-registry.ts'
+import { isManagedService } from '../../model/capabilities.ts'
 import { known, mapKnown, unknown } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import { type SchemaKey, toSchemaKey } from '../../model/schema-registry.ts'
-import { listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { isQuorumHidden, listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -42,7 +43,7 @@ const inferQuorumFromCanary = async (now: Survey, kafka: KafkaMetadataReader, si
   const { canary, coordination, brokers } = now
   const isQuorumKnown = coordination.known && coordination.value.quorum.known
   const isProven = canary.known && canary.value.problem === null && canary.value.received > 0
-  if (isQuorumKnown || !isProven) return now
+  if (isQuorumKnown || !isProven || isQuorumHidden(now)) return now
   // Controllers of KRaft answer for themselves.
   if ((await kafka.quorum(null, signal)) !== null) return now
   const view = await kafka.metadata(signal)
@@ -85,7 +86,8 @@ const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =
 /** Every broker must pass a record, also one that did not count as live when the canary was sent. */
 const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
   const silent = listSurveyedBrokerIds(now).filter((id) => !didCanaryPassBroker(now, id))
-  if (check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0) return check
+  // A service chooses the leaders of the canary itself.
+  if (check.id !== 'canary' || check.result !== 'PASS' || silent.length === 0 || isManagedService(now)) return check
   return { ...check, ...failCheck(`no canary record came back through broker ${joinTruncated(silent)}`) }
 }
 

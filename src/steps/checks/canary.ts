@@ -177,6 +177,13 @@ const RETRY_INTERVAL_MS = seconds(1)
 export const generateCanaryTopicName = (clock: Clock, concurrent: boolean): string =>
   `${CANARY_TOPIC_PREFIX}${concurrent ? `at${Math.floor(clock.now() / 1000)}_` : ''}${clock.randomHex(6)}`
 
+/** The target with the leaders that its partitions have: a service places them itself. */
+const readPlacement = async (world: ActWorld, target: CanaryTarget, signal: AbortSignal): Promise<CanaryTarget> => {
+  if ((await world.kafka.capabilities?.(signal))?.isService !== true) return target
+  const { rows } = await world.kafka.partialMetadata([target.topic], signal)
+  return { ...target, assignments: target.assignments.map((_, partition) => [rows[partition]?.leader ?? -1]) }
+}
+
 /** Stops after a round whose 99th percentile is below `p99Limit`. */
 const runCanary = async (
   world: ActWorld,
@@ -196,9 +203,10 @@ const runCanary = async (
   let rounds = 0
   let waited = false
   let left = false
+  let placed = target
   let slowUntil = Number.POSITIVE_INFINITY
   const sendNextRound = async (): Promise<boolean> => {
-    round = await sendRound(world, target, pending, signal)
+    round = await sendRound(world, placed, pending, signal)
     rounds += 1
     slowUntil = Math.min(slowUntil, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
     if (countPending(pending) === 0)
@@ -211,6 +219,7 @@ const runCanary = async (
   await deleteAbandonedCanaries(world, TIMED_TOPIC_PATTERN.test(topic), signal)
   try {
     await createCanaryTopic(world, target, signal)
+    placed = await readPlacement(world, target, signal)
     await poll(world.clock, sendNextRound, { until: (isLast) => isLast, every: RETRY_INTERVAL_MS, signal })
   } catch (error) {
     round = { ...round, problem: errorMessage(error) }
@@ -262,7 +271,11 @@ const createCanaryTopic = (world: ActWorld, target: CanaryTarget, signal: AbortS
  * Deletes canary topics that a killed run of kdr left. `concurrent`: only those that are too old to belong to a live
  * run.
  */
-const deleteAbandonedCanaries = async (world: WriteWorld, concurrent: boolean, signal: AbortSignal): Promise<void> => {
+export const deleteAbandonedCanaries = async (
+  world: WriteWorld,
+  concurrent: boolean,
+  signal: AbortSignal,
+): Promise<void> => {
   // The step has just taken a survey. In a large cluster another list of all topics takes seconds.
   const { partitions } = await world.survey([])
   const { topics } = partitions.known ? partitions.value : (await world.kafka.metadata(signal)).partitions

@@ -24,6 +24,7 @@ import { surveyUntil } from '../polling.ts'
 import { getAccessPart, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { toNewTopics } from '../restore/topics.ts'
+import type { TargetTrial } from '../restore/trial.ts'
 import type { RecoveryStoreOpener } from './context.ts'
 import {
   type CombinedRecords,
@@ -132,6 +133,7 @@ const withoutOffsets = (now: Survey, name: string): Survey => {
 export const planTopicRestore = (
   incident: Decision<TopicIncident>,
   { options, open }: Pick<RestoreContext, 'options' | 'open'>,
+  trial: TargetTrial,
 ): Decision<RestorePlan> =>
   decide<RestorePlan>({
     id: 'plan-topic',
@@ -142,7 +144,7 @@ export const planTopicRestore = (
       const { topic, live } = incident.value()
       const survey: ReadWorld['survey'] = async () =>
         withoutTopic(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS]), topic)
-      const planned = await resolveRestorePlan({ ...world, survey }, options, open)
+      const planned = await resolveRestorePlan({ ...world, survey }, options, open, trial)
       if (!('target' in planned) || live === null) return planned
       const topics = planned.target.topics.map((each) => ({
         ...each,

@@ -72,6 +72,15 @@ const assertOnlyFiller = async (
   }
 }
 
+/** Every load of this restore writes as the kind of producer that the cluster takes. */
+const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): WriteWorld => {
+  const { restore } = world.change
+  const producer = (signal: AbortSignal) => restore.producer(signal, plan.value().producer)
+  return plan.value().producer === 'unassigned'
+    ? world
+    : { ...world, change: { ...world.change, restore: { ...restore, producer } } }
+}
+
 const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const plans = restore.plan.value().partitions.filter(({ how, base }) => how === 'preserved' && base > 0n)
   const { now, leaders } = await waitForHighWatermarks(world, plans, startsBeforeBaseOffset, signal)
@@ -132,7 +141,7 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
       sentence: `fill ${plural(partitions, 'partition')} with up to ${records} empty records, then delete them`,
       changes: ['the first restored record gets its old offset'],
     }),
-    act: (world, _, signal) => advanceToBaseOffsets(world, restore, signal),
+    act: (world, _, signal) => advanceToBaseOffsets(withPlannedProducer(world, restore), restore, signal),
     expect: (now) =>
       withPlannedExtents(restore, now, ({ how, base }, extent) =>
         how === 'preserved' && extent.start < base ? { start: base, end: maxBigInt(extent.end, base) } : extent,
@@ -199,7 +208,7 @@ export const loadRecords = (restore: RestoreContext): Step =>
       sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}`,
       changes: [describeLoadRate(restore.options)],
     }),
-    act: (world, _, signal) => loadAllRecords(world, restore, signal),
+    act: (world, _, signal) => loadAllRecords(withPlannedProducer(world, restore), restore, signal),
     expect: (now) =>
       withPlannedExtents(restore, now, (plan, extent) => ({
         start: maxBigInt(extent.start, plan.base),

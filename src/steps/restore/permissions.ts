@@ -21,8 +21,9 @@ import {
   type WriteStepSpec,
 } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { findLack } from '../../model/capabilities.ts'
 import { type AccessAndGroups, type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
-import { type Known, mapKnown } from '../../model/known.ts'
+import { type Known, mapKnown, valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -91,11 +92,11 @@ export const selectQuotasToRestore = (
   quotas: readonly ClientQuota[],
 ): readonly ClientQuota[] => (options.topicPrefix === null && options.topics.length === 0 ? quotas : [])
 
-/** Kafka refuses ACLs on a cluster without an authorizer. */
-export const hasAuthorizer = (now: Survey): boolean => {
-  if (!now.contents.known || !now.contents.value.defaults.known) return true
+/** Why this cluster takes no ACLs; null: it does. Kafka refuses them without an authorizer. */
+export const explainNoAcls = (now: Survey): string | null => {
   // A broker that hides its settings may still have an authorizer.
-  return now.contents.value.defaults.value.get('authorizer.class.name') !== ''
+  const defaults = now.contents.known ? valueOr(now.contents.value.defaults, null) : null
+  return defaults?.get('authorizer.class.name') === '' ? 'this cluster has no authorizer' : findLack(now, 'acls')
 }
 
 const compareDenyFirst = (a: AclBinding, b: AclBinding): number =>
@@ -109,7 +110,8 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
       const now = await world.survey(['contents', 'rights'])
-      if (!hasAuthorizer(now)) return { nothing: 'this cluster has no authorizer: ACLs would have no effect' }
+      const noAcls = explainNoAcls(now)
+      if (noAcls !== null) return { nothing: `${noAcls}: ACLs would have no effect` }
       const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world)).acls)
       if (selected.length === 0) return { nothing: 'the backup has no ACLs to restore' }
       const existing = getAccessPart(now, 'acls')
@@ -151,7 +153,10 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
       const { quotas } = await readChosenMetadata(restore, world)
       const selected = selectQuotasToRestore(restore, quotas).flatMap(toQuotaKeys)
       if (selected.length === 0) return { nothing: 'the backup has no quotas to restore' }
-      const existing = getAccessPart(await world.survey(['rights']), 'quotas')
+      const now = await world.survey(['rights'])
+      const noQuotas = findLack(now, 'quotas')
+      if (noQuotas !== null) return { nothing: `this cluster has no quotas: ${noQuotas}` }
+      const existing = getAccessPart(now, 'quotas')
       if (!existing.known) return { unknown: `quotas could not be read: ${existing.why}` }
       const missing = selected.filter((name) => !existing.value.has(name))
       return missing.length === 0 ? { nothing: 'every quota is already set' } : { target: { names: missing } }
@@ -297,8 +302,13 @@ const resolvePermissions = async (
   if (isProjected(now)) return { nothing: 'kdr checks the permissions once the brokers answer' }
   const metadata = await readChosenMetadata(restore, world, signal)
   const acls =
-    restoresMetadata(restore) && hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).map(toAclKey) : []
-  const quotas = restoresMetadata(restore) ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys) : []
+    restoresMetadata(restore) && explainNoAcls(now) === null
+      ? selectAclsToRestore(restore, metadata.acls).map(toAclKey)
+      : []
+  const quotas =
+    restoresMetadata(restore) && findLack(now, 'quotas') === null
+      ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys)
+      : []
   const groups = listGroupsToRestore(restore, metadata)
   const topics = restore.plan.value().topics.map(({ target }) => target)
   const authorized = await world.backup.authorizedOperations(topics, groups, signal)

@@ -45,6 +45,8 @@ import {
   restoresData,
   TOPICS_UNREADABLE,
 } from './context.ts'
+import { describeTargetLimits, fitToTarget } from './fit-target.ts'
+import type { TargetTrial } from './trial.ts'
 
 export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
   decide<ChosenBackup>({
@@ -271,6 +273,9 @@ const findEmptySchemaTopics = (now: Survey): ReadonlySet<string> => {
  */
 type RebuiltContents = (now: Survey) => Survey['contents']
 
+/** A cluster that exists has a trial. kdr cannot ask one that is still to be built what it refuses. */
+type RestoreTarget = RebuiltContents | TargetTrial
+
 /** `restored`: settings that the brokers get after the plan is made. */
 const predictBrokerDefaults = ({ defaults }: ClusterContents, restored: BackupMetadata['brokerSettings']) => {
   const forAll = restored?.find(({ broker }) => broker === null)?.configs ?? {}
@@ -284,8 +289,9 @@ export const resolveRestorePlan = async (
   world: ReadWorld,
   options: RestoreOptions,
   open: RestoreContext['open'],
-  rebuilt: RebuiltContents | null = null,
+  target: RestoreTarget,
 ): Promise<StepResolution<RestorePlan>> => {
+  const rebuilt = typeof target === 'function' ? target : null
   const signal = world.clock.deadline(hours(12))
   // The archives show which topics a survey has to read.
   const chain = await open(world, signal)
@@ -333,7 +339,7 @@ export const resolveRestorePlan = async (
     defaults: predictBrokerDefaults(contents, rebuilt === null ? null : metadata.brokerSettings),
     countReplicas: ({ source }) => Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers),
   })
-  const planned = planRestore({
+  const input = {
     options,
     selected: inherited.topics,
     partitions,
@@ -347,9 +353,16 @@ export const resolveRestorePlan = async (
     disks: listBrokerDisks(now),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
-    emptyTopics: rebuilt === null ? new Set() : findEmptySchemaTopics(now),
+    emptyTopics: rebuilt === null ? new Set<string>() : findEmptySchemaTopics(now),
     keepOld: rebuilt !== null,
-  })
+  }
+  const usual = planRestore(input)
+  if ('refused' in usual) return { blocked: usual.refused, hint: usual.hint }
+  const request = { options, now, plan: usual.plan, partitions }
+  const fit =
+    typeof target === 'function' ? { target: null } : await fitToTarget(world, request, target.result(), signal)
+  if (!('target' in fit)) return fit
+  const planned = fit.target === null ? usual : planRestore({ ...input, fit: fit.target })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
@@ -363,6 +376,7 @@ export const resolveRestorePlan = async (
     writtenSince.size > 0 &&
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
     ...planned.plan.notes,
+    ...describeTargetLimits(now, metadata, fit.target),
     ...inherited.describe(planned.plan.topics),
     ...(options.earlierTopics ?? []).slice(0, 3).map(({ why }) => why),
     restoresData({ options }) && describeZstdFallback([...stored.values()]),
@@ -373,7 +387,7 @@ export const resolveRestorePlan = async (
 export const checkRestoreTarget = (
   options: RestoreOptions,
   open: RestoreContext['open'],
-  rebuilt: RebuiltContents | null = null,
+  target: RestoreTarget,
 ): Decision<RestorePlan> =>
   decide<RestorePlan>({
     id: 'check-target',
@@ -381,11 +395,12 @@ export const checkRestoreTarget = (
     why: 'kdr looks for existing topics, full disks, limits and missing brokers before it creates anything.',
     aspects: ['contents'],
     budget: { expected: minutes(1), deadline: hours(12) },
-    resolve: (world) => resolveRestorePlan(world, options, open, rebuilt),
+    resolve: (world) => resolveRestorePlan(world, options, open, target),
     // Journals of kdr 246e94d have no `beyond`: that version restored retention at once. They have no `replaces`
     // either.
     migrate: ({ topics, ...journalled }) => ({
       beyond: [],
+      producer: 'unassigned',
       ...journalled,
       topics: Array.isArray(topics)
         ? topics.map((topic: object) => ({ replaces: null, unsaved: null, ...topic }))

@@ -74,6 +74,7 @@ const alterTopicConfigs = async (
   if (refused.size > 0)
     throw new KdrError(`Kafka refused the settings of ${describeKafkaRefusals(refused, 3)}`, {
       code: 'settings-refused',
+      hint: 'the loaded records stay; an administrator can allow these settings in the policy of the cluster',
     })
 }
 

@@ -5,6 +5,7 @@ import { compact, inChunksBySize, pick } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { isManagedService } from '../../model/capabilities.ts'
 import type { TopicContents } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -56,11 +57,9 @@ const filterExistingTopics = ({ contents }: Survey, topics: readonly string[]): 
 export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestorePlan[]): readonly string[] =>
   plans.flatMap(({ target, partitions, replicationFactor }) => {
     const existing = now.contents.known ? now.contents.value.topics.get(target) : undefined
-    if (
-      existing === undefined ||
-      (existing.partitions.length === partitions && existing.replicationFactor === replicationFactor)
-    )
-      return []
+    // A service may replicate every topic in its own way.
+    const isReplicated = existing?.replicationFactor === replicationFactor || isManagedService(now)
+    if (existing === undefined || (existing.partitions.length === partitions && isReplicated)) return []
     const actualPartitions = plural(existing.partitions.length, 'partition')
     const actual = `${actualPartitions} and replication factor ${existing.replicationFactor}`
     return [`${target} has ${actual}, not ${partitions} and ${replicationFactor}`]

@@ -18,7 +18,8 @@ import { compact } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { findLack } from '../../model/capabilities.ts'
+import { keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -49,7 +50,7 @@ import {
   toTargetPartition,
 } from './context.ts'
 import type { LoadSource, LoadWorld } from './loader.ts'
-import { hasAuthorizer, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
+import { explainNoAcls, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
 
@@ -125,7 +126,7 @@ export const compareBoundaryRecords = async (
     const overrides = findTopicOverrides(now, plan.target)
     if (partitionBackup === undefined || extent === null || overrides === null)
       throw new Error(`${formatTargetPartition(plan)} has disappeared from the plan or the survey`)
-    if (hasLoadModeConfigs(overrides) && extent.start > plan.base + BigInt(plan.gone))
+    if (keepsLoadedRecords(overrides) && extent.start > plan.base + BigInt(plan.gone))
       throw recordsDeletedError(plan, extent)
     let same = false
     for (const index of new Set([0, plan.records - 1])) {
@@ -146,7 +147,7 @@ export const compareBoundaryRecords = async (
         continue
       }
       // Compaction has removed it since the settings were restored, as can happen in a resumed run.
-      if (found === null && !hasLoadModeConfigs(overrides)) continue
+      if (found === null && !keepsLoadedRecords(overrides)) continue
       throw new KdrError(`${formatTargetPartition(plan)}: the record at offset ${offset} differs from the backup`, {
         code: 'restore-differs',
         exit: 'corrupt',
@@ -319,13 +320,15 @@ const listUnrestoredMetadata = (
   now: Survey,
   listUnrestored: UnrestoredLister,
 ): readonly NotRestoredItem[] => {
-  const acls = metadata.acls.length - (hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).length : 0)
-  const quotas = metadata.quotas.length - selectQuotasToRestore(restore, metadata.quotas).length
+  const [noAcls, noQuotas] = [explainNoAcls(now), findLack(now, 'quotas')]
+  const acls = metadata.acls.length - (noAcls === null ? selectAclsToRestore(restore, metadata.acls).length : 0)
+  const quotas =
+    metadata.quotas.length - (noQuotas === null ? selectQuotasToRestore(restore, metadata.quotas).length : 0)
   const partly = 'only part of the backup was restored, or the topics have new names'
   const schemas = metadata.schemas != null && !restore.plan.value().topics.some(({ topic }) => topic === '_schemas')
   return compact([
-    acls > 0 && { what: plural(acls, 'ACL'), why: hasAuthorizer(now) ? partly : 'this cluster has no authorizer' },
-    quotas > 0 && { what: plural(quotas, 'quota'), why: partly },
+    acls > 0 && { what: plural(acls, 'ACL'), why: noAcls ?? partly },
+    quotas > 0 && { what: plural(quotas, 'quota'), why: noQuotas ?? partly },
     ...listUnrestored(metadata, now),
     schemas && {
       what: 'schemas',

@@ -1,7 +1,7 @@
 // Reads and changes the configuration of topics, brokers and groups. A resource that cannot be read is unknown, by its
 // name. kdr sends each change once, and retries only a request that had no effect.
 import { inChunks, unique } from '../../../collections.ts'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ConfigValues } from '../../../ports/kafka.ts'
 import type { ClientSettings, DynamicBrokerSettings } from '../../../ports/kafka-backup.ts'
@@ -15,6 +15,7 @@ import {
   splitForController,
 } from '../connection/routing.ts'
 import {
+  AlterConfigs,
   type ConfigResourceType,
   DescribeConfigOverrides,
   DescribeConfigs,
@@ -26,6 +27,7 @@ import {
 } from '../messages/configs.ts'
 import { ConsumerGroupDescribe } from '../messages/groups.ts'
 import { formatKafkaError, kafkaResponseError, throwOnKafkaError } from '../protocol/error-codes.ts'
+import { readCapabilities } from './capabilities.ts'
 import { listGroupIds } from './groups.ts'
 
 const NAMES_PER_REQUEST = 1000
@@ -137,6 +139,30 @@ export const alterResourceConfigs = async (
     throw kafkaResponseError(`configuration of ${resource.type} ${resource.name}`, answer?.error ?? -1, answer?.message)
 }
 
+/**
+ * For brokers without IncrementalAlterConfigs: all settings of each topic, with the changes. Throws `settings-unread`,
+ * because AlterConfigs deletes every setting that it does not name.
+ */
+const mergeWithOverrides = async (
+  cluster: ClusterClient,
+  topics: readonly ResourceConfigChange[],
+  signal: AbortSignal,
+): Promise<readonly ResourceConfigChange[]> => {
+  const current = await readTopicOverrides(
+    cluster,
+    topics.map(({ name }) => name),
+    signal,
+  )
+  return topics.map((topic) => {
+    const own = current.get(topic.name)
+    if (own?.known !== true || [...own.value.values()].includes(null))
+      throw new KdrError(`kdr could not read all settings of ${topic.name}, so it changes none`, {
+        code: 'settings-unread',
+      })
+    return { ...topic, changes: { ...Object.fromEntries(own.value), ...topic.changes } }
+  })
+}
+
 /** Kafka's error text for each topic whose settings it refused to change. Setting a value twice does no harm. */
 export const alterTopicConfigs = async (
   cluster: ClusterClient,
@@ -147,7 +173,17 @@ export const alterTopicConfigs = async (
   const controller = openControllerChannel(cluster)
   const topics = Array.from(changesByTopic, ([name, changes]) => ({ type: 'topic' as const, name, changes }))
   for (const request of splitForController(topics, ({ changes }) => Object.keys(changes).length)) {
-    const { answer } = await requestFromController(controller, IncrementalAlterConfigs, request, signal)
+    const { answer } = await requestFromController(controller, IncrementalAlterConfigs, request, signal).catch(
+      async (error: unknown) => {
+        if (!hasCode(error, 'api-not-offered')) throw error
+        return requestFromController(
+          controller,
+          AlterConfigs,
+          await mergeWithOverrides(cluster, request, signal),
+          signal,
+        )
+      },
+    )
     const found = new Map(answer.map((row) => [row.name, row]))
     for (const { name } of request) {
       const { error, message } = found.get(name) ?? { error: -1, message: 'the answer lacks the topic' }
@@ -187,6 +223,7 @@ export const readTopicOverrides = async (
 const CLIENT_SETTING_TYPES = ['group', 'client-metrics'] as const
 const UNSUPPORTED_VERSION = 35
 const GROUP_AUTHORIZATION_FAILED = 30
+const INVALID_REQUEST = 42
 
 /** Groups have settings since Kafka 4.0, which also brought version 1 of ConsumerGroupDescribe. */
 const hasClientSettings = async (link: BrokerLink, type: ClientSettings['type'], signal: AbortSignal) =>
@@ -228,6 +265,8 @@ export const readClientSettings = (
         for (const answer of await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)) {
           // Without a list, nothing says that this group has settings. Few groups do.
           if (listed === null && answer.error === GROUP_AUTHORIZATION_FAILED) continue
+          // A service does not know this type of resource.
+          if (answer.error === INVALID_REQUEST && (await readCapabilities(cluster, signal)).isService) continue
           throwOnKafkaError(`DescribeConfigs of ${type} ${answer.name}`, answer.error, answer.message)
           const own = [...answer.own].flatMap(([key, value]) => (value === null ? [] : [[key, value] as const]))
           if (own.length > 0) found.push({ type, name: answer.name, configs: Object.fromEntries(own) })

@@ -1,7 +1,8 @@
 // Consumer groups: lists and describes them, reads their committed offsets (completely or not at all), and commits
 // offsets for a group without members.
+import { randomUUID } from 'node:crypto'
 import { groupBy, inChunks, omitUndefined } from '../../../collections.ts'
-import { KdrError } from '../../../errors.ts'
+import { KdrError, onCode } from '../../../errors.ts'
 import { type GroupDescription, OFFSETS_TOPIC, SHARE_GROUP_PROTOCOL } from '../../../model/contents.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { GroupInfo } from '../../../model/survey.ts'
@@ -30,6 +31,7 @@ import {
 import { DESCRIBE_OPERATION_BIT, DescribeCluster } from '../messages/security.ts'
 import { COORDINATOR_RETRY_CODES, getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
 import type { ResponseStatus } from '../protocol/message.ts'
+import { readCapabilities } from './capabilities.ts'
 
 const COORDINATOR_RETRIES = { every: 250, timeout: seconds(30) }
 const GROUPS_PER_FETCH = 50
@@ -39,16 +41,23 @@ const groupsIncompleteError = (why: string, hint?: string): KdrError =>
 
 /**
  * Without DESCRIBE on the cluster, brokers hide groups that the principal may not describe
- * (KafkaApis.handleListGroupsRequest).
+ * (KafkaApis.handleListGroupsRequest). A service may not report permissions: there kdr must be allowed to describe a
+ * group of any name.
  */
 const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<void> => {
-  const { error, message, operations } = await cluster.request(endpoint, 'read', DescribeCluster, null, signal)
+  const { error, message, operations } = await cluster
+    .request(endpoint, 'read', DescribeCluster, null, signal)
+    .catch(onCode({ error: 0, message: null, operations: 0 }, 'api-not-offered'))
+  if (error === 0 && (operations & DESCRIBE_OPERATION_BIT) !== 0) return
+  if ((await readCapabilities(cluster, signal)).isService) {
+    const [any] = await cluster.request(endpoint, 'read', OffsetFetch, [randomUUID()], signal)
+    if (any !== undefined && !getKafkaErrorName(any.error).endsWith('AUTHORIZATION_FAILED')) return
+  }
   throwOnKafkaError(`DescribeCluster at ${endpoint}`, error, message)
-  if ((operations & DESCRIBE_OPERATION_BIT) === 0)
-    throw groupsIncompleteError(
-      'some groups may be missing, because this principal may not describe the cluster',
-      'Grant it DESCRIBE on the cluster, or name the groups',
-    )
+  throw groupsIncompleteError(
+    'some groups may be missing, because this principal may not describe the cluster',
+    'Grant it DESCRIBE on the cluster, or name the groups',
+  )
 }
 
 const RETRY = 'retried'

@@ -2,7 +2,8 @@
 // A value that cannot be read is unknown, never assumed.
 import { randomBytes } from 'node:crypto'
 import { inChunks } from '../../../collections.ts'
-import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { errorMessage, onCode, unlessAborted } from '../../../errors.ts'
+import { describeMissingSetting } from '../../../model/capabilities.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
 import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
@@ -35,6 +36,7 @@ import {
   SECURITY_DISABLED,
 } from '../protocol/error-codes.ts'
 import type { ResponseOf } from '../protocol/message.ts'
+import { readCapabilities } from './capabilities.ts'
 
 // Metadata silently leaves out topics that the principal may not describe. This proves that nothing was
 // left out, or says why that cannot be proved.
@@ -128,18 +130,31 @@ export const hasBuiltInAuthorizer = async (
   return BUILT_IN_AUTHORIZERS.has(configs?.values.get(AUTHORIZER_KEY))
 }
 
-/** Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. */
+const NO_ACL_REQUEST = { error: -1, patterns: [] }
+
+/**
+ * Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. A service
+ * may show neither: there kdr must be allowed to describe a topic of any name.
+ */
 const proveNoTopicHidden = (
   cluster: ClusterClient,
   metadata: SourcedMetadata,
   signal: AbortSignal,
 ): Promise<Known<true>> =>
   readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (source) => {
-    const { error, patterns } = await cluster.request(metadata.by, 'read', DescribeTopicAcls, null, signal)
+    const { error, patterns } = await cluster
+      .request(metadata.by, 'read', DescribeTopicAcls, null, signal)
+      .catch(onCode(NO_ACL_REQUEST, 'api-not-offered'))
     if (error === SECURITY_DISABLED) return known(true, source)
     // Another authorizer may store its rules elsewhere and list none: then the list proves nothing.
     const aclsComplete = error === 0 && (patterns.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal)))
-    if (!aclsComplete) return compareWithLogDirs(cluster, metadata, signal)
+    if (!aclsComplete) {
+      const onDisks = await compareWithLogDirs(cluster, metadata, signal)
+      if (onDisks.known) return onDisks
+      const { lacking } = await readCapabilities(cluster, signal)
+      if (lacking.logDirs === undefined) return onDisks
+      if (error !== 0 && lacking.acls === undefined) return unknown(formatKafkaError(error), source)
+    }
     const forbidden = await findForbiddenName(
       cluster,
       metadata.by,
@@ -178,12 +193,12 @@ const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCap
   const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)
   return {
     minIsrCapped,
-    minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : unknown(`the answer lacks ${MIN_ISR_CONFIG}`, source),
+    minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : unknown(describeMissingSetting(MIN_ISR_CONFIG), source),
     uncleanElection:
       unclean === 'true' || unclean === 'false'
         ? known(unclean === 'true', source)
-        : unknown(`the answer lacks ${UNCLEAN_ELECTION_CONFIG}`, source),
-    cleanupPolicy: cleanup ? known(cleanup, source) : unknown(`the answer lacks ${CLEANUP_POLICY_CONFIG}`, source),
+        : unknown(describeMissingSetting(UNCLEAN_ELECTION_CONFIG), source),
+    cleanupPolicy: cleanup ? known(cleanup, source) : unknown(describeMissingSetting(CLEANUP_POLICY_CONFIG), source),
   }
 }
 
@@ -373,6 +388,7 @@ export const readBackupTopics = async (
     clusterId: answer.clusterId,
     brokers: listBrokers(answer),
     topics: answer.topics.filter(isTopicReadable),
+    ...(names === null && (await readCapabilities(cluster, signal)).isService && { mayHideInternal: true as const }),
     missing: answer.topics
       .filter((topic) => !isTopicReadable(topic))
       .map(({ name, error }) => ({ topic: name, error: getKafkaErrorName(error) })),

@@ -16,7 +16,6 @@ import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import {
   findGroupRoutes,
-  isOfferedOrUnreachable,
   openControllerChannel,
   readCoordinatorView,
   requestFromController,
@@ -39,6 +38,7 @@ import {
 } from '../messages/security.ts'
 import { formatKafkaError, kafkaResponseError, SECURITY_DISABLED } from '../protocol/error-codes.ts'
 import type { WireMessage } from '../protocol/message.ts'
+import { readCapabilities } from './capabilities.ts'
 import { hasBuiltInAuthorizer } from './metadata.ts'
 
 // What this principal may do with the cluster, topics and groups, by the brokers' own decision
@@ -177,6 +177,8 @@ export const listAclBindings = async (
     if (error === SECURITY_DISABLED) return known([], by)
     if (error !== 0) return unknown(formatKafkaError(error, message), by)
     if (bindings.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal))) return known(bindings, by)
+    // The roles of a service are no part of its cluster.
+    if ((await readCapabilities(cluster, signal)).isService) return known([], by)
     return unknown(
       "the broker listed no ACLs, but its authorizer may not be Kafka's own and may store its rules elsewhere",
       by,
@@ -202,9 +204,6 @@ export const listScramUsers = async (
   signal: AbortSignal,
 ): Promise<Known<readonly ScramUser[]>> => {
   const endpoint = await cluster.controller(signal)
-  // KRaft before 3.5 has no SCRAM users (KIP-900), and brokers do not offer this request.
-  if (!(await isOfferedOrUnreachable(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal)))
-    return known([], `ApiVersions from ${endpoint}`)
   return readOrUnknown(`DescribeUserScramCredentials from ${endpoint}`, signal, async (by) => {
     const answer = await cluster.request(endpoint, 'configs', DescribeUserScramCredentials, null, signal)
     const failed = answer.users.find(({ error }) => error !== 0)

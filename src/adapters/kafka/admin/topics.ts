@@ -37,6 +37,7 @@ import {
   THROTTLING_QUOTA_EXCEEDED,
   UNKNOWN_TOPIC_OR_PARTITION,
 } from '../protocol/error-codes.ts'
+import { readCapabilities } from './capabilities.ts'
 import { listPartitionOffsets } from './offsets.ts'
 
 /**
@@ -213,7 +214,12 @@ export const assertCanaryTopic = (topic: string): void => {
     )
 }
 
-/** Errors: `not-a-canary`, `no-controller`, Kafka's own by name, `topic-not-settled`. */
+const DEFAULT_REPLICATION_FACTOR = -1
+
+/**
+ * A service places and replicates partitions by its own rules, so it gets only their number. Errors: `not-a-canary`,
+ * `no-controller`, Kafka's own by name, `topic-not-settled`.
+ */
 export const createCanaryTopic = async (
   cluster: ClusterClient,
   name: string,
@@ -221,7 +227,10 @@ export const createCanaryTopic = async (
   configs: Readonly<Record<string, string>>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const [refused] = await createTopicsAndWait(cluster, [{ name, assignments, configs }], signal)
+  const topic = (await readCapabilities(cluster, signal)).isService
+    ? { name, partitions: assignments.length, replicationFactor: DEFAULT_REPLICATION_FACTOR, configs: {} }
+    : { name, assignments, configs }
+  const [refused] = await createTopicsAndWait(cluster, [topic], signal)
   if (refused !== undefined) throw kafkaResponseError(`topic ${name} was not created`, refused.error, refused.message)
 }
 

@@ -2,6 +2,7 @@
 // stale, so kdr asks several endpoints at once and takes the freshest response. A hung broker costs only a short wait.
 import { inChunks, sumBy } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
+import type { ClusterCapabilities } from '../../../model/capabilities.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
   EPOCH_COLUMN,
@@ -102,7 +103,16 @@ const MAX_PARALLEL_ENDPOINTS = 6
 
 const LEADER_CACHE_MS = 5000
 
+/** Brokers of Apache Kafka offer this request if they use ZooKeeper. */
+export const LEADER_AND_ISR_KEY = 4
+
+/** What a cluster offers, for all its clients in this process: see `readCapabilities`. */
+export interface CapabilityCache extends Pick<ClusterCapabilities, 'selfRun'> {
+  asked?: { readonly table: Promise<ClusterCapabilities>; readonly until: number }
+}
+
 export class ClusterClient {
+  readonly capabilities: CapabilityCache
   readonly #settings: LinkSettings
   readonly #bootstrap: readonly string[]
   readonly #adviseOnTls: ReturnType<typeof createTlsAdviser>
@@ -118,7 +128,8 @@ export class ClusterClient {
   #cachedMetadata: SourcedMetadata | null = null
   #closed = false
 
-  constructor(bootstrap: readonly string[], settings: LinkSettings) {
+  constructor(bootstrap: readonly string[], settings: LinkSettings, capabilities: CapabilityCache = { selfRun: true }) {
+    this.capabilities = capabilities
     this.#bootstrap = bootstrap
     this.#settings = settings
     this.#adviseOnTls = createTlsAdviser(settings)
@@ -286,9 +297,10 @@ export class ClusterClient {
     const { answer, by } = metadata
     if (await this.link(by, 'read').offers(DescribeQuorum, signal)) return by
     const controller = answer.brokers.find((broker) => broker.id === answer.controllerId)
-    if (controller === undefined)
-      throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
-    return formatBrokerEndpoint(controller)
+    if (controller !== undefined) return formatBrokerEndpoint(controller)
+    // A service may name none, and take these requests at any broker.
+    if ((await this.link(by, 'read').newest(LEADER_AND_ISR_KEY, signal)) < 0) return by
+    throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
   }
 
   /** Sets the endpoint for requests to the controller while no broker answers. */

@@ -43,6 +43,17 @@ export type LinkTimeoutMode = 'breaks' | 'lingers'
 /** The Metadata of 6,000 partitions. */
 const LARGE_RESPONSE_BYTES = 256 * KIB
 
+/** `newest`: the newest version that the broker has; -1 for none. */
+const notOfferedError = (endpoint: string, { name, version }: { name: string; version: number }, newest: number) => {
+  const isTooOld = newest >= 0 && newest < version
+  return new KdrError(`${endpoint} does not offer ${name} v${version}${isTooOld ? `, only up to v${newest}` : ''}`, {
+    code: 'api-not-offered',
+    ...(isTooOld && {
+      hint: 'kdr needs the requests of Kafka 2.8 or later. Azure Event Hubs and Redpanda 24.3 lack them',
+    }),
+  })
+}
+
 export class BrokerLink {
   readonly endpoint: string
   readonly #settings: LinkSettings
@@ -107,9 +118,7 @@ export class BrokerLink {
     signal.throwIfAborted()
     if (!(await this.offers(message, signal))) {
       if (message.older !== undefined) return this.request(message.older, request, signal, extraTimeout)
-      throw new KdrError(`${this.endpoint} does not offer ${message.name} v${message.version}`, {
-        code: 'api-not-offered',
-      })
+      throw notOfferedError(this.endpoint, message, await this.newest(message.key, signal))
     }
     if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout)
     const answers: A[] = []

@@ -67,7 +67,7 @@ const formatFailures = (failures: readonly EndpointFailure[]): string => {
 const getFailureHint = (error: unknown): string | undefined => {
   if (!(error instanceof KdrError)) return undefined
   // The endpoint answers: ApiVersions came before this error.
-  return error.code === 'api-not-offered'
+  return error.code === 'api-not-offered' && error.hint === undefined
     ? 'In kafka.bootstrap, name brokers of Kafka 2.8 or later, not controllers'
     : error.hint
 }

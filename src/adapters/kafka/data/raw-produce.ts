@@ -5,10 +5,11 @@ import { groupBy } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
-import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../../ports/kafka-backup.ts'
+import type { ProducerIdentity, ProducerKind, RawProduceBatch, RawProduceResult } from '../../../ports/kafka-backup.ts'
 import { poll } from '../../../ports/retry.ts'
 import { type Millis, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
+import { pickOfferedVersion } from '../admin/capabilities.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import type { LinkSettings } from '../connection/link.ts'
 import { RawLink } from '../connection/raw-link.ts'
@@ -46,7 +47,11 @@ const LEADER_MOVED_ERRORS = [
 ]
 
 /** Errors: Kafka's own by name, `no-broker-answered`. */
-export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal): Promise<ProducerIdentity> => {
+export const initProducerId = async (
+  cluster: ClusterClient,
+  kind: ProducerKind,
+  signal: AbortSignal,
+): Promise<ProducerIdentity> => {
   const request = async () => {
     const { by } = await cluster.metadata([], signal)
     return { by, ...(await cluster.request(by, 'write', InitProducerId, null, signal)) }
@@ -57,7 +62,8 @@ export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal
     signal,
   })
   throwOnKafkaError(`InitProducerId at ${last.by}`, last.error)
-  return { id: UNASSIGNED_PRODUCER_IDS + last.id, epoch: last.epoch }
+  const { id, epoch } = last
+  return kind === 'plain' ? { id, epoch, countsFromZero: true } : { id: UNASSIGNED_PRODUCER_IDS + id, epoch }
 }
 
 const buildFailedResult = (row: RawProduceBatch, error: string, message: string): RawProduceResult => ({
@@ -69,14 +75,18 @@ const buildFailedResult = (row: RawProduceBatch, error: string, message: string)
 })
 
 export class RawProducer {
+  readonly #cluster: ClusterClient
   readonly #settings: LinkSettings
   readonly #leaders: RawLeaderCache
   readonly #links = new Map<string, RawLink>()
   /** Calls that still look for a leader go before later calls. */
   readonly #enqueue = createSerialQueue()
   #pendingLookups = 0
+  /** The version that the brokers offer. They close the connection for any other. */
+  #message: typeof Produce | null = null
 
   constructor(cluster: ClusterClient, settings: LinkSettings) {
+    this.#cluster = cluster
     this.#settings = settings
     this.#leaders = new RawLeaderCache(cluster)
   }
@@ -109,6 +119,7 @@ export class RawProducer {
     this.#pendingLookups += 1
     try {
       return await this.#enqueue(async () => {
+        this.#message ??= await this.#chooseVersion(signal)
         await Promise.all(rows.map((row) => this.#leaders.find(row, signal)))
         signal.throwIfAborted()
         return this.#send(rows, signal)
@@ -116,6 +127,13 @@ export class RawProducer {
     } finally {
       this.#pendingLookups -= 1
     }
+  }
+
+  async #chooseVersion(signal: AbortSignal): Promise<typeof Produce> {
+    const { by } = await this.#cluster.metadata([], signal)
+    const message = pickOfferedVersion(await this.#cluster.link(by, 'read').versions(signal), Produce)
+    if (message !== null) return message
+    throw new KdrError(`${by} does not offer Produce in a version that kdr can use`, { code: 'api-not-offered' })
   }
 
   /** One request for each leader, all sent before anything else happens. */
@@ -137,15 +155,15 @@ export class RawProducer {
     rows: readonly RawProduceBatch[],
     signal: AbortSignal,
   ): Promise<readonly RawProduceResult[]> {
-    const link = this.#link(endpoint)
+    const [link, message] = [this.#link(endpoint), this.#message ?? Produce]
     try {
       const { bytes, release } = await link.request(
-        Produce,
-        encodeProduceBuffers(rows, ACK_TIMEOUT_MS),
+        message,
+        encodeProduceBuffers(rows, ACK_TIMEOUT_MS, message.flexible),
         ACK_TIMEOUT_MS + RESPONSE_GRACE_MS,
         signal,
       )
-      const answers = decodeResponse(endpoint, Produce, bytes)
+      const answers = decodeResponse(endpoint, message, bytes)
       release()
       link.throttle(answers.throttle)
       const found = new Map(answers.rows.map((answer) => [formatPartition(answer), answer]))

@@ -149,3 +149,16 @@ export const IncrementalAlterConfigs = defineMessage({
   request: listRequest(structs({ ...RESOURCE_FIELDS, changes: CONFIG_CHANGES }), { validateOnly: fixed(bool, false) }),
   response: throttled(structs({ ...STATUS_FIELDS, type: skipped(i8), name: str })),
 })
+
+const ALL_CONFIGS = structs({ key: str, value: strOrNull }).from((changes: ResourceConfigChange['changes']) =>
+  Object.entries(changes).flatMap(([key, value]) => (value === null ? [] : [{ key, value }])),
+)
+
+/** Replaces all settings of each resource. Only for brokers that lack IncrementalAlterConfigs. */
+export const AlterConfigs = defineMessage({
+  name: 'AlterConfigs',
+  key: 33,
+  version: 2,
+  request: listRequest(structs({ ...RESOURCE_FIELDS, changes: ALL_CONFIGS }), { validateOnly: fixed(bool, false) }),
+  response: throttled(structs({ ...STATUS_FIELDS, type: skipped(i8), name: str })),
+})

@@ -19,7 +19,7 @@ import {
   throttled,
   untagged,
 } from '../protocol/layout.ts'
-import { defineMessage, type ResponseOf, type WireMessage } from '../protocol/message.ts'
+import { defineMessage, type WireMessage } from '../protocol/message.ts'
 import { type WireReader, WireWriter } from '../protocol/wire.ts'
 
 // Where logs start and end: ListOffsets v7 and OffsetForLeaderEpoch v4.
@@ -100,7 +100,7 @@ export const OffsetForLeaderEpoch = defineMessage({
 })
 
 // Fetch v11 and Produce v9. Fetch v11 is the last version with topic names that every supported broker
-// accepts. Produce v9 is the first whose errors have a message.
+// accepts. The errors of Produce v9 have a message. Redpanda ends at v7.
 
 export interface FetchRequest extends TopicPartition {
   readonly offset: bigint
@@ -197,8 +197,27 @@ interface ProduceRequestRow extends TopicPartition {
 
 const ACKS_ALL = -1
 
+const encodeProduceV7Buffers = (rows: readonly ProduceRequestRow[], timeout: number): readonly Buffer[] => {
+  const topics = groupRowsByTopic(rows)
+  return [
+    new WireWriter(16).i16(-1).i16(ACKS_ALL).i32(timeout).i32(topics.length).finish(),
+    ...topics.flatMap(([topic, partitions]) => [
+      new WireWriter(64).oldString(topic).i32(partitions.length).finish(),
+      ...partitions.flatMap(({ partition, batch }) => [
+        new WireWriter(8).i32(partition).i32(batch.length).finish(),
+        batch,
+      ]),
+    ]),
+  ]
+}
+
 /** The body of Produce as a list of buffers. Each batch is a buffer of its own, so that it needs no copy. */
-export const encodeProduceBuffers = (rows: readonly ProduceRequestRow[], timeout: number): readonly Buffer[] => {
+export const encodeProduceBuffers = (
+  rows: readonly ProduceRequestRow[],
+  timeout: number,
+  flexible = true,
+): readonly Buffer[] => {
+  if (!flexible) return encodeProduceV7Buffers(rows, timeout)
   const buffers: Buffer[] = []
   const topics = groupRowsByTopic(rows)
   let writer = new WireWriter(64)
@@ -229,19 +248,49 @@ const PRODUCE_ROWS = partitionRows({
   ),
 })
 
+interface ProduceRequest {
+  readonly rows: readonly ProduceRequestRow[]
+  readonly timeout: number
+}
+
+export interface ProduceResponse {
+  readonly rows: Decoded<typeof PRODUCE_ROWS>
+  readonly throttle: number
+}
+
+const readProduceV7Topic = (reader: WireReader): ProduceResponse['rows'] => {
+  const topic = reader.oldString()
+  return reader.oldArray(() => {
+    const row = { topic, partition: reader.i32(), error: reader.i16(), baseOffset: reader.i64(), message: null }
+    reader.skip(16) // log append time, log start offset
+    return row
+  })
+}
+
+const ProduceV7: WireMessage<ProduceRequest, ProduceResponse> = {
+  name: 'Produce',
+  key: 0,
+  version: 7,
+  flexible: false,
+  encode: (writer, { rows, timeout }) => {
+    for (const piece of encodeProduceV7Buffers(rows, timeout)) writer.raw(piece)
+  },
+  decode: (reader) => ({ rows: reader.oldArray(readProduceV7Topic).flat(), throttle: reader.i32() }),
+}
+
 /**
  * With acks=all, one batch for each of several partitions. `timeout`, in ms: how long the leader waits for its
  * followers.
  */
-export const Produce = defineMessage({
+export const Produce = defineMessage<ProduceRequest, ProduceResponse>({
   name: 'Produce',
   key: 0,
   version: 9,
+  older: ProduceV7,
   request: {
-    write: (writer, { rows, timeout }: { readonly rows: readonly ProduceRequestRow[]; readonly timeout: number }) => {
+    write: (writer, { rows, timeout }) => {
       for (const piece of encodeProduceBuffers(rows, timeout)) writer.raw(piece)
     },
   },
   response: untagged({ rows: PRODUCE_ROWS, throttle: i32 }),
 })
-export type ProduceResponse = ResponseOf<typeof Produce>

@@ -17,7 +17,7 @@ import {
   throttled,
   untagged,
 } from '../protocol/layout.ts'
-import { defineMessage, STATUS_FIELDS } from '../protocol/message.ts'
+import { defineMessage, STATUS_FIELDS, withOlderVersion } from '../protocol/message.ts'
 
 const PRODUCERS = structs({
   producerId: i64,
@@ -74,8 +74,7 @@ export const DescribeTransactions = defineMessage({
 /** Without a transactional id, there is no timeout. */
 const NO_TRANSACTION_TIMEOUT = 0x7fffffff
 
-/** The identity of an idempotent producer. One is enough for all partitions. */
-export const InitProducerId = defineMessage({
+const InitProducerIdV4 = defineMessage({
   name: 'InitProducerId',
   key: 22,
   version: 4,
@@ -87,3 +86,6 @@ export const InitProducerId = defineMessage({
   }),
   response: throttled(untagged({ error: i16, id: i64, epoch: i16 })),
 })
+
+/** The identity of an idempotent producer. One is enough for all partitions. Redpanda ends at version 3. */
+export const InitProducerId = withOlderVersion(InitProducerIdV4, 3)

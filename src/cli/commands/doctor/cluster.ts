@@ -1,15 +1,25 @@
 // Checks what a recovery of one cluster needs: kdr must see the platform, the brokers, the quorum and every topic, and
 // must get the lock. Of Schema Registry and Kafka Connect it checks whether kdr can see them, not whether they are
 // healthy.
+import { compact } from '../../../collections.ts'
 import { errorMessage } from '../../../errors.ts'
 import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { findClusterMismatch, findUnfollowedQuorum } from '../../../judgement/quorum/identity.ts'
+import {
+  BACKUP_CAPABILITIES,
+  CAPABILITY_NAMES,
+  type Capability,
+  describeLacks,
+  findLack,
+  isManagedService,
+  RESTORE_CAPABILITIES,
+} from '../../../model/capabilities.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { isKnownTrue, type Known, valueOr } from '../../../model/known.ts'
 import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
-import type { Survey } from '../../../model/survey.ts'
+import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -60,6 +70,24 @@ export const checkPlatformVisible = ({ members, target }: Survey): readonly Doct
   members.known
     ? [checkNodeWorkloads(members.value), ...checkOperators(members.value)]
     : [PLATFORM.unknown(members.why, PLATFORM_ACCESS_HINTS[target.platform])]
+
+/** What a service does not offer, and whether backups and restores can do without it. Empty for Apache Kafka. */
+const checkCapabilities = (survey: Survey): readonly DoctorFinding[] => {
+  if (!isManagedService(survey)) return []
+  const check = defineDoctorCheck('capabilities', 'Requests for backups and restores', 'required')
+  const needed = describeLacks(survey, RESTORE_CAPABILITIES)
+  const what = describeLacks(survey, BACKUP_CAPABILITIES).length > 0 ? 'back up or restore' : 'restore'
+  const others = (Object.keys(CAPABILITY_NAMES) as Capability[])
+    .filter((capability) => !RESTORE_CAPABILITIES.includes(capability) && findLack(survey, capability) !== null)
+    .map((capability) => CAPABILITY_NAMES[capability])
+  return compact([
+    needed.length === 0
+      ? check.pass(toEvidence(RESTORE_CAPABILITIES.length, 'capability'), 'this service offers them')
+      : check.fail(`kdr cannot ${what} here: ${needed.join('; ')}`, 'ask its vendor for these requests'),
+    others.length > 0 &&
+      defineDoctorCheck('not-offered', 'Not offered by this service', 'optional').skip(others.join(', ')),
+  ])
+}
 
 const NETWORK_HINT = 'and the network between kdr and it'
 
@@ -135,6 +163,8 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
 
 export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   const { coordination } = survey
+  if (isQuorumHidden(survey))
+    return defineDoctorCheck('quorum', 'Metadata quorum', 'optional').skip('this service does not show it')
   const serversFix = 'if the cluster has ZooKeeper, set zookeeper.servers; else check that a broker answers'
   if (!coordination.known)
     return defineDoctorCheck('quorum', 'Metadata quorum', 'required').unknown(coordination.why, serversFix)
@@ -200,7 +230,10 @@ export const checkClusterAccess = async (
   const allowed = await checkPlatformPermissions(world, signal)
   const onKafka = await checkRecoveryAcls(world, survey, world.ports.clock.deadline(world.surveyTimeout, signal))
   return [
-    ...checkPlatformVisible(survey),
+    ...(world.settings.platform.kind === 'none' && isManagedService(survey)
+      ? [PLATFORM.skip('the service runs the brokers: kdr starts and stops none')]
+      : checkPlatformVisible(survey)),
+    ...checkCapabilities(survey),
     ...allowed,
     ...(await checkPlatformAccess(world.ports.platform, signal)),
     ...checkBrokersReachable(survey),

@@ -1,5 +1,6 @@
 // kdr doctor: checks everything that a recovery needs, before there is an incident.
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
+import { isFailedOrUnknown } from '../../../judgement/findings.ts'
 import { CLUSTER_FLAGS } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
@@ -48,6 +49,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
 
 const formatFindingLabel = (style: TextStyle, { result, required }: DoctorFinding): string => {
   if (result === 'PASS') return style.green('PASS   ')
+  if (result === 'NOT_CHECKED') return style.dim('skipped')
   return (required ? style.red : style.yellow)(required ? result.padEnd(7) : 'limited')
 }
 
@@ -69,7 +71,9 @@ const printDoctorReport = (
   }
   terminal.out('')
   const what = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
-  const limited = findings.filter(({ required, result }) => !required && result !== 'PASS').map(({ title }) => title)
+  const limited = findings
+    .filter(({ required, result }) => !required && isFailedOrUnknown({ result }))
+    .map(({ title }) => title)
   if (limited.length > 0)
     terminal.out(...wrapText(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
   const ready =

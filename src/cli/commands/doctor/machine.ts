@@ -19,7 +19,8 @@ export interface DoctorFinding {
   readonly title: string
   /** Whether a recovery needs this. If not, only other functions are limited. */
   readonly required: boolean
-  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN'
+  /** NOT_CHECKED: a managed service does not offer it. Such a finding is never required. */
+  readonly result: GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
   readonly detail: string
   /** How to fix the problem; null if there is none. */
   readonly fix: string | null
@@ -44,7 +45,8 @@ export const defineDoctorCheck = (id: string, title: string, need: 'required' | 
   /** For a single value that kdr has just read, such as the version of Node. */
   const passIf = (isGood: boolean, what: string, detail: string, fix: string) =>
     isGood ? pass(toEvidence(1, what), detail) : fail(detail, fix)
-  return { fail, unknown, pass, passIf }
+  const skip = (why: string): DoctorFinding => ({ ...toFinding('NOT_CHECKED')(why), required: false })
+  return { fail, unknown, pass, passIf, skip }
 }
 
 /**

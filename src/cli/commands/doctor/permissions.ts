@@ -3,6 +3,7 @@
 import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
+import { isManagedService } from '../../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { isKnownFalse, type Known, valueOr } from '../../../model/known.ts'
@@ -25,7 +26,10 @@ import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
  */
 type AclScope = 'cluster' | 'topics' | 'own' | 'schemas' | 'group'
 type RequiredAcl = readonly [operation: string, on: AclScope]
-type KafkaPortMethod = Exclude<keyof (KafkaReader & KafkaWriter & KafkaProbe), 'ping' | 'metadataOffset' | 'close'>
+type KafkaPortMethod = Exclude<
+  keyof (KafkaReader & KafkaWriter & KafkaProbe),
+  'capabilities' | 'ping' | 'metadataOffset' | 'close'
+>
 
 /**
  * The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). A method of the Kafka ports
@@ -84,14 +88,14 @@ const listTopicNames = ({ partitions }: Survey): readonly string[] =>
 
 /**
  * Each permission once. Leaves out those for KRaft controllers in ZooKeeper mode, and those for a Schema Registry if
- * there is none. Brokers answer for groups only once the offsets topic exists.
+ * there is none. Brokers answer for groups only once the offsets topic exists. A service runs its brokers itself.
  */
 const listRequiredAcls = (survey: Survey, hasRegistry: boolean): readonly RequiredAcl[] => {
   const all = Object.values(ACLS_BY_METHOD).flat()
   const applies = {
     schemas: hasRegistry,
     group: hasRegistry && listTopicNames(survey).includes(OFFSETS_TOPIC),
-    cluster: true,
+    cluster: !isManagedService(survey),
     topics: true,
     own: true,
   }
@@ -183,8 +187,10 @@ const findCanaryPolicyRefusal = async (
   const canary = {
     name: SAMPLE_CANARY_TOPIC,
     partitions: 1,
-    replicationFactor: Math.max(1, Math.min(3, brokers)),
-    configs: { 'min.insync.replicas': '1' },
+    // A service gets its own defaults.
+    ...(isManagedService(survey)
+      ? { replicationFactor: -1, configs: {} }
+      : { replicationFactor: Math.max(1, Math.min(3, brokers)), configs: { 'min.insync.replicas': '1' } }),
   }
   try {
     return (await ports.backup.validateTopics([canary], signal)).get(SAMPLE_CANARY_TOPIC) ?? null
@@ -227,6 +233,7 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
     )
     return check.fail(`missing: ${formatAcls(missing, registry)}`, formatGrantFix(commands, secured))
   }
+  if (unanswered.length > 0 && isManagedService(survey)) return check.skip('this service does not report them')
   if (unanswered.length > 0)
     return check.unknown(
       `the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`,

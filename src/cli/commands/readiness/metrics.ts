@@ -173,7 +173,7 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
     },
     {
       name: 'kdr_readiness_check',
-      help: 'Always 1; the label result has pass, fail, unknown or accepted.',
+      help: 'Always 1; the label result has pass, fail, unknown, not_checked or accepted.',
       samples: judged.flatMap(({ id, severity, result, accepted }) =>
         one(1, { check: id, severity, result: accepted ? 'accepted' : result.toLowerCase() }),
       ),

@@ -8,6 +8,7 @@ import { PROTECT_NAME_PATTERN } from '../../../backup/write/store-lock.ts'
 import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
+import { isFailedOrUnknown } from '../../../judgement/findings.ts'
 import {
   type BackupFacts,
   DEFAULT_READINESS_LIMITS,
@@ -229,7 +230,8 @@ export const formatReadiness = (
   columns: number,
   verbose: boolean,
 ): readonly string[] => {
-  const open = judged.filter(({ result, accepted }) => result !== 'PASS' && !accepted)
+  const open = judged.filter(({ result, accepted }) => isFailedOrUnknown({ result }) && !accepted)
+  const skipped = judged.filter(({ result }) => result === 'NOT_CHECKED').map(({ id }) => id)
   const passed = judged.filter(({ result }) => result === 'PASS')
   const accepted = judged.filter((each) => each.accepted)
   const found = open.filter(({ result }) => result === 'FAIL').length
@@ -243,6 +245,7 @@ export const formatReadiness = (
     ...(verbose
       ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  '))
       : []),
+    ...(skipped.length === 0 ? [] : wrapText(`Not checked on this service: ${skipped.join(', ')}.`, columns)),
     ...(accepted.length === 0
       ? []
       : wrapText(`Accepted by the configuration: ${joinWithLimit(accepted.map(({ id }) => id))}.`, columns)),

@@ -191,8 +191,7 @@ test.each([
   cluster.close()
 })
 
-test('KRaft before 3.5 has no SCRAM users and gets no request for them', async () => {
-  expect(await listScramUsers(clusterOf({}), never)).toMatchObject({ known: true, value: [] })
+test('SCRAM users that kdr may not list are unknown', async () => {
   const refused = { error: 31, message: null, users: [] }
   expect(await listScramUsers(clusterOf({ DescribeUserScramCredentials: refused }), never)).toMatchObject({
     known: false,

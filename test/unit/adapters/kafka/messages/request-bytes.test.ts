@@ -21,6 +21,7 @@ const newTopics = [
 const SAMPLES: Readonly<Record<string, unknown>> = {
   AddRaftVoter: { id: 7, directoryId: DISK, timeout: 9, listeners: [{ name: 'C', host: 'h', port: 40_000 }] },
   AlterClientQuotas: [{ entity: [{ type: 'user', name: null }], values: { rate: 1.5 } }],
+  AlterConfigs: [{ type: 'topic', name: 'a', changes: { k: 'v', d: null } }],
   AlterPartitionReassignments: {
     moves: [...withFields({ replicas: [4, 5] }), { topic: 'c', partition: 0, replicas: null }],
     timeout: 9,

@@ -1,0 +1,73 @@
+// What a cluster offers. Managed services, and other programs that speak Kafka's protocol, lack some of its requests or
+// refuse them to every client. A missing permission is not in this table: what kdr may not see stays unknown.
+import type { Known } from './known.ts'
+
+/** Each capability, as the manual and the messages name it. */
+export const CAPABILITY_NAMES = {
+  fetch: 'reading records',
+  topicSettings: 'the settings of topics',
+  groups: 'the offsets of consumer groups',
+  produce: 'writing records',
+  createTopics: 'creating topics',
+  alterTopics: 'changing the settings of topics',
+  deleteTopics: 'deleting topics',
+  deleteRecords: 'deleting records',
+  commitOffsets: 'committing offsets',
+  quorum: 'the metadata quorum',
+  logDirs: 'log directories',
+  diskSizes: 'free disk space',
+  reassignments: 'reassignments',
+  transactions: 'hanging transactions',
+  minIsr: 'min.insync.replicas',
+  uncleanElection: 'unclean leader election',
+  acls: 'ACLs',
+  quotas: 'quotas',
+  scramUsers: 'SCRAM users',
+  brokerSettings: 'the settings of brokers',
+  clientSettings: 'the settings of groups and client metrics',
+} as const
+
+export type Capability = keyof typeof CAPABILITY_NAMES
+
+export interface ClusterCapabilities {
+  /** kdr knows the platform. The operator runs these brokers, so every refusal is a missing permission. */
+  readonly selfRun: boolean
+  /** The cluster lacks something that Apache Kafka has had since 2.8, or its id is that of a known service. */
+  readonly isService: boolean
+  /** What it lacks, each with the reason: `the brokers do not offer DescribeLogDirs`. */
+  readonly lacking: Readonly<Partial<Record<Capability, string>>>
+}
+
+/** A survey. It has no table if kdr did not ask for it. */
+interface WithCapabilities {
+  readonly capabilities?: Known<ClusterCapabilities>
+}
+
+/** Why the cluster does not offer this; null: it does, or that is not known. */
+export const findLack = ({ capabilities }: WithCapabilities, capability: Capability): string | null =>
+  (capabilities?.known === true && capabilities.value.lacking[capability]) || null
+
+export const isManagedService = ({ capabilities }: WithCapabilities): boolean =>
+  capabilities?.known === true && capabilities.value.isService
+
+/** `log directories: the brokers do not offer DescribeLogDirs`, for each of these that the cluster lacks. */
+export const describeLacks = (survey: WithCapabilities, capabilities: readonly Capability[]): readonly string[] =>
+  capabilities.flatMap((capability) => {
+    const why = findLack(survey, capability)
+    return why === null ? [] : [`${CAPABILITY_NAMES[capability]}: ${why}`]
+  })
+
+export const BACKUP_CAPABILITIES: readonly Capability[] = ['fetch', 'topicSettings', 'groups']
+
+/** Without any of these, no restore of records can finish. It tries the cluster with a topic that it deletes again. */
+export const RESTORE_CAPABILITIES: readonly Capability[] = [
+  ...BACKUP_CAPABILITIES,
+  'produce',
+  'createTopics',
+  'alterTopics',
+  'deleteTopics',
+  'commitOffsets',
+]
+
+/** Why a setting of a topic is unknown although the brokers have answered. Apache Kafka always has these settings. */
+export const describeMissingSetting = (key: string): string => `the answer lacks ${key}`

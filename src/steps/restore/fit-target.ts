@@ -1,0 +1,369 @@
+// Fits the plan of a restore to a cluster that lacks, refuses or ignores something, or says why it cannot finish there.
+// It reads the table of capabilities, the trial (trial.ts), and CreateTopics with validation only. It changes nothing.
+import { isDeepStrictEqual } from 'node:util'
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import type { NotRestoredItem, RestoreOptions } from '../../backup/restore/options.ts'
+import type {
+  FittedTopic,
+  PartitionRestoreFacts,
+  RestorePlan,
+  TargetFit,
+  TopicRestorePlan,
+} from '../../backup/restore/plan.ts'
+import {
+  BATCH_HEADROOM_BYTES,
+  DEFAULT_MAX_MESSAGE_BYTES,
+  findExpiringRecords,
+  getRetentionMs,
+} from '../../backup/restore/topic-configs.ts'
+import { compact, unique } from '../../collections.ts'
+import type { StepResolution } from '../../engine/step.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { describeLacks, findLack, isManagedService, RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
+import { CENTURY_MS, hasLoadMarker, hasLoadModeConfigs, markRetention } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { NewTopic } from '../../ports/kafka-backup.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { days, formatBytes, plural } from '../../units.ts'
+import { CANARY_TOPIC_PREFIX } from '../checks/canary.ts'
+import { findTopicOverrides, restoresData } from './context.ts'
+import {
+  isRefusedByRule,
+  type SettingVerdict,
+  SUSPENDED_COMPACTION,
+  type TargetTrial,
+  type TrialFindings,
+} from './trial.ts'
+
+interface FitRequest {
+  readonly options: RestoreOptions
+  readonly now: Survey
+  /** The plan for a cluster that takes everything. */
+  readonly plan: RestorePlan
+  /** By source topic. */
+  readonly partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>
+}
+
+type TopicSettings = Readonly<Record<string, string>>
+
+const POLICY = 'cleanup.policy'
+const RETENTION = 'retention.ms'
+const MAX_BYTES = 'max.message.bytes'
+const MAX_TOPIC_NAME_CHARS = 249
+const ALIAS_SUFFIX = '.kdr'
+
+/** Asks what the cluster would refuse to create. It asks once for each replication factor with the same settings. */
+class CreationRules {
+  readonly #world: ReadWorld
+  readonly #signal: AbortSignal
+  readonly #refusals = new Map<string, string | null>()
+
+  constructor(world: ReadWorld, signal: AbortSignal) {
+    this.#world = world
+    this.#signal = signal
+  }
+
+  static #toKey({ replicationFactor, configs }: NewTopic): string {
+    return JSON.stringify([replicationFactor, configs])
+  }
+
+  /** Asks for many at once, each with another name. */
+  async askAll(topics: readonly NewTopic[]): Promise<void> {
+    const open = new Map(topics.map((topic) => [CreationRules.#toKey(topic), topic]))
+    for (const key of open.keys()) if (this.#refusals.has(key)) open.delete(key)
+    const validate = async (some: readonly NewTopic[]) =>
+      some.length === 0 ? new Map<string, string>() : this.#world.backup.validateTopics(some, this.#signal)
+    const refused = await validate([...open.values()])
+    // Kafka applies its policy only to a name that is free.
+    const toAlias = (name: string) => name.slice(0, MAX_TOPIC_NAME_CHARS - ALIAS_SUFFIX.length) + ALIAS_SUFFIX
+    const taken = [...open.values()].filter(({ name }) => refused.get(name)?.startsWith('TOPIC_ALREADY_EXISTS'))
+    const aliased = await validate(taken.map((topic) => ({ ...topic, name: toAlias(topic.name) })))
+    for (const [key, { name }] of open) {
+      const why = [refused.get(name), aliased.get(toAlias(name))].find(
+        (one) => one !== undefined && isRefusedByRule(one),
+      )
+      this.#refusals.set(key, why ?? null)
+    }
+  }
+
+  /** Kafka's error; null: the cluster would create it, or does not say. */
+  async refusal(topic: NewTopic): Promise<string | null> {
+    if (!this.#refusals.has(CreationRules.#toKey(topic))) await this.askAll([topic])
+    return this.#refusals.get(CreationRules.#toKey(topic)) ?? null
+  }
+}
+
+const toNewTopic = ({ target, partitions, replicationFactor }: TopicRestorePlan, configs: TopicSettings): NewTopic => ({
+  name: target,
+  partitions,
+  replicationFactor,
+  configs,
+})
+
+/** A setting that the cluster has ignored with every value of the trial is ignored with any other. */
+const findVerdict = (trial: TrialFindings | null, key: string, value: string | null): SettingVerdict | undefined => {
+  const tried = trial?.settings.get(key)
+  if (tried === undefined || tried.has(value) || value === null) return tried?.get(value)
+  const kinds = [...tried].flatMap(([each, { kind }]) => (each === null ? [] : [kind]))
+  return kinds.includes('ignored') && !kinds.includes('changeable') ? { kind: 'ignored' } : undefined
+}
+
+/** What the cluster does with the settings of one topic. */
+interface TopicRules {
+  /** Its own settings; null: kdr creates it. */
+  readonly current: ReadonlyMap<string, string | null> | null
+  verdict(key: string, value: string | null): SettingVerdict | undefined
+  /** Why the cluster would not create the topic with this setting; null: it would, or does not say. */
+  refusal(key: string, value: string): Promise<string | null>
+}
+
+class UnfitTopicError extends Error {}
+
+/** Why the topic cannot get this value at the start; null: it can. */
+const explainUnusable = async (rules: TopicRules, key: string, value: string): Promise<string | null> => {
+  if (rules.current?.get(key) === value) return null
+  const verdict = rules.verdict(key, value)
+  if (verdict?.kind === 'ignored' || verdict?.kind === 'default') return 'this cluster ignores it'
+  if (rules.current === null || verdict === undefined) return rules.refusal(key, value)
+  return verdict.kind === 'fixed' ? verdict.why : null
+}
+
+/** A topic without these would lose records that the backup has kept. */
+const isEssential = (key: string, value: string): boolean => key === RETENTION || (key === POLICY && value !== 'delete')
+
+const fitFinalSettings = async ({ target, final }: TopicRestorePlan, rules: TopicRules, isLoaded: boolean) => {
+  const configs: Record<string, string> = {}
+  const notRestored: NotRestoredItem[] = []
+  for (const [key, value] of Object.entries(final)) {
+    const kind = rules.verdict(key, value)?.kind
+    if (kind === 'default' && rules.current?.has(key) !== true) continue
+    const why = kind === 'changeable' && isLoaded ? null : await explainUnusable(rules, key, value)
+    if (why === null) configs[key] = value
+    else if (isEssential(key, value)) throw new UnfitTopicError(`it cannot have ${key}=${value}: ${why}`)
+    else notRestored.push({ what: `topic ${target}: ${key}=${value}`, why })
+  }
+  return { configs, notRestored }
+}
+
+/** Whether a topic that gets this value for the load could not get its final one afterwards. */
+const isOneWay = ({ verdict, current }: TopicRules, key: string, value: string, final: string | undefined): boolean => {
+  const isFixed = (one: string | null | undefined) => one !== undefined && verdict(key, one)?.kind === 'fixed'
+  const own = current?.get(key) ?? undefined
+  if (own !== value && isFixed(own)) return true
+  // If the trial could not set the value, it has not tried its removal.
+  return final !== value && (isFixed(final ?? null) || (final === undefined && key !== RETENTION && isFixed(value)))
+}
+
+/** The first of `values` that the topic can have during the load; else the value that it has afterwards. */
+const chooseLoadValue = async (rules: TopicRules, key: string, values: readonly string[], final: TopicSettings) => {
+  for (const value of unique(values))
+    if (!isOneWay(rules, key, value, final[key]) && (await explainUnusable(rules, key, value)) === null) return value
+  return final[key]
+}
+
+/** For a cluster that limits retention. */
+const RETENTION_STEPS_MS = [CENTURY_MS, ...[3650, 365, 90, 30, 14, 7, 3, 1].map(days)]
+
+const fitLoadSettings = async (usual: TopicSettings, final: TopicSettings, rules: TopicRules, largestBatch: number) => {
+  const load: Record<string, string> = {}
+  const choose = async (key: string, values: readonly string[]): Promise<void> => {
+    const value = await chooseLoadValue(rules, key, values, final)
+    if (value !== undefined) load[key] = value
+  }
+  const sizes = [largestBatch + BATCH_HEADROOM_BYTES, largestBatch].map((bytes) =>
+    String(Math.max(bytes, DEFAULT_MAX_MESSAGE_BYTES)),
+  )
+  for (const [key, value] of Object.entries(usual)) await choose(key, key === MAX_BYTES ? [value, ...sizes] : [value])
+  for (const [key, value] of Object.entries(final)) if (rules.verdict(key, value)?.kind === 'fixed') load[key] = value
+  if (load[POLICY]?.includes('compact')) await choose(SUSPENDED_COMPACTION.key, [SUSPENDED_COMPACTION.value])
+  if (!hasLoadMarker(new Map(Object.entries(load)))) {
+    const own = Number(final[RETENTION] ?? -1)
+    const steps = [...RETENTION_STEPS_MS, ...(own > days(1) && own < CENTURY_MS ? [own] : [])].sort((a, b) => b - a)
+    await choose(RETENTION, steps.map(markRetention))
+  }
+  return load
+}
+
+/** Throws `UnfitTopicError` if these settings would refuse, change or delete records of the backup. */
+const assertLoadKeepsRecords = (
+  { now, partitions }: FitRequest,
+  { topic }: TopicRestorePlan,
+  { load, final }: Pick<FittedTopic, 'load' | 'final'>,
+  rules: TopicRules,
+  largestBatch: number,
+): void => {
+  const during = { ...Object.fromEntries(rules.current ?? []), ...load } as TopicSettings
+  const defaults = now.contents.known ? valueOr(now.contents.value.defaults, null) : null
+  const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
+  const countExpiring = (configs: TopicSettings) => findExpiringRecords(configs, defaults, stored, now.takenAt).records
+  const limit = Number(during[MAX_BYTES] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES)
+  const lost = countExpiring(during) - countExpiring(final)
+  const [problem] = compact([
+    !hasLoadModeConfigs(new Map(Object.entries(load))) && `kdr cannot suspend its ${RETENTION} for the load`,
+    during[POLICY]?.includes('compact') === true &&
+      final[POLICY] !== during[POLICY] &&
+      `its ${POLICY} is fixed at ${during[POLICY]}, which the topic in the backup does not have`,
+    during['message.timestamp.type'] === 'LogAppendTime' &&
+      'its message.timestamp.type is fixed at LogAppendTime, so the brokers would replace every timestamp',
+    largestBatch > limit &&
+      rules.verdict(MAX_BYTES, String(limit))?.kind !== 'ignored' &&
+      `it has a batch of ${formatBytes(largestBatch)}, and the cluster refuses such a ${MAX_BYTES}`,
+    lost > 0 &&
+      `${plural(lost, 'record')} would expire during the load: ` +
+        `the cluster limits ${getRetentionMs(during, defaults) === null ? 'retention.bytes' : 'its retention'}`,
+  ])
+  if (problem !== undefined) throw new UnfitTopicError(problem)
+}
+
+/** The only replication factor of most services. */
+const USUAL_REPLICATION_FACTOR = 3
+
+/** The topic with a replication factor that the cluster takes; null: it refuses it for another reason than settings. */
+const fitReplication = async ({ options }: FitRequest, topic: TopicRestorePlan, creation: CreationRules) => {
+  const others = options.replicationFactor === null && topic.was !== 'there' ? [USUAL_REPLICATION_FACTOR] : []
+  for (const replicationFactor of [topic.replicationFactor, ...others])
+    if ((await creation.refusal(toNewTopic({ ...topic, replicationFactor }, {}))) === null)
+      return { ...topic, replicationFactor }
+  return null
+}
+
+const fitTopic = async (
+  request: FitRequest,
+  planned: TopicRestorePlan,
+  trial: TrialFindings | null,
+  creation: CreationRules,
+): Promise<FittedTopic> => {
+  const isLoaded = restoresData(request)
+  const shapes = isLoaded ? [planned.load, planned.final] : [planned.final]
+  const refusals = await Promise.all(shapes.map((configs) => creation.refusal(toNewTopic(planned, configs))))
+  const isAccepted = refusals.every((why) => why === null)
+  // The check of the permissions reports a topic that the cluster refuses with any settings.
+  const askable = isAccepted ? planned : await fitReplication(request, planned, creation)
+  const topic = askable ?? planned
+  const current = topic.was === 'there' ? findTopicOverrides(request.now, topic.target) : null
+  // The rules for new topics say something about an existing one only if the cluster limits changes, too.
+  const limitsChanges = () =>
+    [...(trial?.settings.values() ?? [])].some((all) => [...all.values()].some(({ kind }) => kind === 'fixed'))
+  const rules: TopicRules = {
+    current,
+    verdict: (key, value) => findVerdict(trial, key, value),
+    refusal: async (key, value) =>
+      askable === null ||
+      (isAccepted && shapes.some((configs) => configs[key] === value)) ||
+      (current !== null && !limitsChanges())
+        ? null
+        : creation.refusal(toNewTopic(topic, { [key]: value })),
+  }
+  const { configs: final, notRestored } = await fitFinalSettings(topic, rules, isLoaded)
+  const { replicationFactor } = topic
+  // Without a load, its settings are only those that kdr removes from an existing topic.
+  if (!isLoaded) {
+    const removable = Object.entries(topic.load).filter(([key]) => rules.verdict(key, null)?.kind !== 'fixed')
+    return { replicationFactor, load: Object.fromEntries(removable), final, notRestored }
+  }
+  const largestBatch = (request.partitions.get(topic.topic) ?? []).reduce(
+    (max, { stored }) => Math.max(max, stored.largestBatch),
+    0,
+  )
+  const load = await fitLoadSettings(topic.load, final, rules, largestBatch)
+  if (!isDeepStrictEqual(load, topic.load)) {
+    assertLoadKeepsRecords(request, topic, { load, final }, rules, largestBatch)
+    const why = current === null && askable !== null ? await creation.refusal(toNewTopic(topic, load)) : null
+    if (why !== null) throw new UnfitTopicError(why)
+  }
+  return { replicationFactor, load, final, notRestored }
+}
+
+const UNFIT_TOPIC_HINT =
+  'let an administrator allow that, or leave the topic out with --topic. ' +
+  'To accept other settings, create the topic with them and run kdr backup restore … data'
+
+const refuseBeforeTopics = (
+  { options, now }: FitRequest,
+  trial: ReturnType<TargetTrial['result']>,
+): StepResolution<never> | null => {
+  const isLoaded = restoresData({ options })
+  const needed = RESTORE_CAPABILITIES.filter((one) =>
+    one === 'produce' ? isLoaded : one !== 'commitOffsets' || (isLoaded && options.groups),
+  )
+  const lacks = describeLacks(now, needed)
+  if (lacks.length > 0)
+    return {
+      blocked: `a restore cannot finish on this cluster: ${lacks.join('; ')}`,
+      hint: 'kdr doctor lists what the cluster offers',
+    }
+  if (trial === null) return null
+  if ('untried' in trial)
+    return isManagedService(now)
+      ? {
+          blocked: `kdr could not try what this service takes, so a restore might stop half-way: ${trial.untried}`,
+          hint: `let kdr create, change, write and delete topics named ${CANARY_TOPIC_PREFIX}*, then run the same command again`,
+        }
+      : null
+  if (!isLoaded || trial.producer === 'unassigned') return null
+  if (trial.producer !== 'plain')
+    return { blocked: `this cluster refuses the records of an idempotent producer: ${trial.producer.refused}` }
+  return (options.shards ?? 1) > 1 || options.pods !== undefined
+    ? {
+        blocked: 'this cluster does not let several kdr write as one producer',
+        hint: 'restore without --shards and --in-cluster',
+      }
+    : null
+}
+
+/** null: the usual plan fits. */
+export const fitToTarget = async (
+  world: ReadWorld,
+  request: FitRequest,
+  tried: ReturnType<TargetTrial['result']>,
+  signal: AbortSignal,
+): Promise<StepResolution<TargetFit | null>> => {
+  const { now, plan } = request
+  if (now.capabilities === undefined) return { target: null }
+  if (!now.capabilities.known)
+    return { unknown: `kdr could not ask what the cluster offers: ${now.capabilities.why}`, hint: 'kdr diagnose' }
+  const refusal = refuseBeforeTopics(request, tried)
+  if (refusal !== null) return refusal
+  const trial = tried === null || 'untried' in tried ? null : tried
+  const creation = new CreationRules(world, signal)
+  if (restoresData(request)) await creation.askAll(plan.topics.map((topic) => toNewTopic(topic, topic.load)))
+  await creation.askAll(plan.topics.map((topic) => toNewTopic(topic, topic.final)))
+  const topics = new Map<string, FittedTopic>()
+  const problems: string[] = []
+  for (const topic of plan.topics) {
+    try {
+      const fitted = await fitTopic(request, topic, trial, creation)
+      const { replicationFactor, load, final } = topic
+      if (!isDeepStrictEqual(fitted, { replicationFactor, load, final, notRestored: [] }))
+        topics.set(topic.target, fitted)
+    } catch (error) {
+      if (!(error instanceof UnfitTopicError)) throw error
+      problems.push(`topic ${topic.target}: ${error.message}`)
+    }
+  }
+  if (problems.length > 0)
+    return { blocked: `this cluster cannot take ${joinTruncated(problems, 3)}`, hint: UNFIT_TOPIC_HINT }
+  const unfillable = findLack(now, 'deleteRecords') ?? trial?.unfillable ?? null
+  const producer = trial?.producer === 'plain' ? 'plain' : 'unassigned'
+  return {
+    target:
+      topics.size === 0 && unfillable === null && producer === 'unassigned' ? null : { topics, unfillable, producer },
+  }
+}
+
+/** For the operator, before the approval: what the backup has and this cluster does not take. */
+export const describeTargetLimits = (
+  now: Survey,
+  { acls, quotas }: BackupMetadata,
+  fit: TargetFit | null,
+): readonly string[] => {
+  const settings = [...(fit?.topics.values() ?? [])].flatMap(({ notRestored }) => notRestored)
+  const parts = isManagedService(now)
+    ? describeLacks(now, compact([acls.length > 0 && 'acls', quotas.length > 0 && 'quotas']))
+    : []
+  return compact([
+    ...parts.map((part) => `not restored: ${part}`),
+    settings.length > 0 && `this cluster does not take ${joinTruncatedBy(settings, ({ what }) => what, 3)}`,
+  ])
+}

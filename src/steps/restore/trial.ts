@@ -1,0 +1,373 @@
+// Tries on a topic of kdr's own what a restore will do to the real ones. Only that shows which settings a cluster fixes
+// at creation or ignores, and whether it takes kdr's producer and deletes records.
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import {
+  type BrokerConfigDefaults,
+  buildFinalTopicConfigs,
+  buildLoadModeConfigs,
+  TIERING_KEYS,
+} from '../../backup/restore/topic-configs.ts'
+import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import { act, type Step } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { encodeBatches } from '../../model/batches/records.ts'
+import { buildFillerBatch, patchForProduce } from '../../model/batches/rewrite.ts'
+import { RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
+import { CENTURY_MS, markRetention } from '../../model/contents.ts'
+import { listKnownValues, valueOr } from '../../model/known.ts'
+import type { ProducerIdentity, ProducerKind } from '../../ports/kafka-backup.ts'
+import { poll } from '../../ports/retry.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { BROKER_DEFAULT_KEYS } from '../../survey/contents.ts'
+import { days, hours, MIB, minutes, seconds } from '../../units.ts'
+import {
+  assignCanaryReplicas,
+  CANARY_TOPIC_PREFIX,
+  type CanaryTarget,
+  createProbeTopic,
+  deleteAbandonedCanaries,
+  generateCanaryTopicName,
+} from '../checks/canary.ts'
+import type { RestoreContext } from './context.ts'
+
+/**
+ * What happened when kdr changed a setting to one value, or removed it. `default`: the topic has that value, but not as
+ * its own. `fixed`: the change was refused, or could not be undone.
+ */
+export type SettingVerdict =
+  | { readonly kind: 'changeable' | 'default' | 'ignored' }
+  | { readonly kind: 'fixed'; readonly why: string }
+
+export interface TrialFindings {
+  /** By key, then by value; null stands for its removal. */
+  readonly settings: ReadonlyMap<string, ReadonlyMap<string | null, SettingVerdict>>
+  /** The kind that the cluster takes, or why it takes none. */
+  readonly producer: ProducerKind | { readonly refused: string }
+  /** Why kdr could not write an empty record and delete it; null: it could. */
+  readonly unfillable: string | null
+}
+
+export interface TargetTrial {
+  readonly step: Step
+  /** null: there was no need for a trial, or it has not run. */
+  readonly result: () => TrialFindings | { readonly untried: string } | null
+}
+
+type SettingValues = Readonly<Record<string, string>>
+type SettingChanges = Readonly<Record<string, string | null>>
+
+interface TrialTarget extends CanaryTarget {
+  readonly load: SettingValues
+  /** Each has the settings of a topic in the backup. */
+  readonly rounds: readonly SettingValues[]
+}
+
+/** Where a compacted topic has to stay compacted during the load. */
+export const SUSPENDED_COMPACTION = { key: 'min.compaction.lag.ms', value: String(CENTURY_MS) } as const
+
+const RETENTION = 'retention.ms'
+/** A change has arrived at a broker when it shows another retention. These two values are only for that. */
+const [RESTING_RETENTION, MOVED_RETENTION] = [markRetention(days(1)), markRetention(days(1) - hours(1))]
+
+/** Kafka's errors for a setting or a topic that the cluster does not want. A missing permission is none of them. */
+export const isRefusedByRule = (error: string): boolean =>
+  /^(POLICY_VIOLATION|INVALID_CONFIG|INVALID_REQUEST|INVALID_REPLICATION_FACTOR|UNSUPPORTED_VERSION)/.test(error)
+
+const READ_BACK = { every: (attempt: number) => Math.min(500, 10 * 2 ** attempt), timeout: seconds(20) }
+
+/** Its methods throw if the trial proves nothing, for example without a permission. */
+class TrialTopic {
+  readonly verdicts = new Map<string, Map<string | null, SettingVerdict>>()
+  readonly #world: WriteWorld
+  readonly #name: string
+  readonly #signal: AbortSignal
+  #retention: string | null = null
+
+  constructor(world: WriteWorld, name: string, signal: AbortSignal) {
+    this.#world = world
+    this.#name = name
+    this.#signal = signal
+  }
+
+  note(key: string, value: string | null, verdict: SettingVerdict): void {
+    this.verdicts.set(key, (this.verdicts.get(key) ?? new Map()).set(value, verdict))
+  }
+
+  /** Whether this value was tried, and is of no use. */
+  hasFailed(key: string, value: string | null): boolean {
+    return (this.verdicts.get(key)?.get(value)?.kind ?? 'changeable') !== 'changeable'
+  }
+
+  /** Why the cluster refuses these changes; null: it has taken them. */
+  async alter(changes: SettingChanges): Promise<string | null> {
+    const refused = await this.#world.change.restore.alterTopics(new Map([[this.#name, changes]]), this.#signal)
+    const why = refused.get(this.#name) ?? null
+    if (why !== null && !isRefusedByRule(why)) throw new Error(why)
+    return why
+  }
+
+  /** The topic's own settings, once they differ from the last ones. */
+  async #readChanged() {
+    const { backup, clock } = this.#world
+    const read = async () => (await backup.topicOverrides([this.#name], this.#signal)).get(this.#name)
+    const hasChanged = (last: Awaited<ReturnType<typeof read>>) =>
+      last?.known === true && (last.value.get(RETENTION) ?? null) !== this.#retention
+    const last = await poll(clock, read, { ...READ_BACK, until: hasChanged, signal: this.#signal })
+    if (last?.known !== true) throw new Error(`its settings could not be read: ${last?.why ?? 'no answer'}`)
+    if (!hasChanged(last)) throw new Error(`the brokers do not show a change of ${RETENTION}`)
+    this.#retention = last.value.get(RETENTION) ?? null
+    return last.value
+  }
+
+  /** Makes the changes, or those that the cluster takes. `changes` must give the topic another retention. */
+  async change(changes: SettingChanges): Promise<ReadonlyMap<string, SettingVerdict>> {
+    const found = new Map<string, SettingVerdict>()
+    const { [RETENTION]: retention = null, ...others } = changes
+    if ((await this.alter(changes)) === null) {
+      const own = await this.#readChanged()
+      return this.#judge(changes, own)
+    }
+    // One setting refuses the whole request. Reading each back keeps AlterConfigs from undoing the one before.
+    for (const [key, value] of Object.entries(others)) {
+      const moved = this.#retention === MOVED_RETENTION ? markRetention(days(1) - hours(2)) : MOVED_RETENTION
+      const why = await this.alter({ [key]: value, [RETENTION]: moved })
+      if (why !== null) found.set(key, { kind: 'fixed', why })
+      else for (const entry of await this.#judge({ [key]: value }, await this.#readChanged())) found.set(...entry)
+    }
+    const why = retention === this.#retention ? null : await this.alter({ [RETENTION]: retention })
+    if (why !== null) return found.set(RETENTION, { kind: 'fixed', why })
+    const own = retention === this.#retention ? new Map([[RETENTION, retention]]) : await this.#readChanged()
+    return new Map([...found, ...(await this.#judge({ [RETENTION]: retention }, own))])
+  }
+
+  async #judge(changes: SettingChanges, own: ReadonlyMap<string, string | null>) {
+    const unseen = Object.keys(changes).filter((key) => (own.get(key) ?? null) !== changes[key])
+    const effective =
+      unseen.length === 0
+        ? undefined
+        : (await this.#world.kafka.configs('topic', [this.#name], unseen, this.#signal)).get(this.#name)
+    if (effective?.known === false) throw new Error(`its settings could not be read: ${effective.why}`)
+    const judge = (key: string, value: string | null): SettingVerdict => {
+      if (!unseen.includes(key)) return { kind: 'changeable' }
+      if (value === null) return { kind: 'fixed', why: 'this cluster does not remove it' }
+      return { kind: effective?.value.get(key) === value ? 'default' : 'ignored' }
+    }
+    return new Map(Object.entries(changes).map(([key, value]) => [key, judge(key, value)]))
+  }
+
+  /** Gives the topic its resting retention. */
+  async rest(): Promise<void> {
+    if (this.#retention === RESTING_RETENTION) return
+    const why = await this.alter({ [RETENTION]: RESTING_RETENTION })
+    if (why !== null) throw new Error(`${RETENTION}=${RESTING_RETENTION}: ${why}`)
+    await this.#readChanged()
+  }
+
+  /** Makes the changes from the resting retention, and notes what the cluster does with each. */
+  async tryChanges(changes: SettingChanges): Promise<void> {
+    await this.rest()
+    const wanted = { ...changes, [RETENTION]: changes[RETENTION] === undefined ? MOVED_RETENTION : changes[RETENTION] }
+    for (const [key, verdict] of await this.change(wanted))
+      if (key in changes) this.note(key, changes[key] ?? null, verdict)
+  }
+
+  /** Kafka's error; null: it has stored the batch. */
+  async write(batch: Buffer, identity: ProducerIdentity, sequence: number): Promise<string | null> {
+    patchForProduce(batch, identity, sequence)
+    const send = async () =>
+      (await this.#world.change.restore.produceRaw([{ topic: this.#name, partition: 0, batch }], this.#signal))[0]
+    const isTransient = (answer: Awaited<ReturnType<typeof send>>) =>
+      /LEADER|UNKNOWN_TOPIC|NOT_ENOUGH|TIMED_OUT|STORAGE|THROTTLING/.test(answer?.error ?? '')
+    const answer = await poll(this.#world.clock, send, {
+      until: (last) => !isTransient(last),
+      every: 250,
+      timeout: seconds(5),
+      signal: this.#signal,
+    })
+    if (answer === undefined || isTransient(answer) || answer.error?.includes('AUTHORIZATION'))
+      throw new Error(`its record was not stored: ${answer?.error ?? 'no answer'}`)
+    return answer.error
+  }
+
+  /** Why the cluster does not delete its records; null: it does. */
+  deleteRecords(): Promise<string | null> {
+    const rows = [{ topic: this.#name, partition: 0, before: -1n }]
+    return this.#world.change.restore.deleteRecords(rows, this.#signal).then(
+      () => null,
+      (error: unknown) => {
+        if (!/POLICY_VIOLATION|INVALID_REQUEST|UNSUPPORTED_VERSION/.test(errorMessage(error))) throw error
+        return 'this cluster refuses DeleteRecords'
+      },
+    )
+  }
+}
+
+/** A load begins with the sequence number of its offset, which a service may refuse from a producer that is new. */
+const FIRST_SEQUENCE = 7
+
+const tryRecords = async (world: WriteWorld, topic: TrialTopic, signal: AbortSignal) => {
+  const lacksDeletion = (await world.kafka.capabilities?.(signal))?.lacking.deleteRecords
+  const record = {
+    offset: 0n,
+    timestamp: world.clock.now(),
+    key: Buffer.from('kdr'),
+    value: Buffer.from('trial'),
+    headers: [],
+  }
+  let refused = ''
+  for (const producer of ['unassigned', 'plain'] as const) {
+    const identity = await world.change.restore.producer(signal, producer)
+    const sequence = identity.countsFromZero ? 0 : FIRST_SEQUENCE
+    const [encoded] = encodeBatches([record], { codec: 0, maxBytes: MIB })
+    refused = (await topic.write(encoded?.batch ?? Buffer.alloc(0), identity, sequence)) ?? ''
+    if (refused !== '') continue
+    if (lacksDeletion !== undefined) return { producer, unfillable: lacksDeletion }
+    const empty = await topic.write(buildFillerBatch(1), identity, sequence + 1)
+    return {
+      producer,
+      unfillable: empty === null ? await topic.deleteRecords() : `this cluster refuses empty records (${empty})`,
+    }
+  }
+  return { producer: { refused }, unfillable: null }
+}
+
+const runTrial = async (
+  world: WriteWorld,
+  { topic: name, load, rounds }: TrialTarget,
+  signal: AbortSignal,
+): Promise<TrialFindings> => {
+  const topic = new TrialTopic(world, name, signal)
+  const suspension = { [SUSPENDED_COMPACTION.key]: SUSPENDED_COMPACTION.value }
+  await topic.tryChanges({ ...load, ...suspension })
+  const records = await tryRecords(world, topic, signal)
+  await topic.tryChanges({ [SUSPENDED_COMPACTION.key]: null })
+  const getResting = (key: string) => (load[key] === undefined || topic.hasFailed(key, load[key]) ? null : load[key])
+  for (const round of rounds) {
+    const changes = Object.entries(round).filter(([key, value]) => !topic.hasFailed(key, value))
+    await topic.tryChanges(Object.fromEntries(changes))
+    // An existing topic goes this way back, into the load.
+    const changed = changes.filter(([key, value]) => key !== RETENTION && !topic.hasFailed(key, value))
+    await topic.rest()
+    const undone = await topic.change({
+      ...Object.fromEntries(changed.map(([key]) => [key, getResting(key)])),
+      [RETENTION]: MOVED_RETENTION,
+    })
+    for (const [key, value] of changed) {
+      const verdict = undone.get(key)
+      if (verdict?.kind === 'fixed' && getResting(key) !== null) topic.note(key, value, verdict)
+    }
+  }
+  await topic.tryChanges(Object.fromEntries(Object.keys(load).map((key) => [key, null])))
+  return { settings: topic.verdicts, ...records }
+}
+
+/** Each round takes a few requests. Numbers that no round has tried are checked with validation only. */
+const MAX_ROUNDS = 12
+
+/** The settings of a few topics, which between them have every key and every value that is no number. */
+const chooseRounds = (
+  { topics, inheritedSettings }: BackupMetadata,
+  options: RestoreOptions,
+  brokers: number,
+  defaults: BrokerConfigDefaults,
+): readonly SettingValues[] => {
+  const all = selectTopicsToRestore(topics, options).topics.map(({ name, source }) => {
+    const replicas = Math.min(options.replicationFactor ?? source.replicationFactor, brokers)
+    const { configs } = buildFinalTopicConfigs(name, { ...inheritedSettings, ...source.configs }, replicas, defaults)
+    return Object.entries(configs).filter(([key]) => !TIERING_KEYS.includes(key))
+  })
+  const rounds = new Set<(typeof all)[number]>()
+  const coverEach = (describe: (key: string, value: string) => string): void => {
+    const list = (entries: (typeof all)[number]) => entries.map(([key, value]) => describe(key, value))
+    const covered = new Set([...rounds].flatMap(list))
+    for (const entries of all) {
+      if (list(entries).every((each) => covered.has(each))) continue
+      rounds.add(entries)
+      for (const each of list(entries)) covered.add(each)
+    }
+  }
+  coverEach((key, value) => (Number.isNaN(Number(value)) ? `${key}=${value}` : key))
+  const needed = rounds.size
+  coverEach((key, value) => `${key}=${value}`)
+  return [...rounds].slice(0, Math.max(needed, MAX_ROUNDS)).map((entries) => Object.fromEntries(entries))
+}
+
+const TRIAL_OPERATIONS = ['CREATE', 'DELETE', 'WRITE', 'ALTER_CONFIGS']
+
+const listMissingOperations = async ({ backup }: ReadWorld, topic: string, signal: AbortSignal) => {
+  const { topics, cluster } = await backup.authorizedOperations([topic], [], signal)
+  const granted = topics.get(topic)
+  if (granted?.known !== true) return []
+  const mayCreateAny = valueOr(cluster, null)?.has('CREATE') === true
+  return TRIAL_OPERATIONS.filter(
+    (operation) => !granted.value.has(operation) && !(operation === 'CREATE' && mayCreateAny),
+  )
+}
+
+const TRIAL_TIMEOUT_MS = minutes(3)
+
+export const tryTarget = (options: RestoreOptions, open: RestoreContext['open']): TargetTrial => {
+  let result: ReturnType<TargetTrial['result']> = null
+  const skip = (untried: string) => {
+    result = { untried }
+    return { nothing: `not tried: ${untried}` }
+  }
+  const chooseTarget = async (world: ReadWorld, signal: AbortSignal) => {
+    const capabilities = await world.kafka.capabilities?.(signal)
+    if (capabilities === undefined) return { nothing: 'this cluster takes every restore' }
+    if (RESTORE_CAPABILITIES.some((one) => capabilities.lacking[one] !== undefined))
+      return { nothing: 'this cluster lacks requests that a restore needs' }
+    const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
+    const ids = (await world.kafka.partialMetadata([], signal)).brokers.map(({ id }) => id).sort((a, b) => a - b)
+    const answers = await world.kafka.configs('broker', ids.slice(0, 1).map(String), BROKER_DEFAULT_KEYS, signal)
+    const [defaults = null] = listKnownValues([...answers.values()])
+    const rounds = metadata === undefined ? [] : chooseRounds(metadata, options, ids.length, defaults)
+    const isUsual = capabilities.selfRun && !capabilities.isService
+    if (isUsual && !rounds.some((round) => round['cleanup.policy']?.includes('compact')))
+      return { nothing: 'not needed: Apache Kafka, and no topic is compacted' }
+    // The name must not change when the step is resolved again.
+    topic ??= generateCanaryTopicName(world.clock, true)
+    const missing = await listMissingOperations(world, topic, signal)
+    if (missing.length > 0) return skip(`kdr lacks ${missing.join(', ')} on topics named ${CANARY_TOPIC_PREFIX}*`)
+    const load = buildLoadModeConfigs({}, 0, defaults)
+    return { target: { topic, assignments: assignCanaryReplicas(ids).slice(0, 1), load, rounds } }
+  }
+  let topic: string | undefined
+  const step = act<TrialTarget>({
+    id: 'try-target',
+    title: "Try the restore on a topic of kdr's own",
+    why: 'A service or a policy may fix settings at creation, or refuse requests. kdr must know that before it loads.',
+    effect: 'probe',
+    guards: [],
+    budget: { expected: seconds(3), deadline: TRIAL_TIMEOUT_MS + minutes(2) },
+    resolve: (world) => {
+      result = null
+      return chooseTarget(world, world.clock.deadline(TRIAL_TIMEOUT_MS)).catch((error: unknown) =>
+        skip(errorMessage(error)),
+      )
+    },
+    preview: (target) => ({
+      sentence: `create ${target.topic}, change its settings, write a record, then delete it`,
+      changes: ['kdr changes only its own topic; what the cluster refuses there may change the plan'],
+    }),
+    act: async (world, target, signal) => {
+      const limit = world.clock.deadline(TRIAL_TIMEOUT_MS, signal)
+      await deleteAbandonedCanaries(world, true, limit).catch(() => undefined)
+      result = await createProbeTopic(world, target, limit)
+        .then(() => runTrial(world, target, limit))
+        .catch(unlessAborted(signal, (error) => ({ untried: errorMessage(error) })))
+      // The next trial or canary deletes what is left.
+      await world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined)
+    },
+    expect: (now) => now,
+    done: () => {
+      if (result === null) return { state: 'not-started', detail: 'not tried' }
+      return {
+        state: 'done',
+        detail: 'untried' in result ? `not tried: ${result.untried}` : 'the plan follows what it showed',
+      }
+    },
+  })
+  return { step, result: () => result }
+}

@@ -1,0 +1,69 @@
+// Which refusals count as "not offered". A missing permission must never be one of them.
+import { expect, it } from 'vitest'
+import { noneIfLacking, readCapabilities } from '../../../../../src/adapters/kafka/admin/capabilities.ts'
+import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
+import { unknown } from '../../../../../src/model/known.ts'
+
+const never = new AbortController().signal
+const [LEADER_AND_ISR, DELETE_RECORDS, DESCRIBE_SCRAM_USERS] = [4, 21, 50]
+const [NOT_AUTHORIZED, POLICY_VIOLATION] = [31, 44]
+const EVERY_PERMISSION = 0xffff
+
+interface BrokerBehaviour {
+  readonly selfRun?: boolean
+  readonly absent?: readonly number[]
+  /** By the name of the request. */
+  readonly errors?: Readonly<Record<string, number>>
+  readonly permissions?: number
+}
+
+const createCluster = ({ selfRun = false, absent = [], errors = {}, permissions = 0 }: BrokerBehaviour) => {
+  const keys = Array.from({ length: 100 }, (_, key) => key).filter((key) => ![LEADER_AND_ISR, ...absent].includes(key))
+  const versions = Object.fromEntries(keys.map((key) => [key, { minVersion: 0, maxVersion: 20 }]))
+  const asked: string[] = []
+  const cluster = {
+    capabilities: { selfRun },
+    metadata: async () => ({ by: 'b:1', answer: { clusterId: 'id', brokers: [{ id: 1, host: 'b', port: 1 }] } }),
+    link: () => ({ versions: async () => versions }),
+    request: async (_: string, __: string, { name }: { readonly name: string }) => {
+      asked.push(name)
+      const answer = { error: errors[name] ?? 0, operations: permissions }
+      return name === 'DescribeConfigs' ? [answer] : answer
+    },
+  }
+  return { cluster: cluster as unknown as ClusterClient, asked }
+}
+
+const [QUORUM, DISKS] = [{ DescribeQuorum: NOT_AUTHORIZED }, { DescribeLogDirs: NOT_AUTHORIZED }]
+const CONTROLLERS = { ...QUORUM, ListPartitionReassignments: NOT_AUTHORIZED }
+
+it.each<[string, BrokerBehaviour, readonly string[]]>([
+  ['Apache Kafka', {}, []],
+  ['a user without permissions', { errors: { ...CONTROLLERS, ...DISKS } }, []],
+  ['a user without permissions on the controllers', { errors: CONTROLLERS, permissions: EVERY_PERMISSION }, []],
+  ['a cluster on a known platform', { selfRun: true, errors: DISKS, permissions: EVERY_PERMISSION }, []],
+  ['a refusal in spite of the permission', { errors: QUORUM, permissions: EVERY_PERMISSION }, ['quorum']],
+  ['a policy', { errors: { DescribeClientQuotas: POLICY_VIOLATION } }, ['quotas']],
+  ['a user without permissions on a service', { absent: [DELETE_RECORDS], errors: DISKS }, ['deleteRecords']],
+])('knows what is not offered: %s', async (_, behaviour, expected) => {
+  const { lacking, isService } = await readCapabilities(createCluster(behaviour).cluster, never)
+  expect(Object.keys(lacking)).toEqual(expected)
+  expect(isService).toBe(expected.length > 0)
+})
+
+it('asks once', async () => {
+  const { cluster, asked } = createCluster({})
+  await Promise.all([readCapabilities(cluster, never), readCapabilities(cluster, never)])
+  await readCapabilities(cluster, never)
+  expect(asked.filter((name) => name === 'DescribeQuorum')).toHaveLength(1)
+})
+
+it('KRaft before 3.5 has no SCRAM users, and is no service', async () => {
+  const read = (cluster: ClusterClient, why: string) =>
+    noneIfLacking(cluster, 'scramUsers', Promise.resolve(unknown(why, 'b:1')), never)
+  const { cluster } = createCluster({ absent: [DESCRIBE_SCRAM_USERS] })
+  expect(await read(cluster, 'b:1 does not offer it')).toMatchObject({ known: true, value: [] })
+  expect(await readCapabilities(cluster, never)).toMatchObject({ isService: false })
+  const refusing = createCluster({ errors: { DescribeUserScramCredentials: NOT_AUTHORIZED } }).cluster
+  expect(await read(refusing, 'CLUSTER_AUTHORIZATION_FAILED')).toMatchObject({ known: false })
+})

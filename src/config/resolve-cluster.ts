@@ -210,10 +210,11 @@ const DEFAULT_ANSWER_TIMEOUT_MS: Millis = minutes(2)
 
 const PAGERDUTY_URL = 'https://events.pagerduty.com'
 const OPSGENIE_URL = 'https://api.opsgenie.com'
+const JIRA_URL = 'https://api.atlassian.com/jsm/ops/integration'
 
 type EscalationChannel =
-  | { readonly kind: 'slack' | 'webhook'; readonly url: () => string }
-  | { readonly kind: 'pagerduty' | 'opsgenie'; readonly url: string; readonly key: () => string }
+  | { readonly kind: 'slack' | 'teams' | 'webhook'; readonly url: () => string }
+  | { readonly kind: 'pagerduty' | 'opsgenie' | 'jira'; readonly url: string; readonly key: () => string }
   | { readonly kind: 'email'; readonly to: readonly string[] }
   | { readonly kind: 'command'; readonly command: readonly string[] }
 
@@ -236,9 +237,12 @@ const resolveChannel = (
   references: ReturnType<ReferenceResolver>,
   toAbsolute: (file: string) => string,
 ): EscalationChannel => {
-  const { slack, pagerduty, opsgenie, webhook, email, command = [], url } = section
+  const { slack, teams, pagerduty, opsgenie, jira, webhook, email, command = [], url } = section
   const secret = (key: string, reference: SecretReference) => () => references.secret(key, reference).trim()
-  const baseUrl = url?.replace(/\/+$/, '')
+  // The services show their address with the path of the request.
+  const baseUrl = url?.replace(/(?:\/v2\/(?:alerts|enqueue))?\/*$/, '')
+  if (teams !== undefined) return { kind: 'teams', url: secret('teams', teams) }
+  if (jira !== undefined) return { kind: 'jira', url: baseUrl ?? JIRA_URL, key: secret('jira', jira) }
   if (slack !== undefined) return { kind: 'slack', url: secret('slack', slack) }
   if (pagerduty !== undefined)
     return { kind: 'pagerduty', url: baseUrl ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }

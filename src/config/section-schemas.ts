@@ -149,7 +149,7 @@ const emailSchema = patternSchema(/^[^\s@,<>-][^\s@,<>]*@[^\s@,<>]+$/, EMAIL_MES
 const WEBHOOK_MESSAGE =
   'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }'
 
-const CHANNEL_KINDS = ['slack', 'pagerduty', 'opsgenie', 'webhook', 'email', 'command'] as const
+const CHANNEL_KINDS = ['slack', 'teams', 'pagerduty', 'opsgenie', 'jira', 'webhook', 'email', 'command'] as const
 const CHANNEL_MESSAGE = `expected one of ${CHANNEL_KINDS.join(', ')}`
 
 const channelSchema = v.pipe(
@@ -157,9 +157,12 @@ const channelSchema = v.pipe(
     {
       /** The URL of an incoming webhook; it is a secret. */
       slack: v.optional(secretReferenceSchema),
+      teams: v.optional(secretReferenceSchema),
       /** The routing key of an integration. */
       pagerduty: v.optional(secretReferenceSchema),
       opsgenie: v.optional(secretReferenceSchema),
+      /** Jira Service Management: the key of an API integration. */
+      jira: v.optional(secretReferenceSchema),
       webhook: v.optional(v.union([secretReferenceSchema, endpointUrlSchema], WEBHOOK_MESSAGE)),
       email: v.optional(commaListSchema(emailSchema, EMAIL_MESSAGE)),
       command: v.optional(
@@ -168,7 +171,7 @@ const channelSchema = v.pipe(
           v.minLength(1, 'expected a program'),
         ),
       ),
-      /** Another region of PagerDuty or Opsgenie. */
+      /** Another address of a pager, as for another region. */
       url: v.optional(endpointUrlSchema),
     },
     CHANNEL_MESSAGE,
@@ -178,8 +181,8 @@ const channelSchema = v.pipe(
     `${CHANNEL_MESSAGE}, and only one of them`,
   ),
   v.check(
-    (all) => all.url === undefined || all.pagerduty !== undefined || all.opsgenie !== undefined,
-    'has a url that only pagerduty and opsgenie use',
+    (all) => all.url === undefined || (all.pagerduty ?? all.opsgenie ?? all.jira) !== undefined,
+    'has a url that only pagerduty, opsgenie and jira use',
   ),
 )
 

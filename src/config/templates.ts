@@ -43,7 +43,7 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #       contacts: [devops-primary@example.com, devops-secondary@example.com]
 #       # kdr calls when a recovery has used this much of its time target. Default: 50%, 80%, then 100%.
 #       at: 50%
-#       # One of slack, pagerduty, opsgenie, webhook, email and command each.
+#       # One of slack, teams, pagerduty, opsgenie, jira, webhook, email and command each.
 #       notify:
 #         - slack: { env: SLACK_URL }
 #         - { pagerduty: { env: PAGERDUTY_KEY }, url: https://events.eu.pagerduty.com }

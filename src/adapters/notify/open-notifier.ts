@@ -1,4 +1,4 @@
-// Sends pages through the channels of the configuration: Slack, PagerDuty, Opsgenie, a webhook, email or a command.
+// Sends pages through the channels of the configuration: chats, pagers, a webhook, email or a command.
 import { compact } from '../../collections.ts'
 import { errorCode, errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
@@ -55,6 +55,26 @@ const buildSlackRequest = (url: string, page: PageMessage): PageRequest => ({
   json: { text: escapeSlack(`*${formatSubject(page)}*\n${formatBody(page)}`) },
 })
 
+/** Teams refuses a message of more than 28 KB. */
+const MAX_TEAMS_CHARS = 4000
+
+/** An Adaptive Card for the webhook of a workflow. Teams reads a TextBlock as Markdown, but not a TextRun. */
+const buildTeamsRequest = (url: string, page: PageMessage): PageRequest => {
+  const toBlock = (text: string, style: object = {}) => ({
+    type: 'RichTextBlock',
+    inlines: [{ type: 'TextRun', text, ...style }],
+  })
+  const subject = formatSubject(page)
+  const lines = formatBody({ ...page, text: page.text.slice(0, MAX_TEAMS_CHARS) }).split(/\n+/)
+  const content = {
+    type: 'AdaptiveCard',
+    version: '1.2',
+    body: [toBlock(subject, { weight: 'Bolder' }), ...lines.slice(0, 50).map((line) => toBlock(line))],
+  }
+  const attachments = [{ contentType: 'application/vnd.microsoft.card.adaptive', contentUrl: null, content }]
+  return { url, json: { type: 'message', summary: subject, attachments } }
+}
+
 /** Events API v2. */
 const buildPagerDutyRequest = (url: string, key: string, page: PageMessage): PageRequest => {
   const event = { routing_key: key, dedup_key: getAlertKey(page) }
@@ -74,6 +94,7 @@ const buildPagerDutyRequest = (url: string, key: string, page: PageMessage): Pag
 
 const OPSGENIE_PRIORITIES = { info: 'P5', warning: 'P3', error: 'P2', critical: 'P1' } as const
 
+/** Jira Service Management has taken over this API. */
 const buildOpsgenieRequest = (url: string, key: string, page: PageMessage): PageRequest => {
   const alias = getAlertKey(page)
   const headers = { authorization: `GenieKey ${key}` }
@@ -87,7 +108,7 @@ const buildOpsgenieRequest = (url: string, key: string, page: PageMessage): Page
   const json = {
     message: formatSubject(page).slice(0, 130),
     alias,
-    description: formatBody(page),
+    description: formatBody(page).slice(0, 15_000),
     priority,
     source: 'kdr',
   }
@@ -145,8 +166,8 @@ const sendMail = (to: readonly string[], page: PageMessage, signal: AbortSignal)
 
 /** Secrets are functions: each is read when its message leaves, so that a missing one never stops a recovery. */
 export type NotifierChannel =
-  | { readonly kind: 'slack' | 'webhook'; readonly url: () => string }
-  | { readonly kind: 'pagerduty' | 'opsgenie'; readonly url: string; readonly key: () => string }
+  | { readonly kind: 'slack' | 'teams' | 'webhook'; readonly url: () => string }
+  | { readonly kind: 'pagerduty' | 'opsgenie' | 'jira'; readonly url: string; readonly key: () => string }
   | { readonly kind: 'email'; readonly to: readonly string[] }
   | { readonly kind: 'command'; readonly command: readonly string[] }
 
@@ -155,7 +176,14 @@ interface NotifierSettings {
   readonly levels: readonly (Omit<EscalationLevel, 'channels'> & { readonly channels: readonly NotifierChannel[] })[]
 }
 
-const CHANNEL_NAMES = { slack: 'Slack', webhook: 'webhook', pagerduty: 'PagerDuty', opsgenie: 'Opsgenie' } as const
+const CHANNEL_NAMES = {
+  slack: 'Slack',
+  teams: 'Microsoft Teams',
+  webhook: 'webhook',
+  pagerduty: 'PagerDuty',
+  opsgenie: 'Opsgenie',
+  jira: 'Jira Service Management',
+} as const
 
 const describeChannel = (channel: NotifierChannel): string => {
   if (channel.kind === 'email') return `email to ${channel.to.join(', ')}`
@@ -171,6 +199,7 @@ const buildRequest = (channel: HttpChannel, page: PageMessage): PageRequest => {
       channel.key(),
       page,
     )
+  if (channel.kind === 'teams') return buildTeamsRequest(channel.url(), page)
   return channel.kind === 'slack' ? buildSlackRequest(channel.url(), page) : { url: channel.url(), json: page }
 }
 

@@ -114,6 +114,27 @@ it('opens and closes an Opsgenie alert', async () => {
   expect(heard[1]?.path).toBe(`/v2/alerts/${page.alert}/close?identifierType=alias`)
 })
 
+it('sends Teams an Adaptive Card that is plain text, and fits its limit', async () => {
+  await send(
+    { kind: 'teams', url: () => `${url}/invoke?sig=secret` },
+    { ...page, text: `__orders__ ${'€'.repeat(50_000)}` },
+  )
+  const toBlock = (text: unknown) => ({ type: 'RichTextBlock', inlines: [{ type: 'TextRun', text }] })
+  const body = [
+    'Kafka recovery: prod',
+    expect.stringMatching(/^__orders__ €/),
+    expect.stringContaining('kdr runs show'),
+  ]
+  const content = { type: 'AdaptiveCard', body: body.map(toBlock) }
+  expect(heard).toMatchObject([
+    {
+      path: '/invoke?sig=secret',
+      json: { type: 'message', attachments: [{ contentType: 'application/vnd.microsoft.card.adaptive', content }] },
+    },
+  ])
+  expect(Number(heard[0]?.headers['content-length'])).toBeLessThan(28_000)
+})
+
 it('gives a webhook the documented JSON', async () => {
   await send({ kind: 'webhook', url: () => `${url}/hook?team=kafka` })
   expect(heard).toMatchObject([{ path: '/hook?team=kafka', json: page }])

@@ -85,3 +85,21 @@ it('gives each test, call and level a key of its own, retries a 429, and resolve
   expect(out).toMatch(/escalate .* test delivered$/m)
   expect(out + (await kdr(['runs', 'list', '--output', 'json'])).out).not.toContain('recovered')
 }, 60_000)
+
+it('calls Microsoft Teams and Jira Service Management, and closes the alert of the test', async () => {
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const notify = [{ teams: { env: 'TEAMS' } }, { jira: { env: 'JIRA' }, url: `${url}/jsm/ops/integration/v2/alerts` }]
+  writeFileSync(path.join(kdr.home, 'jira.yaml'), JSON.stringify({ escalation: { levels: [{ role: 'A', notify }] } }))
+  heard.length = 0
+  const { code, out } = await kdr(['escalate', '--test', '--config', 'jira.yaml'], {
+    TEAMS: `${url}/flow`,
+    JIRA: 'k3y-of-jira',
+  })
+  expect(code, out).toBe(0)
+  expect(out).toMatch(/Microsoft Teams: delivered\n.*Jira Service Management: delivered, and its alert is resolved/)
+  expect(heard.map((request) => request.url).sort()).toEqual([
+    '/flow',
+    '/jsm/ops/integration/v2/alerts',
+    expect.stringMatching(/^\/jsm\/ops\/integration\/v2\/alerts\/kdr-.*\/close\?identifierType=alias$/),
+  ])
+})

@@ -1,9 +1,17 @@
 // Requests that leave through the proxy of the environment (HTTPS_PROXY, HTTP_PROXY, NO_PROXY). kdr chooses the proxy
 // as every Kubernetes client does (net/http ProxyFromEnvironment); a kubeconfig's own proxy comes first.
-import { type IncomingHttpHeaders, request as plain } from 'node:http'
-import { type RequestOptions, request as secure } from 'node:https'
+import {
+  type AgentOptions,
+  type ClientRequestArgs,
+  Agent as HttpAgent,
+  type IncomingHttpHeaders,
+  request as plain,
+} from 'node:http'
+import { Agent as HttpsAgent, type RequestOptions, request as secure } from 'node:https'
 import { BlockList, isIP } from 'node:net'
-import { errorMessage, KdrError, TransientError } from '../../errors.ts'
+import type { Duplex } from 'node:stream'
+import { errorCode, errorMessage, KdrError, TransientError } from '../../errors.ts'
+import { formatHostPort } from '../../model/connection.ts'
 import type { Millis } from '../../units.ts'
 import type { ProgramEnv } from '../system/programs.ts'
 
@@ -46,6 +54,51 @@ export const resolveProxyUrl = (server: string, env: ProgramEnv): string | null 
   return /^[a-z][a-z0-9+.-]*:\/\//i.test(proxy) ? proxy : `http://${proxy}`
 }
 
+/** Of a proxy that refuses a connection, or that kdr cannot use. */
+const PROXY_ERROR_CODE = 'EPROXY'
+const PROXY_TIMEOUT_MS: Millis = 8000
+
+/** Names only the proxy's host: its URL may have a password. A network error keeps its code. */
+const toProxyError = (proxy: URL, cause: Error): Error => {
+  const [, status] = /^Bad response: (\d+)/.exec(cause.message) ?? []
+  const why = status === undefined ? `cannot be reached: ${cause.message}` : `answered ${status}`
+  const isTransient = status === undefined || isTransientStatus(Number(status))
+  const code = errorCode(cause) ?? (isTransient ? 'ETIMEDOUT' : PROXY_ERROR_CODE)
+  return Object.assign(new Error(`the proxy ${proxy.host} ${why}`), { code })
+}
+
+type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
+
+/**
+ * Agents that choose the proxy for each connection: one client may speak to hosts on both sides of NO_PROXY, as to a
+ * bucket and to the service that gives its credentials. Empty if the environment names no proxy.
+ */
+export const openProxyAgents = async (
+  env: ProgramEnv,
+  options: AgentOptions = {},
+): Promise<{ readonly httpAgent?: HttpAgent; readonly httpsAgent?: HttpsAgent }> => {
+  if ((getVariable(env, 'HTTPS_PROXY') ?? getVariable(env, 'HTTP_PROXY')) === undefined) return {}
+  const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
+  const route = <Agent extends HttpAgent>(agent: Agent, scheme: 'http' | 'https'): Agent => {
+    const connectDirectly: AgentConnect = agent.createConnection.bind(agent)
+    const createConnection: AgentConnect = (target, done) => {
+      const url = resolveProxyUrl(`${scheme}://${formatHostPort(target.host ?? '', Number(target.port))}`, env)
+      if (url === null) return connectDirectly(target, done)
+      if (!URL.canParse(url) || !/^https?:/i.test(url)) {
+        const message = `${scheme.toUpperCase()}_PROXY is no address such as http://proxy:3128`
+        return void done(Object.assign(new Error(message), { code: PROXY_ERROR_CODE }))
+      }
+      const proxy = new URL(url)
+      const tunnel = new (scheme === 'https' ? HttpsProxyAgent : HttpProxyAgent)({ ...options, proxy })
+      return void tunnel.createConnection({ ...target, timeout: PROXY_TIMEOUT_MS }, (error, socket) =>
+        done(error === null ? null : toProxyError(proxy, error), socket),
+      )
+    }
+    return Object.assign(agent, { createConnection })
+  }
+  return { httpAgent: route(new HttpAgent(options), 'http'), httpsAgent: route(new HttpsAgent(options), 'https') }
+}
+
 // Sends one request to a service on the internet, through the proxy of the environment if there is one.
 
 interface HttpPostRequest {
@@ -67,13 +120,9 @@ interface HttpPostOptions {
 const MAX_RESPONSE_CHARS = 1 << 20
 
 const withProxyAgent = async (url: URL, env: ProgramEnv, options: RequestOptions): Promise<RequestOptions> => {
-  const proxy = resolveProxyUrl(url.href, env)
-  if (proxy === null) return options
-  const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
-  return {
-    ...options,
-    agent: url.protocol === 'https:' ? new HttpsProxyAgent({ proxy }) : new HttpProxyAgent({ proxy }),
-  }
+  if (resolveProxyUrl(url.href, env) === null) return options
+  const agents = await openProxyAgents(env)
+  return { ...options, agent: url.protocol === 'https:' ? agents.httpsAgent : agents.httpAgent }
 }
 
 const isTransientStatus = (status: number): boolean => status === 408 || status === 429 || status >= 500

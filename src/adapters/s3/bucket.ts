@@ -7,6 +7,7 @@ import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
 import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
+import { openProxyAgents } from '../http/proxy.ts'
 import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
 
 interface S3Location {
@@ -99,6 +100,8 @@ const classifyError = (error: unknown): { readonly code: string; readonly hint?:
     return { code: 'store-full', hint: 'free some space (kdr backup prune), or ask for a larger quota' }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
+  if (status === 0 && /^the proxy |^HTTPS?_PROXY /.test(errorMessage(error)))
+    return { code: 'store-unreachable', hint: 'check HTTPS_PROXY and its login, or add the store to NO_PROXY' }
   if (status === 0 && isNetworkError(error))
     return { code: 'store-unreachable', hint: 'check endpoint, network and TLS, then run the same command again' }
   return {
@@ -175,7 +178,15 @@ const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined =>
   endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
 
-const createClient = (options: S3StoreOptions, region: string | undefined, socketTimeout: Millis): S3Client =>
+/** As the SDK's own agents. */
+const AGENT_OPTIONS = { keepAlive: true, maxSockets: 50 }
+
+/** Requests for credentials, as to STS, use the agents of this client, too. */
+const createClient = async (
+  options: S3StoreOptions,
+  region: string | undefined,
+  socketTimeout: Millis,
+): Promise<S3Client> =>
   new sdk.S3Client({
     ...omitUndefined({ region, endpoint: options.endpoint }),
     forcePathStyle: options.pathStyle ?? findEndpoint(options) !== undefined,
@@ -184,7 +195,12 @@ const createClient = (options: S3StoreOptions, region: string | undefined, socke
     retryMode: 'standard',
     // Archives contain their own SHA-256, and answers to ranges have no checksum anyway.
     responseChecksumValidation: 'WHEN_REQUIRED',
-    requestHandler: { connectionTimeout: CONNECT_TIMEOUT_MS, socketTimeout, throwOnRequestTimeout: true },
+    requestHandler: {
+      connectionTimeout: CONNECT_TIMEOUT_MS,
+      socketTimeout,
+      throwOnRequestTimeout: true,
+      ...(await openProxyAgents(process.env, AGENT_OPTIONS)),
+    },
   })
 
 /** TLS and each part's CRC-32 protect the bytes. Hashing them for the signature, too, would double the work. */
@@ -214,13 +230,13 @@ const parseDateHeader = (response: unknown): number => {
 const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant) => void): Promise<S3Clients> => {
   // Must be set to exactly this text before the first client: otherwise the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
-  const first = createClient(options, options.region, SOCKET_TIMEOUT_MS)
+  const first = await createClient(options, options.region, SOCKET_TIMEOUT_MS)
   // Most other servers need no region, and AWS itself tells a bucket's region.
   const region = await first.config.region().catch(() => 'us-east-1')
   first.destroy()
   const clients = {
-    normal: createClient(options, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
-    slow: createClient(options, region, SLOW_SOCKET_TIMEOUT_MS),
+    normal: await createClient(options, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
+    slow: await createClient(options, region, SLOW_SOCKET_TIMEOUT_MS),
   }
   for (const client of Object.values(clients)) {
     disablePayloadSigning(client)

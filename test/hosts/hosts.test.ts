@@ -48,6 +48,12 @@ describe('a cluster under systemd', () => {
     expect(out).toContain("ssh kafka-2 'sudo systemctl start kafka")
   })
 
+  it('has on every host what a recovery needs', async () => {
+    const { out } = await kdr(['doctor'])
+    expect(out).toMatch(/^PASS +Stopping and starting nodes: checked on 3 nodes$/m)
+    expect(out).toMatch(/^PASS +Settings of stopped nodes: checked on 3 nodes$/m)
+  })
+
   it('recovers a killed broker', async () => {
     await runOnHost('kafka-2', 'systemctl kill -s KILL kafka')
     const { verdict, next } = await diagnose()

@@ -31,9 +31,17 @@ num.partitions=3
 
 /** A controlled shutdown may exceed this stop timeout, as with many real services. */
 const SYSTEMD_UNIT = `[Service]
-ExecStart=/opt/kafka/bin/kafka-server-start.sh /etc/kafka/server.properties
+EnvironmentFile=/etc/default/kafka
+ExecStart=/opt/kafka/bin/kafka-server-start.sh $KAFKA_CONFIG
 TimeoutStopSec=10
 Restart=no
+`
+
+/** The package has it on every host, and no host uses it. */
+const UNUSED_UNIT = `[Service]
+ExecStart=/usr/bin/zookeeper-server-start /etc/kafka/zookeeper.properties
+[Install]
+WantedBy=multi-user.target
 `
 
 export const renderWriteFileScript = (name: string, content: string, mode = '644'): string =>
@@ -54,7 +62,10 @@ export const startKafkaOnHosts = async (): Promise<void> => {
         [
           renderWriteFileScript('/opt/kafka/bin/kafka-server-start.sh', start, '755'),
           renderWriteFileScript('/etc/kafka/server.properties', renderServerProperties(at + 1)),
+          renderWriteFileScript('/etc/default/kafka', 'KAFKA_CONFIG=/etc/kafka/server.properties\n'),
           renderWriteFileScript('/etc/systemd/system/kafka.service', SYSTEMD_UNIT),
+          renderWriteFileScript('/etc/kafka/zookeeper.properties', 'dataDir=/var/lib/zookeeper\nclientPort=2181\n'),
+          renderWriteFileScript('/etc/systemd/system/confluent-zookeeper.service', UNUSED_UNIT),
           `${java} -cp '${jars}/*' kafka.tools.StorageTool format -t ${CLUSTER_ID} -c /etc/kafka/server.properties > /dev/null`,
           'systemctl daemon-reload && systemctl start kafka',
         ].join('\n'),
@@ -69,7 +80,7 @@ export const removeKafkaFromHosts = (): Promise<unknown> =>
     KAFKA_HOSTS.map((host) =>
       runOnHost(
         host,
-        'systemctl kill -s KILL kafka; systemctl stop kafka; rm -rf /var/lib/kafka /etc/systemd/system/kafka.service; systemctl daemon-reload',
+        'systemctl kill -s KILL kafka; systemctl stop kafka; rm -rf /var/lib/kafka /etc/systemd/system/{kafka,confluent-zookeeper}.service; systemctl daemon-reload',
       ),
     ),
   )

@@ -25,7 +25,7 @@ const take = (...patterns) =>
 const SLOW_FILES = take(
   // They start kdr or other programs many times.
   'bundle/*',
-  'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion)',
+  'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion|*/policies)',
   'unit/adapters/process/(rebuild|control)',
   'unit/model/memory-heap-growth',
   // They write or damage many archives.

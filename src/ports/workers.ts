@@ -2,6 +2,29 @@
 // machine.
 import type { PlatformPermission } from './platform.ts'
 
+/** In every pod that kdr creates. Policies may add other containers. */
+export const KDR_CONTAINER_NAME = 'kdr'
+
+/** Asks Istio, Linkerd, Kuma and Consul to add no sidecar: a Job with a classic sidecar never ends. */
+export const NO_SIDECAR_METADATA = {
+  labels: { 'sidecar.istio.io/inject': 'false', 'kuma.io/sidecar-injection': 'disabled' },
+  annotations: {
+    'sidecar.istio.io/inject': 'false',
+    'linkerd.io/inject': 'disabled',
+    'consul.hashicorp.com/connect-inject': 'false',
+  },
+}
+
+/** What a namespace demands of pods. False also where this principal may not look. */
+export interface NamespacePolicy {
+  /** OpenShift accepts only the user ids of the namespace. */
+  readonly assignsUsers: boolean
+  /** A quota counts CPU limits, and no LimitRange sets one. */
+  readonly needsCpuLimit: boolean
+  /** The brokers have the sidecar of a service mesh, which may admit only its own members. */
+  readonly hasMesh: boolean
+}
+
 /** What `follow` reports. Workers count from 1. */
 export type WorkerEvent =
   /** A line of a worker's log, each once and in order. */
@@ -26,6 +49,8 @@ interface RunningJob {
 export interface JobRunner {
   /** What this principal needs to start, follow and remove Jobs. */
   permissions(signal: AbortSignal): Promise<readonly PlatformPermission[]>
+  /** Throws if the API server does not answer. */
+  policy(signal: AbortSignal): Promise<NamespacePolicy>
   /** Access modes of a volume claim, as `ReadWriteMany`; null: there is no such claim. */
   claimModes(claim: string, signal: AbortSignal): Promise<readonly string[] | null>
   /** null: there is no such Job. */

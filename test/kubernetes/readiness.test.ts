@@ -139,6 +139,19 @@ describe('the printed jobs', () => {
     expect(await run('kdr-backup')).toMatch(/incremental_backup_\d{8}_\d{6} complete/)
     expect(await run('kdr-verify')).toMatch(/intact/)
     expect(await run('kdr-prune')).toMatch(/keep/)
+    await run('kdr-survey')
+  })
+
+  it('get a CPU limit where a quota demands one', async () => {
+    const print = async () =>
+      expectExit(
+        await deployment.sandbox.kdr(['readiness', 'install', ...deployment.cluster, '--store', '/backups']),
+        0,
+      ).out
+    expect(await print()).not.toContain('cpu: "1"')
+    deployment.kubectl('create', 'quota', 'kdr-test', '--hard=limits.cpu=100')
+    const printed = await print().finally(() => deployment.kubectl('delete', 'quota', 'kdr-test'))
+    expect(printed).toContain('cpu: "1"')
   })
 
   it('serve what the alert rules read', async () => {

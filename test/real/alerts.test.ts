@@ -23,7 +23,7 @@ beforeAll(() => {
   const clusters = {
     inside: { platform: { kubernetes: { namespace: 'kafka' } } },
     outside: { platform: { hosts: { ssh: ['kafka-1'] } } },
-    folder: { platform: { kubernetes: { namespace: 'kafka' } }, backup: { store: '/backups' } },
+    folder: { platform: { kubernetes: { namespace: 'kafka', context: 'other' } }, backup: { store: '/backups' } },
   }
   writeFileSync(join(kdr.home, 'kdr.yaml'), stringify({ clusters }))
 })
@@ -222,6 +222,7 @@ describe.skipIf(noTool)('the alert rules', () => {
     const { status, said } = promtool('check', 'rules', 'kdr.rules.yml')
     expect(status, said).toBe(0)
     expect(said).toContain(`${rules.length} rules found`)
+    expect(new Set(rules.map(({ labels }) => labels['cluster']))).toEqual(new Set([cluster]))
   })
 
   it.each(VARIANTS)('for %s, of the cluster %s, fire if no backup ever succeeded', async (source, cluster) => {

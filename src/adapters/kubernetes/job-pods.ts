@@ -1,6 +1,7 @@
 // The pods of an Indexed Job: which worker each one is, how far it has come, and why it does not start.
 // Pure functions of the pods and the events: jobs.ts decides how long to wait.
 import type { CoreV1Event, V1ContainerStatus, V1Pod } from '@kubernetes/client-node'
+import { type JobResult, KDR_CONTAINER_NAME } from '../../ports/workers.ts'
 import type { KubectlFormatter } from './kubectl-commands.ts'
 import { getPodName } from './read/pods.ts'
 
@@ -15,7 +16,8 @@ export const getPodWorkerNumber = (pod: V1Pod): number | null => {
   const index = pod.metadata?.annotations?.[COMPLETION_INDEX_KEY] ?? pod.metadata?.labels?.[COMPLETION_INDEX_KEY]
   return index === undefined ? null : Number(index) + 1
 }
-const getWorkerStatus = (pod: V1Pod): V1ContainerStatus | undefined => pod.status?.containerStatuses?.[0]
+const getWorkerStatus = (pod: V1Pod): V1ContainerStatus | undefined =>
+  pod.status?.containerStatuses?.find(({ name }) => name === KDR_CONTAINER_NAME)
 
 /** The container runtime could not run the program at all. */
 const START_ERROR_PATTERN = /^(?:StartError|ContainerCannotRun)$/
@@ -40,6 +42,27 @@ export const describeWorkerFailure = (pod: V1Pod): string | null => {
     exitCode === undefined ? undefined : `exit ${exitCode}`,
   ]
   return parts.filter((word) => word).join(', ') || 'no reason given'
+}
+
+/**
+ * While a sidecar runs, Kubernetes neither ends the Job nor replaces a failed worker. Then kdr's own containers tell the
+ * end. null: there is none yet, or Kubernetes will tell it.
+ */
+export const findEndBehindSidecars = (pods: readonly V1Pod[], workers: number): JobResult | null => {
+  const getExitCode = (pod: V1Pod) => getWorkerStatus(pod)?.state?.terminated?.exitCode
+  const findSidecar = (pod: V1Pod) => pod.status?.containerStatuses?.find(({ state }) => state?.running !== undefined)
+  const live = pods.filter(({ metadata }) => metadata?.deletionTimestamp === undefined)
+  const held = live.filter((pod) => getExitCode(pod) !== undefined && findSidecar(pod) !== undefined)
+  const failed = held.find((pod) => getExitCode(pod) !== 0)
+  if (failed !== undefined)
+    return {
+      complete: false,
+      why:
+        `worker ${getPodWorkerNumber(failed) ?? 1} ended with exit ${getExitCode(failed)}, ` +
+        `and its sidecar ${findSidecar(failed)?.name} keeps Kubernetes from starting it again`,
+    }
+  const done = new Set(pods.filter((pod) => getExitCode(pod) === 0).map(getPodWorkerNumber))
+  return held.length > 0 && done.size >= workers ? { complete: true, why: null } : null
 }
 
 export interface WorkerStartProblem {
@@ -82,7 +105,8 @@ const cleanKubeletMessage = (text: string): string =>
     .replace(/^Error: /, '')
     .trim()
 
-const getImage = (pod: V1Pod): string => pod.spec?.containers[0]?.image ?? ''
+const getImage = (pod: V1Pod): string =>
+  pod.spec?.containers.find(({ name }) => name === KDR_CONTAINER_NAME)?.image ?? ''
 
 type PodStartProblem = Omit<WorkerStartProblem, 'worker'>
 
@@ -148,6 +172,18 @@ const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartPro
       ?.message ?? '',
   )
   if (why === '') return null
+  if (/must specify .*limits\.cpu|No limit is specified/.test(why))
+    return {
+      code: 'quota-exceeded',
+      message: `the namespace demands a CPU limit of the workers: ${why}`,
+      hint: 'add --cpu-limit 1',
+    }
+  if (/security context constraint|runAsUser|fsGroup/.test(why))
+    return {
+      code: 'pods-refused',
+      message: `a policy refuses the user of the workers: ${why}`,
+      hint: 'add --run-as with a user id that the policy allows; on OpenShift, --run-as auto',
+    }
   if (/exceeded quota|must specify .*(?:limits|requests)/.test(why))
     return {
       code: 'quota-exceeded',

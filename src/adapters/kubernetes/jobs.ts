@@ -1,13 +1,21 @@
 // Jobs of kdr's own image in one namespace: starts, follows and removes them.
 import type { CoreV1Event, V1Job, V1Pod } from '@kubernetes/client-node'
-import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import { poll } from '../../ports/retry.ts'
-import type { JobResult, JobRunner, JobState, WorkerEvent } from '../../ports/workers.ts'
+import {
+  type JobResult,
+  type JobRunner,
+  type JobState,
+  KDR_CONTAINER_NAME,
+  type NamespacePolicy,
+  type WorkerEvent,
+} from '../../ports/workers.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
 import { KDR_FIELD_MANAGER, type KubeClient, openKubeClient } from './client.ts'
 import {
   describeWorkerFailure,
+  findEndBehindSidecars,
   findWorkerStartProblems,
   getPodWorkerNumber,
   hasWorkerRun,
@@ -20,6 +28,7 @@ import { nullIfNotFound } from './objects.ts'
 import type { KubernetesSettings } from './open-kubernetes.ts'
 import { checkKubePermissions } from './permissions.ts'
 import { getPodName, hasPodEnded } from './read/pods.ts'
+import { getRolesOfPod, parseRoleSelectors } from './read/roster.ts'
 import { getEventTime } from './read/snapshot.ts'
 import { getResource, listResources, requestPodLog } from './resources.ts'
 import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest, withRequestTimeout } from './retry.ts'
@@ -72,7 +81,11 @@ const openLogTail = (client: KubeClient): PodLogTail => {
     const now = performance.now()
     const bounds = before === undefined ? {} : { sinceSeconds: Math.ceil((now - before.at + LOG_OVERLAP_MS) / 1000) }
     try {
-      const text = await requestPodLog(client, { name, timestamps: true, ...bounds }, signal)
+      const text = await requestPodLog(
+        client,
+        { name, container: KDR_CONTAINER_NAME, timestamps: true, ...bounds },
+        signal,
+      )
       const cursor: PodLogCursor = { stamp: '', same: 0, ...before, at: now, complete: hasPodEnded(pod) }
       const lines = takeNewLogLines(text ?? '', cursor)
       cursors.set(name, cursor)
@@ -189,7 +202,7 @@ export class KubeJobFollower {
       if (log?.status === 'fulfilled')
         for (const text of log.value) this.#report({ type: 'line', worker: worker ?? 1, text })
     }
-    const end = getJobEnd(job)
+    const end = getJobEnd(job) ?? findEndBehindSidecars(pods, job.spec?.completions ?? 1)
     // This may throw, so it comes after the lines of the other logs were reported.
     for (const [at, pod] of pods.entries()) {
       const log = logs[at]
@@ -296,6 +309,34 @@ const getJobState = (job: V1Job): JobState => {
   return end.complete ? 'complete' : 'failed'
 }
 
+const MESH_CONTAINER_NAMES = ['istio-proxy', 'linkerd-proxy']
+
+const readNamespacePolicy = async (
+  client: KubeClient,
+  { selectors }: KubernetesSettings,
+  signal: AbortSignal,
+): Promise<NamespacePolicy> => {
+  const { core, call, namespace: name } = client
+  const [namespace, quotas, ranges, pods] = await Promise.all([
+    call(signal, { verb: 'get', resource: 'namespaces', name }, (options) =>
+      core.readNamespace({ name }, options),
+    ).catch(onCode(null, 'forbidden')),
+    listResources(client, 'resourcequotas', signal).catch(onCode([], 'forbidden')),
+    listResources(client, 'limitranges', signal).catch(onCode([], 'forbidden')),
+    listResources(client, 'pods', signal).catch(onCode([], 'forbidden')),
+  ])
+  const roleSelectors = parseRoleSelectors(selectors)
+  const containers = pods
+    .filter((pod) => getRolesOfPod(pod, roleSelectors).includes('broker'))
+    .flatMap(({ spec }) => [...(spec?.containers ?? []), ...(spec?.initContainers ?? [])])
+  const hasDefault = ranges.some(({ spec }) => spec?.limits.some((limit) => limit._default?.['cpu'] !== undefined))
+  return {
+    assignsUsers: namespace?.metadata?.annotations?.['openshift.io/sa.scc.uid-range'] !== undefined,
+    needsCpuLimit: !hasDefault && quotas.some(({ spec }) => spec?.hard?.['limits.cpu'] !== undefined),
+    hasMesh: containers.some((container) => MESH_CONTAINER_NAMES.includes(container.name)),
+  }
+}
+
 /** Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws. */
 export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
   const client = openKubeClient(settings)
@@ -303,6 +344,7 @@ export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
   const kubectl = createKubectlFormatter(settings)
   return {
     permissions: (signal) => checkKubePermissions(client, 'workers', signal),
+    policy: (signal) => readNamespacePolicy(client, settings, signal),
     claimModes: async (claim, signal) => {
       const claims = await listResources(client, 'persistentvolumeclaims', signal)
       const found = claims.find(({ metadata }) => metadata?.name === claim)
@@ -330,7 +372,7 @@ export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
     commands: {
       list: kubectl(`get jobs,pods -l ${JOB_NAME_LABEL}`),
       remove: (job) => kubectl(`delete job ${job}`),
-      logs: (job) => kubectl(`logs -l kdr.dev/job=${job} --prefix -f --max-log-requests 100`),
+      logs: (job) => kubectl(`logs -l kdr.dev/job=${job} -c ${KDR_CONTAINER_NAME} --prefix -f --max-log-requests 100`),
     },
     close: () => client.close(),
   }

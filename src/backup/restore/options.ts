@@ -45,6 +45,10 @@ export interface RestorePodOptions {
   readonly image: string | null
   readonly secret: string | null
   readonly claim: string | null
+  /** Omitted: as the namespace demands. */
+  readonly runAs?: number | 'auto'
+  readonly cpuLimit?: string
+  readonly mesh?: string
 }
 
 /** The options to restore a backup completely and unchanged. */

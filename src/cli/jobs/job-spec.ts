@@ -6,15 +6,17 @@
 import { createRequire } from 'node:module'
 import { basename } from 'node:path'
 import type { BackupWorker } from '../../backup/shards/worker.ts'
-import { compact } from '../../collections.ts'
+import { compact, omitUndefined } from '../../collections.ts'
 import { getConfigBaseDir, loadConfig, type PlatformSettings } from '../../config/load.ts'
 import { resolveConfigPath } from '../../config/references.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { KDR_CONTAINER_NAME, type NamespacePolicy } from '../../ports/workers.ts'
 import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
 import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
+import { buildJobPodMetadata, choosePodPolicy, POD_POLICY_FLAGS, type PodPolicy } from './pod-policy.ts'
 
 export const IN_CLUSTER_FLAGS = {
   '--in-cluster':
@@ -23,6 +25,7 @@ export const IN_CLUSTER_FLAGS = {
   '--image <image>': 'with --in-cluster: image of kdr (default: kdr)',
   '--secret <name>': 'with --in-cluster: Secret with the credentials (default: kdr)',
   '--claim <name>': 'with --in-cluster: ReadWriteMany volume claim that has the store, where that is a folder',
+  ...POD_POLICY_FLAGS,
 } as const
 
 export const FOLLOW_JOB_FLAG = {
@@ -41,7 +44,9 @@ export type PodInvocation = Invocation<
  */
 export const isInClusterRequested = ({ options }: PodInvocation): boolean => {
   if (options.inCluster) return true
-  const stray = (['image', 'secret', 'claim', 'follow'] as const).find((name) => options[name] !== undefined)
+  const { image, secret, claim, follow, runAs, cpuLimit, mesh } = options
+  const flags = { image, secret, claim, follow, 'run-as': runAs, 'cpu-limit': cpuLimit, mesh }
+  const [stray] = Object.keys(omitUndefined(flags))
   if (stray !== undefined)
     throw usageError(`--${stray} needs --in-cluster`, `add --in-cluster, or leave out --${stray}`)
   return false
@@ -151,6 +156,7 @@ export interface KdrPodSettings {
   /** config.yaml as text. */
   readonly configText: string
   readonly cluster: string
+  readonly policy: PodPolicy
   /** A folder as store, and the claim that has it; null: a bucket. */
   readonly folder: { readonly path: string; readonly claim: string; readonly create: boolean } | null
 }
@@ -169,11 +175,13 @@ export interface WorkerCommand extends KdrPodCommand {
   readonly workers: number
 }
 
-const KDR_CONTAINER_NAME = 'kdr'
 export const KDR_POD_RESOURCES = { requests: { cpu: '100m', memory: '384Mi' }, limits: { memory: '1Gi' } }
 
 /** A service account with an IAM role needs none of them. */
 const AWS_CREDENTIAL_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN']
+
+/** The Secret may have a proxy for the bucket. In lower case, so that the cluster's own proxy variables win. */
+const PROXY_VARIABLES = ['https_proxy', 'no_proxy']
 
 /** No operator waits for the first survey of a worker, and many workers may begin at once. */
 const WORKER_TIMEOUT_ARGS = ['--timeout', '2m']
@@ -196,7 +204,7 @@ const listWorkerVariables = (needsCluster: boolean) =>
 /** `config`: where config.yaml comes from, as a source of a projected volume. */
 export const buildKdrPodSpec = (
   { args, needsCluster, workers }: KdrPodCommand,
-  { account, image, secret, config: own, cluster, folder }: KdrPodSettings,
+  { account, image, secret, config: own, cluster, folder, policy: { user, cpuLimit } }: KdrPodSettings,
   config: KubernetesManifest,
 ) => ({
   // The account may also be what lets the pod into the bucket, by a role of the cloud provider.
@@ -206,9 +214,7 @@ export const buildKdrPodSpec = (
   enableServiceLinks: false,
   securityContext: {
     runAsNonRoot: true,
-    runAsUser: 10001,
-    runAsGroup: 10001,
-    fsGroup: 10001,
+    ...(user === null ? {} : { runAsUser: user, runAsGroup: user, fsGroup: user }),
     seccompProfile: { type: 'RuntimeDefault' },
   },
   containers: [
@@ -224,8 +230,15 @@ export const buildKdrPodSpec = (
           name,
           valueFrom: { secretKeyRef: { name: secret, key: name, optional: !own.variables.includes(name) } },
         })),
+        ...(folder === null ? PROXY_VARIABLES : []).map((name) => ({
+          name,
+          valueFrom: { secretKeyRef: { name: secret, key: name.toUpperCase(), optional: true } },
+        })),
       ],
-      resources: KDR_POD_RESOURCES,
+      resources: {
+        ...KDR_POD_RESOURCES,
+        limits: { ...KDR_POD_RESOURCES.limits, ...(cpuLimit === null ? {} : { cpu: cpuLimit }) },
+      },
       securityContext: {
         allowPrivilegeEscalation: false,
         readOnlyRootFilesystem: true,
@@ -297,6 +310,7 @@ export const buildKdrPodSettings = (
   chosen: ChosenCluster,
   store: ChosenStore,
   account: string,
+  seen: NamespacePolicy | null,
 ): KdrPodSettings => {
   const location = getKubernetesLocation(chosen.settings.platform)
   if (location === null)
@@ -323,6 +337,7 @@ export const buildKdrPodSettings = (
     config,
     configText: formatYamlDocuments([config.settings]),
     cluster: name,
+    policy: choosePodPolicy(invocation.options, seen),
     folder: bucket ? null : { path: store.where, claim: claim ?? DEFAULT_BACKUP_CLAIM, create: claim === undefined },
   }
 }
@@ -392,7 +407,7 @@ export const buildJobManifest = (
 ): KubernetesManifest => {
   const labels = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/job': name }
   const template = {
-    metadata: { labels, annotations: { [CONFIG_ANNOTATION]: setting.configText } },
+    metadata: buildJobPodMetadata(setting.policy, labels, { [CONFIG_ANNOTATION]: setting.configText }),
     spec: buildKdrPodSpec(command, setting, CONFIG_ANNOTATION_SOURCE),
   }
   return {

@@ -124,7 +124,8 @@ export const openJobSupervisor = async (
   if (runner === null) throw usageError(`${chosen.name} does not run on Kubernetes`, request.hint)
   try {
     await requireJobPermissions(chosen.name, runner, interruption.signal)
-    const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT)
+    const seen = request.onlyFollows ? null : await runner.policy(interruption.signal)
+    const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT, seen)
     if (!request.onlyFollows) await requireSharedStore(runner, settings, interruption.signal)
     return createJobSupervisor(
       request.lock?.guard(runner) ?? runner,

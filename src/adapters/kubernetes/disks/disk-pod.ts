@@ -9,6 +9,7 @@ import { shellQuote } from '../../../model/escaping.ts'
 import type { ZooKeeperFile } from '../../../model/zookeeper-data.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
 import type { DiskCleanupResult } from '../../../ports/platform.ts'
+import { KDR_CONTAINER_NAME, NO_SIDECAR_METADATA } from '../../../ports/workers.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../../log-dir/data-files.ts'
 import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
@@ -32,7 +33,6 @@ const START_TIMEOUT_MS: Millis = 60_000
 const DELETE_TIMEOUT_MS: Millis = 60_000
 /** After this time the kubelet ends the pod, even if kdr was killed. */
 const MAX_LIFETIME_MS: Millis = 900_000
-const CONTAINER_NAME = 'kdr'
 const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
 const PURPOSE_LABEL = 'kdr.dev/purpose'
 
@@ -108,7 +108,7 @@ const buildDiskPod = ({ name, pod, container, statefulSet }: ExpectedPod, reques
     automountServiceAccountToken: false,
     containers: [
       {
-        name: CONTAINER_NAME,
+        name: KDR_CONTAINER_NAME,
         image: container?.image ?? '',
         ...(container && pick(container, ['imagePullPolicy', 'securityContext'])),
         command: ['sh', '-c', `exec sleep ${MAX_LIFETIME_MS / 1000}`],
@@ -121,7 +121,8 @@ const buildDiskPod = ({ name, pod, container, statefulSet }: ExpectedPod, reques
   return {
     metadata: {
       name: `${NAME_PREFIXES[request.purpose]}-${name}`,
-      labels: { ...KDR_LABELS, [PURPOSE_LABEL]: request.purpose },
+      labels: { ...KDR_LABELS, ...NO_SIDECAR_METADATA.labels, [PURPOSE_LABEL]: request.purpose },
+      annotations: NO_SIDECAR_METADATA.annotations,
     },
     spec,
   }
@@ -222,7 +223,7 @@ export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
     })
     try {
       await waitForRunning(client, name, signal)
-      return await work((argv, input) => execInPodRaw(client, name, CONTAINER_NAME, argv, signal, input))
+      return await work((argv, input) => execInPodRaw(client, name, KDR_CONTAINER_NAME, argv, signal, input))
     } finally {
       await deletePodAndWait(client, name).finally(() => spared.delete(name))
     }

@@ -14,6 +14,7 @@ import type { PlatformCommands } from '../../../ports/platform.ts'
 import type { RegistrySurveySettings } from '../../../survey/requests.ts'
 import type { Invocation } from '../../invocation.ts'
 import { BACKUP_SERVICE_ACCOUNT, KDR_POD_RESOURCES } from '../../jobs/job-spec.ts'
+import { choosePodPolicy, describePodPolicy } from '../../jobs/pod-policy.ts'
 import { canRunJobsWithout, filterNamespaced, formatMissingPermissions } from '../../run/permissions.ts'
 import { withCommandConfig } from '../../wiring/compose-world.ts'
 import { openClusterJobRunner } from '../../wiring/world.ts'
@@ -267,20 +268,22 @@ export const checkJobPermissions = async (
   if (jobs === null) return []
   const check = defineDoctorCheck('in-cluster', 'Backups and restores in the cluster (--in-cluster)', 'optional')
   try {
-    const all = await jobs.permissions(ports.clock.deadline(surveyTimeout, interruption.signal))
+    const signal = ports.clock.deadline(surveyTimeout, interruption.signal)
+    const [all, seen] = await Promise.all([jobs.permissions(signal), jobs.policy(signal)])
+    const needs = [POD_NEEDS_TEXT, ...describePodPolicy(choosePodPolicy({}, seen))].join('; ')
     const missing = listMissingPermissions(all)
     const lack = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
     if (canRunJobsWithout(missing))
       return [
         check.pass(
           toEvidence(all.length - missing.length, 'permission'),
-          `kdr may run Jobs there${lack}; ${POD_NEEDS_TEXT}; ${INSTALL_WORKERS_HINT}`,
+          `kdr may run Jobs there${lack}; ${needs}; ${INSTALL_WORKERS_HINT}`,
         ),
       ]
     const fix =
       'for --in-cluster, ask an administrator to apply this Role and to bind it; ' +
       `${INSTALL_WORKERS_HINT}:\n${renderMissingRoles(missing).trimEnd()}`
-    return [check.fail(`${formatMissingPermissions(missing)}; ${POD_NEEDS_TEXT}`, fix)]
+    return [check.fail(`${formatMissingPermissions(missing)}; ${needs}`, fix)]
   } catch (error) {
     interruption.signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error

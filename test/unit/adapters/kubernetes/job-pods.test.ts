@@ -127,3 +127,13 @@ it.each([
   // Old trouble: by now every worker has its pod.
   expect(judged([podOf(0, waiting('ContainerCreating'))], [event(JOB, 'FailedCreate', message)])).toEqual([])
 })
+
+it.each([
+  ['failed quota: compute: must specify limits.cpu for: kdr', '--cpu-limit 1'],
+  [
+    'unable to validate against any security context constraint: [provider "anyuid": not usable by serviceaccount]',
+    '--run-as auto',
+  ],
+])('names the flag for a policy that says %s', (message, flag) => {
+  expect(judged([], [event(JOB, 'FailedCreate', message)], 1)[0]?.words).toContain(flag)
+})

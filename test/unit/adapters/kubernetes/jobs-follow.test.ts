@@ -1,11 +1,12 @@
 // When an obstacle ends a Job, and when kdr only tells of it.
 import type { V1JobStatus, V1Pod, V1PodStatus } from '@kubernetes/client-node'
-import { afterEach, beforeEach, expect, it, vi } from 'vitest'
-import type { KubeClient } from '../../../../src/adapters/kubernetes/client.ts'
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { type KubeClient, openKubeClient } from '../../../../src/adapters/kubernetes/client.ts'
 import { KubeJobFollower } from '../../../../src/adapters/kubernetes/jobs.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import type { WorkerEvent } from '../../../../src/ports/workers.ts'
 import { minutes } from '../../../../src/units.ts'
+import { startFakeApiServer } from '../../../helpers/api-server.ts'
 
 const { signal } = new AbortController()
 const silent = { call: async () => '' } as unknown as KubeClient
@@ -67,4 +68,21 @@ it('names the worker whose log it cannot read, and not the API server', async ()
     code: 'outcome-unknown',
     message: `Job job has ended, but ${words}`,
   })
+})
+
+it.each([
+  [{ running: {} }, null],
+  [{ terminated: { exitCode: 0 } }, { complete: true, why: null }],
+  [{ terminated: { exitCode: 137 } }, { complete: false, why: expect.stringContaining('its sidecar istio-proxy') }],
+])('goes by its own container, which is %j, beside a sidecar that never ends', async (state, end) => {
+  const server = await startFakeApiServer({})
+  const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, namespace: 'kafka', env: {} })
+  onTestFinished(() => server.close().then(client.close))
+  const pod = podOf(0, state)
+  const sidecar = { name: 'istio-proxy', image: '', imageID: '', ready: true, restartCount: 0, state: { running: {} } }
+  pod.status?.containerStatuses?.unshift(sidecar)
+  const lines: WorkerEvent[] = []
+  const follower = new KubeJobFollower(client, String, 'job', (line) => void lines.push(line))
+  expect(await follower.update({ job: {}, pods: [pod], events: [] }, signal)).toEqual(end)
+  expect(lines).toMatchObject([{ type: 'line', text: 'of kdr' }])
 })

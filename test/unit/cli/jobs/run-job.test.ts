@@ -74,6 +74,7 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
     namespace: 'kafka',
     config: { options: [], variables: [], settings: {} },
     folder: null,
+    policy: { user: null, cpuLimit: null, joinsMesh: false },
   } as unknown as KdrPodSettings
   const notes: string[] = []
   const working: JobTask<string> = {

@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs'
 import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
 import { listVerifications } from '../../../../backup/verify/results.ts'
-import { sumBy } from '../../../../collections.ts'
+import { omitUndefined, sumBy } from '../../../../collections.ts'
 import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
 import { raceAbort } from '../../../../ports/async.ts'
 import type { BackupStore, BackupStoreReader } from '../../../../ports/backup-store.ts'
@@ -276,9 +276,9 @@ const unmountedStoreError = (where: string, claim: string | null): KdrError => {
 
 /** Throws `usageError` for a folder that only the pods can see. */
 export const parseRestorePodOptions = ({ options }: PodInvocation, { where }: ChosenStore): RestorePodOptions => {
-  const { workers = 1, image = null, secret = null, claim = null } = options
+  const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = options
   if (!where.startsWith('s3://') && !existsSync(where)) throw unmountedStoreError(where, claim)
-  return { workers, image, secret, claim }
+  return { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) }
 }
 
 interface RestoreCoordinator {

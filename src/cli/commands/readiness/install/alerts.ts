@@ -24,6 +24,12 @@ export interface AlertScope {
   readonly source: (typeof METRICS_SOURCES)[number]
   /** As in the label `cluster` of kdr's metrics. */
   readonly cluster: string
+  /** As the operator calls the cluster: the label `cluster` of each alert. */
+  readonly name: string
+  /** Of the names of its CronJobs. */
+  readonly prefix: string
+  /** They choose the cluster among the metrics of an exporter. */
+  readonly labels: Readonly<Record<string, string>>
   /** null: the cluster does not run on Kubernetes. */
   readonly namespace: string | null
   readonly limits: ReadinessLimits
@@ -43,26 +49,26 @@ const formatSelector = (pairs: Readonly<Record<string, string | null>>): string 
 
 type KafkaPromQueries = Readonly<Record<'brokers' | 'offline' | 'behind' | 'lag', string>>
 
-const buildKafkaQueries = ({ source, cluster, namespace }: AlertScope): KafkaPromQueries => {
+const buildKafkaQueries = ({ source, cluster, namespace, labels }: AlertScope): KafkaPromQueries => {
   const clusterSelector = formatSelector({ cluster })
-  const namespaceSelector = formatSelector({ namespace })
-  const lag = `sum by (consumergroup, topic) (kafka_consumergroup_lag${namespaceSelector})`
+  const exporterSelector = formatSelector({ namespace, ...labels })
+  const lag = `sum by (consumergroup, topic) (kafka_consumergroup_lag${exporterSelector})`
   const jmx = {
-    brokers: `count(kafka_server_replicamanager_leadercount${namespaceSelector})`,
-    offline: `max(kafka_controller_kafkacontroller_offlinepartitionscount${namespaceSelector})`,
-    behind: `sum(kafka_server_replicamanager_underreplicatedpartitions${namespaceSelector})`,
+    brokers: `count(kafka_server_replicamanager_leadercount${exporterSelector})`,
+    offline: `max(kafka_controller_kafkacontroller_offlinepartitionscount${exporterSelector})`,
+    behind: `sum(kafka_server_replicamanager_underreplicatedpartitions${exporterSelector})`,
   }
   // Brokers do not export the lag of consumer groups by JMX.
   if (source === 'jmx') return { ...jmx, lag: `kdr_consumer_lag_records${clusterSelector}` }
   if (source === 'strimzi') return { ...jmx, lag }
   if (source === 'kafka-exporter')
     return {
-      brokers: `max(kafka_brokers${namespaceSelector})`,
+      brokers: `max(kafka_brokers${exporterSelector})`,
       // kafka_exporter has no leader series for a partition without a leader.
       offline:
-        `sum(kafka_topic_partitions${namespaceSelector}) - ` +
-        `(count(kafka_topic_partition_leader${namespaceSelector}) or vector(0))`,
-      behind: `sum(kafka_topic_partition_under_replicated_partition${namespaceSelector})`,
+        `sum(kafka_topic_partitions${exporterSelector}) - ` +
+        `(count(kafka_topic_partition_leader${exporterSelector}) or vector(0))`,
+      behind: `sum(kafka_topic_partition_under_replicated_partition${exporterSelector})`,
       lag,
     }
   return {
@@ -93,6 +99,7 @@ const buildStorageAlerts = ({
   source,
   cluster,
   namespace,
+  prefix,
   limits: { diskUsed, backup, verified },
   seesBackups,
 }: AlertScope): readonly AlertDefinition[] => {
@@ -109,8 +116,8 @@ const buildStorageAlerts = ({
     outside && seesBackups
       ? [`kdr_backup_timestamp_seconds${clusterSelector}`, `kdr_backup_verified_timestamp_seconds${clusterSelector}`]
       : [
-          `${job('kdr-backup', 'kdr-backup-full')} or kdr_protect_restorable_timestamp_seconds${clusterSelector}`,
-          `${job('kdr-verify')} or kdr_protect_verified_timestamp_seconds${clusterSelector}`,
+          `${job(`${prefix}-backup`, `${prefix}-backup-full`)} or kdr_protect_restorable_timestamp_seconds${clusterSelector}`,
+          `${job(`${prefix}-verify`)} or kdr_protect_verified_timestamp_seconds${clusterSelector}`,
         ]
   return [
     {
@@ -308,16 +315,16 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
 export const needsKdrMetrics = (scope: AlertScope): boolean =>
   buildAlerts(scope).some(({ alert }) => /\bkdr_(?!protect_)/.test(alert))
 
-/** Group names are unique in a file; the cluster tells the files of several apart. */
+/** Alertmanager takes alerts with equal labels for one, so each has its cluster. A label's value is a template. */
 export const buildAlertGroups = (scope: AlertScope) => {
   const toRule = (each: AlertDefinition) => ({
     alert: each.name,
     expr: each.alert,
     for: each.for,
-    labels: pick(each, ['severity']),
+    labels: { severity: each.severity, cluster: scope.name.replaceAll('{{', '{{ "{{" }}') },
     annotations: pick(each, ['summary', 'next']),
   })
-  return { groups: [{ name: `kdr ${scope.cluster}`, rules: buildAlerts(scope).map(toRule) }] }
+  return { groups: [{ name: `kdr ${scope.name}`, rules: buildAlerts(scope).map(toRule) }] }
 }
 
 const [PANEL_WIDTH, PANEL_HEIGHT] = [8, 7]
@@ -335,7 +342,7 @@ const buildPanel = ({ panel: { title, figure, legend, unit } }: AlertDefinition,
 })
 
 export const buildGrafanaDashboard = (scope: AlertScope) => ({
-  title: `Kafka ${scope.cluster}`,
+  title: `Kafka ${scope.name}`,
   tags: ['kafka', 'kdr'],
   schemaVersion: 39,
   refresh: '1m',

@@ -2,9 +2,10 @@
 // once for kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their
 // own.
 import process from 'node:process'
-import { compact, unique } from '../../../../collections.ts'
+import { InvalidArgumentError } from 'commander'
 import { type ExitName, usageError } from '../../../../errors.ts'
-import { INSTALL_PARTS } from '../../../flags.ts'
+import { hours } from '../../../../units.ts'
+import { createTimeoutParser, INSTALL_PARTS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import {
   BACKUP_SERVICE_ACCOUNT,
@@ -13,6 +14,7 @@ import {
   parseWorkersFlag,
   toPodClusterName,
 } from '../../../jobs/job-spec.ts'
+import { POD_POLICY_FLAGS } from '../../../jobs/pod-policy.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { printWrapped, splitLines } from '../../../output/text.ts'
 import { chooseBackupStore, findBackupStore } from '../../../wiring/backup-store.ts'
@@ -26,7 +28,9 @@ import {
   buildMetricsManifests,
   buildProtectManifests,
   buildWorkerManifests,
+  chooseNamePrefix,
   INSTALL_LABELS,
+  MAX_INSTANCE_LENGTH,
   resolveDisposableLab,
 } from './kubernetes.ts'
 import {
@@ -42,6 +46,14 @@ import {
   scheduleJob,
 } from './schedule.ts'
 
+const DEFAULT_JOB_TIMEOUT_MS = hours(24)
+
+const parseInstanceFlag = (value: string): string => {
+  if (!/^(?:[a-z0-9]+(?:-[a-z0-9]+)*)?$/.test(value) || value.length > MAX_INSTANCE_LENGTH)
+    throw new InvalidArgumentError(`Write up to ${MAX_INSTANCE_LENGTH} small letters, digits and dashes.`)
+  return value
+}
+
 export const spec = defineCommand({
   flags: {
     '--for <scheduler>': {
@@ -52,9 +64,18 @@ export const spec = defineCommand({
     '--prometheus-operator':
       'for the Prometheus Operator: print the alert rules as a PrometheusRule, and a PodMonitor for the metrics',
     '--image <image>': { help: 'container image of the CronJobs', default: 'kdr' },
-    '--secret <name>': { help: 'Secret with the credentials of the CronJobs', default: 'kdr' },
+    '--secret <name>': 'Secret with the credentials of the CronJobs (default: kdr, or kdr-INSTANCE)',
     '--claim <name>': 'volume claim that has the store, where that is a folder (default: a new one, kdr-backups)',
     '--workers <n>': { help: 'pods that share each backup (default: one pod makes it)', parse: parseWorkersFlag },
+    '--instance <name>': {
+      help: 'name the Kubernetes objects kdr-NAME-…, for a second cluster in one namespace',
+      parse: parseInstanceFlag,
+    },
+    '--job-timeout <time>': {
+      help: 'Kubernetes ends a Job after this time (default: 24h)',
+      parse: createTimeoutParser(720),
+    },
+    ...POD_POLICY_FLAGS,
     '--lab <cluster>': 'disposable cluster to drill every month; without it, no drill is scheduled',
     '--textfile <folder>': {
       help: "folder of the node exporter's textfile collector",
@@ -110,6 +131,9 @@ const buildAlertScope = (invocation: InstallInvocation, chosen: ChosenCluster): 
   return {
     source: invocation.options.metrics,
     cluster: inPods ? toPodClusterName(chosen.name) : chosen.name,
+    name: chosen.name,
+    prefix: chooseNamePrefix(invocation, chosen, invocation.options.instance),
+    labels: chosen.settings.prometheus?.labels ?? {},
     namespace,
     limits: buildReadinessLimits(chosen),
     seesBackups: !inPods || !isFolderStore(invocation),
@@ -120,7 +144,7 @@ const buildAlertScope = (invocation: InstallInvocation, chosen: ChosenCluster): 
 const buildPrometheusRule = (scope: AlertScope) => ({
   apiVersion: 'monitoring.coreos.com/v1',
   kind: 'PrometheusRule',
-  metadata: { name: 'kdr', namespace: scope.namespace ?? 'monitoring', labels: INSTALL_LABELS },
+  metadata: { name: scope.prefix, namespace: scope.namespace ?? 'monitoring', labels: INSTALL_LABELS },
   spec: buildAlertGroups(scope),
 })
 
@@ -129,17 +153,20 @@ const buildMonitoringManifests = (scope: AlertScope, hasOperator: boolean): read
   const namespace = scope.namespace ?? ''
   const rules = hasOperator
     ? buildPrometheusRule(scope)
-    : buildInstallConfigMap('kdr-alerts', namespace, {
+    : buildInstallConfigMap(`${scope.prefix}-alerts`, namespace, {
         'kdr.rules.yml': formatYamlDocuments([buildAlertGroups(scope)]),
       })
-  const dashboard = { 'kdr.json': JSON.stringify(buildGrafanaDashboard(scope), null, 2) }
-  return [rules, buildInstallConfigMap('kdr-dashboard', namespace, dashboard, { grafana_dashboard: '1' })]
+  // The sidecar writes the dashboards of all namespaces into one folder.
+  const dashboard = {
+    [`kdr-${toSafeFileName(scope.name)}.json`]: JSON.stringify(buildGrafanaDashboard(scope), null, 2),
+  }
+  return [rules, buildInstallConfigMap(`${scope.prefix}-dashboard`, namespace, dashboard, { grafana_dashboard: '1' })]
 }
 
 const OTHER_PARTS_NOTE =
   'note: kdr readiness install alerts prints the alert rules, kdr readiness install dashboard the dashboard'
 const SCRAPE_ANNOTATION_NOTE =
-  'note: the alert rules read the metrics of the Deployment kdr-metrics. Prometheus must scrape pods with the ' +
+  'note: the alert rules read the metrics of the printed Deployment. Prometheus must scrape pods with the ' +
   'annotation prometheus.io/scrape; for the Prometheus Operator, add --prometheus-operator'
 
 const throwWorkersNeedKubernetes = ({ name }: ChosenCluster): never => {
@@ -173,7 +200,7 @@ const printHostSchedule = async (
     selector,
     clusterFlags: chosen.flags ?? [],
     cluster: chosen.name,
-    variables: unique([...variables, ...(chosen.settings.clientInputs?.variables ?? [])]),
+    variables,
   }
   const { user } = (await openLocalState(env)).actor
   const { commandConfig, clientInputs } = chosen.settings
@@ -198,7 +225,7 @@ const requireProtectScheduler = ({ options }: InstallInvocation): void => {
 const PROTECT_NOTE =
   'note: these jobs lose the records of up to 30 min; kdr readiness install protect prints a process that loses 10 s'
 const REPLACED_JOBS_NOTE =
-  `note: kdr protect replaces the jobs ${REPLACED_JOBS.map((name) => `kdr-${name}`).join(', ')}; ` +
+  `note: kdr protect replaces the jobs ${REPLACED_JOBS.join(', ')} of this cluster; ` +
   'remove them if you have installed them'
 
 /** `schedule`: without alert rules and dashboard. `protect`: with kdr protect in place of the jobs of the store. */
@@ -227,7 +254,10 @@ const printSchedule = async (
   const jobs = listScheduledJobs(request).filter(({ name }) => protect === null || !REPLACED_JOBS.includes(name))
   if (!scheduleOnly) printWrapped(terminal, protect === null ? PROTECT_NOTE : REPLACED_JOBS_NOTE)
   if (scheduler === 'kubernetes') {
-    const { notes, documents, setting } = buildKubernetesSchedule(invocation, chosen, jobs, lab)
+    const { notes, documents, setting } = await buildKubernetesSchedule(invocation, chosen, jobs, lab, {
+      prefix: scope.prefix,
+      jobTimeout: invocation.options.jobTimeout ?? DEFAULT_JOB_TIMEOUT_MS,
+    })
     const all = [
       ...documents,
       ...(protect === null ? [] : buildProtectManifests(protect, setting, hasOperator)),
@@ -239,15 +269,7 @@ const printSchedule = async (
     return
   }
   const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
-  const clusters = compact([chosen.name, lab?.name])
-  const usesAws = where.startsWith('s3://') || chosen.settings.sasl?.mechanism === 'aws-msk-iam'
-  await printHostSchedule(
-    invocation,
-    chosen,
-    all,
-    listScheduleVariables(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }),
-    protect,
-  )
+  await printHostSchedule(invocation, chosen, all, listScheduleVariables(invocation, chosen, where, lab?.name), protect)
   if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)
 }
 

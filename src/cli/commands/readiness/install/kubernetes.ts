@@ -1,11 +1,14 @@
 // The scheduled jobs as Kubernetes CronJobs, with all that they need: configuration, permissions, and a volume for
 // backups in a folder. Drills are only scheduled for a cluster that may be lost: a lab of kdr, or a namespace that is
 // marked disposable.
+import { createHash } from 'node:crypto'
 import { compact } from '../../../../collections.ts'
 import { DEFAULT_PROTECT_ADDRESS } from '../../../../config/backup.ts'
 import type { ClusterSettings } from '../../../../config/load.ts'
-import { KdrError, usageError } from '../../../../errors.ts'
+import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
+import type { NamespacePolicy } from '../../../../ports/workers.ts'
+import { type Millis, seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import {
   BACKUP_SERVICE_ACCOUNT,
@@ -18,10 +21,17 @@ import {
   type KubernetesManifest,
   type PodInvocation,
 } from '../../../jobs/job-spec.ts'
+import { buildJobPodMetadata } from '../../../jobs/pod-policy.ts'
+import { printWrapped } from '../../../output/text.ts'
 import { chooseBackupStore } from '../../../wiring/backup-store.ts'
-import { type ChosenCluster, chooseNamedCluster, withClusterName } from '../../../wiring/cluster-names.ts'
+import {
+  type ChosenCluster,
+  chooseNamedCluster,
+  loadCommandConfig,
+  withClusterName,
+} from '../../../wiring/cluster-names.ts'
 import { openDisposableFaults } from '../../../wiring/labs.ts'
-import { openLabLookup } from '../../../wiring/world.ts'
+import { openClusterJobRunner, openLabLookup } from '../../../wiring/world.ts'
 import type { ScheduledJob } from './schedule.ts'
 
 export const INSTALL_LABELS = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr-readiness' }
@@ -40,18 +50,75 @@ export const BACKUP_ROLE_RULES = [
   { apiGroups: ['coordination.k8s.io'], resources: ['leases'], verbs: ['get'] },
 ]
 
-const buildCronJobSpec = (job: ScheduledJob, setting: KdrPodSettings): KubernetesManifest => {
-  const template = {
-    metadata: { labels: INSTALL_LABELS },
-    spec: buildKdrPodSpec(job, setting, { configMap: { name: setting.account } }),
-  }
-  return job.workers === null ? { backoffLimit: 1, template } : buildIndexedJobSpec(job.workers, template)
+/** The pods of a schedule. */
+export interface SchedulePodSettings extends KdrPodSettings {
+  /** The names of its objects begin with this: `kdr`, or `kdr-CLUSTER` for another cluster of the namespace. */
+  readonly prefix: string
+  /** Kubernetes ends a Job after this time: one that hangs would keep all later ones from starting. */
+  readonly jobTimeout: Millis
 }
 
-const buildCronJob = (job: ScheduledJob, setting: KdrPodSettings): KubernetesManifest => ({
+/** The prefix of the first cluster of a namespace. */
+export const DEFAULT_NAME_PREFIX = 'kdr'
+/** The name of a CronJob has at most 52 characters. */
+export const MAX_INSTANCE_LENGTH = 30
+
+const toInstanceName = (cluster: string): string => {
+  const plain = cluster.toLowerCase().replaceAll(/[^a-z0-9]+/g, '-')
+  const name = plain.slice(0, MAX_INSTANCE_LENGTH - 7).replaceAll(/^-|-$/g, '')
+  return name === cluster ? name : `${name}-${createHash('sha256').update(cluster).digest('hex').slice(0, 6)}`
+}
+
+/**
+ * Of the clusters of the configuration whose objects would share a namespace, the first one has the plain names.
+ * `instance`: the flag that sets them apart instead.
+ */
+export const chooseNamePrefix = (invocation: Invocation, { name, kind }: ChosenCluster, instance?: string): string => {
+  const clusters = kind === 'config' ? (loadCommandConfig(invocation).settings.clusters ?? {}) : {}
+  const own = clusters[name]?.platform?.kubernetes
+  const [first = name] = Object.keys(clusters).filter((other) => {
+    const { namespace, context, kubeconfig } = clusters[other]?.platform?.kubernetes ?? {}
+    return namespace === own?.namespace && context === own?.context && kubeconfig === own?.kubeconfig
+  })
+  const word = instance ?? (first === name ? '' : toInstanceName(name))
+  return word === '' ? DEFAULT_NAME_PREFIX : `${DEFAULT_NAME_PREFIX}-${word}`
+}
+
+/** `kdr-backup` → `kdr-CLUSTER-backup`. */
+const withPrefix = (name: string, prefix: string): string => `${prefix}${name.slice(DEFAULT_NAME_PREFIX.length)}`
+
+const getConfigMapName = ({ account, prefix }: SchedulePodSettings): string => withPrefix(account, prefix)
+
+/** A volume that one Kubernetes node mounts at a time need not move for each Job. */
+const SAME_MACHINE_AFFINITY = {
+  podAffinity: {
+    preferredDuringSchedulingIgnoredDuringExecution: [
+      {
+        weight: 100,
+        podAffinityTerm: { labelSelector: { matchLabels: INSTALL_LABELS }, topologyKey: 'kubernetes.io/hostname' },
+      },
+    ],
+  },
+}
+
+const buildCronJobSpec = (job: ScheduledJob, setting: SchedulePodSettings): KubernetesManifest => {
+  const template = {
+    metadata: buildJobPodMetadata(setting.policy, INSTALL_LABELS),
+    spec: {
+      ...buildKdrPodSpec(job, setting, { configMap: { name: getConfigMapName(setting) } }),
+      ...(setting.folder !== null && job.workers === null ? { affinity: SAME_MACHINE_AFFINITY } : {}),
+    },
+  }
+  return {
+    activeDeadlineSeconds: Math.ceil((job.timeout ?? setting.jobTimeout) / 1000),
+    ...(job.workers === null ? { backoffLimit: 1, template } : buildIndexedJobSpec(job.workers, template)),
+  }
+}
+
+const buildCronJob = (job: ScheduledJob, setting: SchedulePodSettings): KubernetesManifest => ({
   apiVersion: 'batch/v1',
   kind: 'CronJob',
-  metadata: { name: `kdr-${job.name}`, namespace: setting.namespace, labels: INSTALL_LABELS },
+  metadata: { name: `${setting.prefix}-${job.name}`, namespace: setting.namespace, labels: INSTALL_LABELS },
   spec: {
     schedule: job.at.join(' '),
     concurrencyPolicy: 'Forbid',
@@ -79,10 +146,10 @@ export const buildInstallConfigMap = (
 /** `rbac`: the service account and its roles. */
 export const buildCronJobManifests = (
   jobs: readonly ScheduledJob[],
-  setting: KdrPodSettings,
+  setting: SchedulePodSettings,
   rbac: readonly KubernetesManifest[],
 ): KubernetesManifest[] => {
-  const { namespace, account, folder, configText } = setting
+  const { namespace, folder, configText } = setting
   const claim = {
     apiVersion: 'v1',
     kind: 'PersistentVolumeClaim',
@@ -92,7 +159,7 @@ export const buildCronJobManifests = (
       resources: { requests: { storage: '100Gi' } },
     },
   }
-  const config = buildInstallConfigMap(account, namespace, { 'config.yaml': configText })
+  const config = buildInstallConfigMap(getConfigMapName(setting), namespace, { 'config.yaml': configText })
   return compact([...rbac, config, folder?.create === true && claim, ...jobs.map((job) => buildCronJob(job, setting))])
 }
 
@@ -213,8 +280,7 @@ const labNotOnKubernetesError = (name: string): KdrError =>
 const METRICS_PORT = 9464
 
 interface ServingDeployment {
-  /** Its name after `kdr-`. */
-  readonly component: string
+  readonly name: string
   readonly namespace: string
   readonly port: number
   readonly pod: ReturnType<typeof buildKdrPodSpec>
@@ -223,11 +289,11 @@ interface ServingDeployment {
 
 /** A Deployment of one pod that serves /metrics. */
 const buildServingManifests = (
-  { component, namespace, port, pod: { containers, ...pod }, strategy }: ServingDeployment,
+  { name, namespace, port, pod: { containers, ...pod }, strategy }: ServingDeployment,
   hasOperator: boolean,
 ): readonly KubernetesManifest[] => {
-  const metadata = { name: `kdr-${component}`, namespace, labels: INSTALL_LABELS }
-  const labels = { ...INSTALL_LABELS, 'app.kubernetes.io/component': component }
+  const metadata = { name, namespace, labels: INSTALL_LABELS }
+  const labels = { ...INSTALL_LABELS, 'app.kubernetes.io/component': name.slice(`${DEFAULT_NAME_PREFIX}-`.length) }
   const [container] = containers
   const serving = {
     ...container,
@@ -263,15 +329,18 @@ const buildServingManifests = (
  * Its pod does not mount a folder with backups: the volume could then not follow the backups to another Kubernetes
  * node.
  */
-export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: boolean): readonly KubernetesManifest[] => {
+export const buildMetricsManifests = (
+  setting: SchedulePodSettings,
+  hasOperator: boolean,
+): readonly KubernetesManifest[] => {
   const args = ['readiness', '--format', 'prometheus', '--serve', String(METRICS_PORT)]
   const pod = buildKdrPodSpec(
     { args, needsCluster: true, workers: null },
     { ...setting, folder: null },
-    { configMap: { name: setting.account } },
+    { configMap: { name: getConfigMapName(setting) } },
   )
   return buildServingManifests(
-    { component: 'metrics', namespace: setting.namespace, port: METRICS_PORT, pod },
+    { name: `${setting.prefix}-metrics`, namespace: setting.namespace, port: METRICS_PORT, pod },
     hasOperator,
   )
 }
@@ -282,14 +351,14 @@ export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: bool
  */
 export const buildProtectManifests = (
   args: readonly string[],
-  setting: KdrPodSettings,
+  setting: SchedulePodSettings,
   hasOperator: boolean,
 ): readonly KubernetesManifest[] => {
   const { port } = DEFAULT_PROTECT_ADDRESS
   const command = { args: [...args, '--listen', `*:${port}`], needsCluster: true, workers: null }
-  const pod = buildKdrPodSpec(command, setting, { configMap: { name: setting.account } })
+  const pod = buildKdrPodSpec(command, setting, { configMap: { name: getConfigMapName(setting) } })
   return buildServingManifests(
-    { component: 'protect', namespace: setting.namespace, port, pod, strategy: 'Recreate' },
+    { name: `${setting.prefix}-protect`, namespace: setting.namespace, port, pod, strategy: 'Recreate' },
     hasOperator,
   )
 }
@@ -299,31 +368,67 @@ const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {
   return command === null ? [] : ['# First create the Secret with the credentials:', `#   ${command}`]
 }
 
+const formatBucketNote = ({ folder, secret }: KdrPodSettings): readonly string[] =>
+  folder === null
+    ? [`# Without a role for the bucket, the Secret ${secret} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`]
+    : []
+
+const POLICY_TIMEOUT_MS = seconds(10)
+
+/** null: the cluster does not answer. That is no error: the manifests may be printed for a repository. */
+const tryReadPolicy = async (invocation: PodInvocation, settings: ClusterSettings): Promise<NamespacePolicy | null> => {
+  const { env, interruption, terminal, options } = invocation
+  if ([options.runAs, options.cpuLimit, options.mesh].every((flag) => flag !== undefined)) return null
+  try {
+    const runner = await openClusterJobRunner(settings, env)
+    const signal = AbortSignal.any([interruption.signal, AbortSignal.timeout(POLICY_TIMEOUT_MS)])
+    return (await runner?.policy(signal).finally(() => runner.close())) ?? null
+  } catch (error) {
+    interruption.signal.throwIfAborted()
+    const advice =
+      'on OpenShift, under a CPU quota or in a service mesh, add --run-as auto, --cpu-limit 1 or --mesh join'
+    printWrapped(terminal, `note: kdr cannot see the policies of ${settings.name} (${errorMessage(error)}); ${advice}`)
+    return null
+  }
+}
+
 /** `notes`: what to do first. */
-export const buildKubernetesSchedule = (
+export const buildKubernetesSchedule = async (
   invocation: PodInvocation,
   chosen: ChosenCluster,
   jobs: readonly ScheduledJob[],
   lab: ScheduledDrillLab | null,
+  { prefix, jobTimeout }: Pick<SchedulePodSettings, 'prefix' | 'jobTimeout'>,
 ) => {
   const store = chooseBackupStore(invocation)
-  const own = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT)
+  const seen = await tryReadPolicy(invocation, chosen.settings)
+  const pods = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT, seen)
+  const own = {
+    ...pods,
+    prefix,
+    jobTimeout,
+    secret: invocation.options.secret ?? prefix,
+    folder: pods.folder?.create ? { ...pods.folder, claim: withPrefix(pods.folder.claim, prefix) } : pods.folder,
+  }
+  const notes = [...formatSecretNote(own), ...formatBucketNote(own)]
   const [drills, others] = [
     jobs.filter(({ name }) => name.startsWith('drill-')),
     jobs.filter(({ name }) => !name.startsWith('drill-')),
   ]
   const documents = [...buildCronJobManifests(others, own, buildBackupRbac(own.account, own.namespace))]
-  if (lab === null) return { notes: formatSecretNote(own), documents, setting: own }
+  if (lab === null) return { notes, documents, setting: own }
   if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)
   const drilled = buildKdrPodSettings(
     invocation,
     { name: lab.name, kind: 'config', settings: lab.settings },
     store,
     DRILL_SERVICE_ACCOUNT,
+    await tryReadPolicy(invocation, lab.settings),
   )
-  const setting = { ...drilled, folder: null }
+  // Drills belong to the namespace of the lab, which runs one at a time.
+  const setting = { ...drilled, folder: null, prefix: DEFAULT_NAME_PREFIX, jobTimeout }
   return {
-    notes: [...new Set([...formatSecretNote(own), ...formatSecretNote(drilled)])],
+    notes: [...new Set([...notes, ...formatSecretNote(drilled)])],
     documents: [
       ...documents,
       ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace)),

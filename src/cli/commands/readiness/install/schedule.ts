@@ -1,19 +1,23 @@
 // What runs when: the same jobs for Kubernetes, systemd and cron. Prints them as lines of a crontab, or as a script
 // that writes systemd timers. Cron and systemd start a job with none of the operator's environment variables, so kdr
 // lists those that the jobs need.
+import { compact, unique } from '../../../../collections.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
+import { type Millis, minutes } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KdrPodCommand } from '../../../jobs/job-spec.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
-import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
+import { type ChosenCluster, loadCommandConfig } from '../../../wiring/cluster-names.ts'
 
 export interface ScheduledJob extends KdrPodCommand {
   /** `backup`, `drill-single-broker`. */
   readonly name: string
   /** As in a crontab: minute, hour, day of the month, month, day of the week. */
   readonly at: readonly string[]
+  /** On Kubernetes. Omitted: as long as a backup may take. */
+  readonly timeout?: Millis
 }
 
 /** By default, one pod or process that connects to the cluster. */
@@ -21,7 +25,7 @@ export const scheduleJob = (
   name: string,
   cron: string,
   args: readonly string[],
-  more: Partial<KdrPodCommand> = {},
+  more: Partial<ScheduledJob> = {},
 ): ScheduledJob => {
   return { name, at: cron.split(' '), args, needsCluster: true, workers: null, ...more }
 }
@@ -68,6 +72,7 @@ export const listScheduledJobs = (request: ScheduleRequest): readonly ScheduledJ
       needsCluster: false,
     }),
     scheduleJob('prune', '50 5 * * *', ['backup', 'prune', ...listPruneFlags(request)], { needsCluster: false }),
+    scheduleJob('survey', '* * * * *', ['assess', '--save', '--quiet', ...storeFlags], { timeout: minutes(10) }),
     ...(lab === null
       ? []
       : ALL_SCENARIOS.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
@@ -92,36 +97,45 @@ const AWS_SDK_VARIABLES: ReadonlySet<string> = new Set([
   'AWS_ENDPOINT_URL_S3',
   'AWS_ROLE_ARN',
   'AWS_WEB_IDENTITY_TOKEN_FILE',
+  'AWS_CONFIG_FILE',
+  'AWS_SHARED_CREDENTIALS_FILE',
 ])
+/** For a bucket, a token server or an API server. */
+const PROXY_VARIABLE_PATTERN = /^(?:https?|no)_proxy$/i
+const TRUST_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE', 'SSL_CERT_DIR']
+const KERBEROS_VARIABLES = ['KRB5_CONFIG', 'KRB5CCNAME', 'KRB5_CLIENT_KTNAME']
 const VARIABLES_BY_PLATFORM: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ['KUBECONFIG'],
   docker: ['DOCKER_HOST', 'DOCKER_CONTEXT'],
   hosts: ['SSH_AUTH_SOCK'],
 }
 
-interface ScheduleEnvNeeds {
-  /** Names of the clusters that the jobs open. */
-  readonly clusters: readonly string[]
-  readonly platform: string
-  readonly usesAws: boolean
-}
-
+/** `lab`: the name of the cluster that is drilled. */
 export const listScheduleVariables = (
   invocation: Invocation,
-  { clusters, platform, usesAws }: ScheduleEnvNeeds,
+  { name, settings: { platform, sasl, tls, clientInputs } }: ChosenCluster,
+  store: string,
+  lab: string | undefined,
 ): readonly string[] => {
+  const { env } = invocation
   const { settings } = loadCommandConfig(invocation)
   // Only a recovery reads the passwords of SCRAM users and the keys of the escalation.
-  const own = clusters.map((name) => ({ ...settings.clusters?.[name], scramUsers: null, escalation: null }))
-  const inherited = Object.keys(invocation.env).filter(
-    (name) => (usesAws && AWS_SDK_VARIABLES.has(name)) || VARIABLES_BY_PLATFORM[platform]?.includes(name) === true,
-  )
-  return [
-    ...new Set([
-      ...findEnvReferences([settings.backup, own]),
-      ...inherited.filter((name) => Boolean(invocation.env[name])),
-    ]),
+  const own = compact([name, lab]).map((each) => ({ ...settings.clusters?.[each], scramUsers: null, escalation: null }))
+  const mechanism: string | undefined = sasl?.mechanism
+  const usesAws = store.startsWith('s3://') || mechanism === 'aws-msk-iam'
+  const usesHttp = usesAws || mechanism === 'oauthbearer' || platform.kind === 'kubernetes'
+  const inherited = [
+    ...(usesAws ? AWS_SDK_VARIABLES : []),
+    ...(usesHttp ? Object.keys(env).filter((each) => PROXY_VARIABLE_PATTERN.test(each)) : []),
+    ...(usesHttp || tls !== null ? TRUST_VARIABLES : []),
+    ...(mechanism === 'gssapi' ? KERBEROS_VARIABLES : []),
+    ...(VARIABLES_BY_PLATFORM[platform.kind] ?? []),
   ]
+  return unique([
+    ...findEnvReferences([settings.backup, own]),
+    ...(clientInputs?.variables ?? []),
+    ...inherited.filter((each) => Boolean(env[each])),
+  ])
 }
 
 /** Both formats end a command at the line end, whatever the quotes say. */
@@ -192,20 +206,20 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
   'KDR-UNIT',
 ]
 
-/** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
-const formatUnitPrefixScript = (
-  { cluster, selector, clusterFlags = [] }: HostSchedule,
-  job: string,
-  command: string,
-): readonly string[] => {
-  const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-${job}.service`]
-  const identity = clusterFlags.length > 0 ? clusterFlags : [...selector, command]
-  const ownArgs = requireSingleLine(identity).map(quoteUnitArgument).join(' ')
-  const isOwn = `grep -qF -- ${shellQuote(ownArgs)} ${first}`
+/**
+ * The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. One
+ * of these units is in every schedule.
+ */
+const formatUnitPrefixScript = ({ cluster, selector, clusterFlags = [] }: HostSchedule): readonly string[] => {
+  const own = `kdr-${toSafeFileName(cluster)}`
+  const ownArgs = requireSingleLine(clusterFlags.length > 0 ? clusterFlags : selector).map(quoteUnitArgument)
+  const [ownFile, firstFile] = [own, 'kdr'].map((prefix) => `${SYSTEMD_UNIT_FOLDER}/${prefix}-$job.service`)
   return [
     'unit=kdr',
-    `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-${job}.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +
+    'for job in backup protect metrics; do',
+    `  if [ -e ${ownFile} ] || { [ -e ${firstFile} ] && ! grep -qF -- ${shellQuote(ownArgs.join(' '))} ${firstFile}; }; ` +
       `then unit=${own}; fi`,
+    'done',
   ]
 }
 
@@ -244,14 +258,14 @@ const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJo
 /** A script for sh as root. */
 export const formatSystemdScript = (schedule: HostSchedule, user: string): readonly string[] => [
   ...formatNoteComment(schedule),
-  ...formatUnitPrefixScript(schedule, schedule.jobs[0]?.name ?? '', schedule.jobs[0]?.args[0] ?? ''),
+  ...formatUnitPrefixScript(schedule),
   ...schedule.jobs.flatMap((job) => formatUnitFiles(schedule, job, user)),
   'systemctl daemon-reload',
   `systemctl enable --now ${schedule.jobs.map(({ name }) => `$unit-${name}.timer`).join(' ')}`,
 ]
 
 /** The jobs whose work kdr protect does. */
-export const REPLACED_JOBS = ['backup', 'backup-full', 'verify', 'prune']
+export const REPLACED_JOBS = ['backup', 'backup-full', 'verify', 'prune', 'survey']
 
 export const buildProtectArgs = (request: StoreScheduleRequest): readonly string[] => [
   'protect',
@@ -267,7 +281,7 @@ export const formatProtectServiceScript = (
   const { head, service } = formatServiceUnit(schedule, args, user, 'simple')
   return [
     ...formatNoteComment(schedule),
-    ...formatUnitPrefixScript(schedule, 'protect', 'protect'),
+    ...formatUnitPrefixScript(schedule),
     ...formatUnitHeredoc('$unit-protect.service', [
       ...head,
       'Wants=network-online.target',

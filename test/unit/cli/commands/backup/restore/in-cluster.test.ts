@@ -53,6 +53,7 @@ const stage = (
     namespace: 'kafka',
     config: { options: [], variables: [], settings: {} },
     folder: null,
+    policy: { user: null, cpuLimit: null, joinsMesh: false },
   } as unknown as KdrPodSettings
   const supervisor = createJobSupervisor(
     guard(jobs),

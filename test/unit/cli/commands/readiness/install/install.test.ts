@@ -8,6 +8,7 @@ import { listRequiredRbacVerbs } from '../../../../../../src/adapters/kubernetes
 import { BACKUP_ROLE_RULES } from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
 import {
   formatCrontab,
+  formatProtectServiceScript,
   formatSystemdScript,
   type HostSchedule,
   listScheduledJobs,
@@ -97,6 +98,19 @@ describe('schedules', () => {
     }
     expect(readdirSync(units)).toHaveLength(jobs.length * 4)
     expect(readFileSync(join(units, 'kdr-backup.service'), 'utf8')).toContain('"--cluster" "prod" "backup"')
+  })
+
+  it('for systemd keep the names that 7d68559 installed, also for kdr protect', () => {
+    const units = folder()
+    writeFileSync(join(units, 'kdr-backup.service'), 'ExecStart="node" "kdr" "--cluster" "prod" "backup" "create"\n')
+    const install = (cluster: string): string => {
+      const schedule = plan(['kdr', '--cluster', cluster], { cluster, selector: ['--cluster', cluster] })
+      const script = formatProtectServiceScript(schedule, ['protect'], 'kdr').join('\n')
+      const harmless = script.replaceAll('/etc/systemd/system', units).replaceAll(/^systemctl /gm, 'echo ')
+      return execFileSync('sh', ['-e'], { input: harmless, encoding: 'utf8' })
+    }
+    expect(install('staging')).toContain('enable kdr-staging-protect.service')
+    expect(install('prod')).toContain('enable kdr-protect.service')
   })
 
   it('refuse a line end, which no crontab can hold', () => {

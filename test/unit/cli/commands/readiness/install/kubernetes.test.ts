@@ -7,9 +7,10 @@ import {
   buildCronJobManifests,
   buildDrillRbac,
   buildMetricsManifests,
+  type SchedulePodSettings,
 } from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
 import { listScheduledJobs } from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
-import { buildJobManifest, type KdrPodSettings } from '../../../../../../src/cli/jobs/job-spec.ts'
+import { buildJobManifest } from '../../../../../../src/cli/jobs/job-spec.ts'
 
 type Model = { readonly attributeTypeMap?: readonly { readonly baseName: string; readonly type: string }[] }
 const models = kubernetes as unknown as Readonly<Record<string, Model | undefined>>
@@ -28,7 +29,10 @@ const misfits = (value: unknown, type: string, path: string): readonly string[] 
   })
 }
 
-const setting: KdrPodSettings = {
+const setting: SchedulePodSettings = {
+  prefix: 'kdr',
+  jobTimeout: 60_000,
+  policy: { user: 10001, cpuLimit: '1', joinsMesh: false },
   namespace: 'kafka',
   account: 'kdr',
   image: 'kdr',

@@ -6,7 +6,8 @@ import { builtinModules } from 'node:module'
 import path from 'node:path'
 import { build } from 'esbuild'
 
-const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
+const manifest = JSON.parse(readFileSync('package.json', 'utf8'))
+const dependencies = { ...manifest.dependencies, ...manifest.optionalDependencies }
 
 /** Every command loads this; it is one file. */
 const MAIN = ['src/cli/main.ts']

@@ -1,7 +1,8 @@
 // The login that a client.properties file describes. Messages name keys, never values that may be secret.
-import { compact } from '../collections.ts'
+import { existsSync } from 'node:fs'
+import { compact, omitUndefined } from '../collections.ts'
 import type { KdrError } from '../errors.ts'
-import type { KafkaLogin } from '../model/connection.ts'
+import { isKeytab, type KafkaLogin, type OAuthServer } from '../model/connection.ts'
 import type { ClientSources } from './client-sources.ts'
 import type { ConfigRequest } from './load.ts'
 
@@ -58,79 +59,204 @@ export const parseJaas = (text: string): JaasConfig | null => {
   return { module: module.value.replace(/^.*\./, ''), options }
 }
 
-const PASSWORD_MECHANISMS = {
-  PLAIN: 'plain',
-  'SCRAM-SHA-256': 'scram-sha-256',
-  'SCRAM-SHA-512': 'scram-sha-512',
-} as const
-const SUPPORTED_MECHANISMS = [...Object.keys(PASSWORD_MECHANISMS), 'OAUTHBEARER', 'AWS_MSK_IAM']
+type JaasOptions = JaasConfig['options']
 
-const EXTENSION_PATTERN = /^extension_/
+/** Reads `ssl.*` keys. */
+type ReadTlsSettings = (properties: ClientPropertiesReader) => Pick<OAuthServer, 'ca' | 'cert' | 'key' | 'anyHost'>
+
+const isTrue = (value: string | undefined): boolean => value?.toLowerCase() === 'true'
+
+/** The options that begin with this text, without it. */
+const listPrefixedOptions = (options: JaasOptions, prefix: string): Readonly<Record<string, string>> =>
+  Object.fromEntries(
+    [...options].flatMap(([key, value]) => (key.startsWith(prefix) ? [[key.slice(prefix.length), value]] : [])),
+  )
+
+/** Both of AWS's forms have the same options. */
+const readAwsIamLogin = (options: JaasOptions): KafkaLogin => {
+  const login = { mechanism: 'aws-msk-iam', region: null, profile: options.get('awsProfileName') ?? null } as const
+  const arn = options.get('awsRoleArn')
+  if (arn === undefined) return login
+  const [accessKeyId, secretAccessKey] = [options.get('awsRoleAccessKeyId'), options.get('awsRoleSecretAccessKey')]
+  const role = omitUndefined({
+    arn,
+    // The default of AWS's library: a trust policy may name it.
+    sessionName: options.get('awsRoleSessionName') ?? 'aws-msk-iam-auth',
+    externalId: options.get('awsRoleExternalId'),
+    stsRegion: options.get('awsStsRegion'),
+    fips: isTrue(options.get('awsShouldUseFips')) || undefined,
+    keys:
+      accessKeyId === undefined || secretAccessKey === undefined
+        ? undefined
+        : omitUndefined({ accessKeyId, secretAccessKey, sessionToken: options.get('awsRoleSessionToken') }),
+    unlessProfile: true,
+  })
+  return { ...login, role }
+}
+
+/** The fields of the token request. Strimzi's login module also has other grants than a client's own. */
+const listTokenParameters = ({ get }: ClientPropertiesReader, options: JaasOptions): OAuthServer['parameters'] => {
+  const [refreshToken, username] = [options.get('oauth.refresh.token'), options.get('oauth.password.grant.username')]
+  const password = options.get('oauth.password.grant.password') ?? ''
+  return {
+    ...omitUndefined({
+      scope: get('sasl.oauthbearer.scope') ?? options.get('scope') ?? options.get('oauth.scope'),
+      audience: options.get('oauth.audience'),
+    }),
+    ...(username === undefined ? {} : { grant_type: 'password', username, password }),
+    ...(refreshToken === undefined ? {} : { grant_type: 'refresh_token', refresh_token: refreshToken }),
+  }
+}
+
+/** Kafka takes the stores for the token server from the options of the login, never from those for the brokers. */
+const readTokenServerTls = (properties: ClientPropertiesReader, options: JaasOptions, readTls: ReadTlsSettings) => {
+  const find = (key: string) => options.get(key) ?? options.get(`oauth.${key}`)
+  return readTls({
+    ...properties,
+    get: (key) => find(key)?.trim() || undefined,
+    has: (key) => find(key) !== undefined,
+    invalid: (why, hint, cause) => properties.invalid(`for the token server, ${why}`, hint, cause),
+  })
+}
+
+/** The token that Kafka makes by itself for test clusters, whose brokers check no signature. */
+const createUnsecuredToken = (options: JaasOptions): string => {
+  const now = Math.floor(Date.now() / 1000)
+  const exp = now + Number(options.get('unsecuredLoginLifetimeSeconds') ?? 3600)
+  const parts = [{ alg: 'none' }, { ...listPrefixedOptions(options, 'unsecuredLoginStringClaim_'), iat: now, exp }]
+  return `${parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}.`
+}
+
+const TOKEN_URL_SETTING = 'sasl.oauthbearer.token.endpoint.url'
+
+/** What gives a token without a server; null if the file names nothing of that kind. */
+const findLocalToken = (properties: ClientPropertiesReader, options: JaasOptions): (() => string) | null => {
+  const { get, readFile, registerSecrets } = properties
+  const [url, token] = [get(TOKEN_URL_SETTING), options.get('oauth.access.token')]
+  if (token !== undefined) return () => token
+  const file = /^file:(?:\/\/)?(.*)/i.exec(url ?? '')?.[1] ?? options.get('oauth.access.token.location')
+  if (file === undefined)
+    return url === undefined && options.has('unsecuredLoginStringClaim_sub')
+      ? () => createUnsecuredToken(options)
+      : null
+  const read = (): string => {
+    const text = Buffer.from(readFile(file, 'the token file')).toString().trim()
+    registerSecrets([text])
+    return text
+  }
+  // A missing file is an error now, not when kdr connects.
+  read()
+  return read
+}
 
 /** Kafka's own keys, those of Kafka 4.1, and those of Strimzi's login module. */
 const readOAuthLogin = (
-  { get, invalid, registerSecrets }: ClientPropertiesReader,
-  options: JaasConfig['options'],
+  properties: ClientPropertiesReader,
+  options: JaasOptions,
+  readTls: ReadTlsSettings,
 ): KafkaLogin => {
-  const url = get('sasl.oauthbearer.token.endpoint.url') ?? options.get('oauth.token.endpoint.uri')
+  const { get, invalid, registerSecrets } = properties
+  const extensions = listPrefixedOptions(options, 'extension_')
+  const token = findLocalToken(properties, options)
+  if (token !== null) return { mechanism: 'oauthbearer', token, extensions }
+  const url = get(TOKEN_URL_SETTING) ?? options.get('oauth.token.endpoint.uri')
   const clientId =
     get('sasl.oauthbearer.client.credentials.client.id') ?? options.get('clientId') ?? options.get('oauth.client.id')
   const clientSecret =
     get('sasl.oauthbearer.client.credentials.client.secret') ??
     options.get('clientSecret') ??
     options.get('oauth.client.secret')
-  const scope = get('sasl.oauthbearer.scope') ?? options.get('scope') ?? options.get('oauth.scope') ?? null
-  const extensions = Object.fromEntries(
-    [...options].flatMap(([key, value]) =>
-      EXTENSION_PATTERN.test(key) ? [[key.replace(EXTENSION_PATTERN, ''), value]] : [],
-    ),
-  )
-  const token = options.get('oauth.access.token')
-  if (token !== undefined) return { mechanism: 'oauthbearer', token: () => token, extensions }
   if (url === undefined || clientId === undefined || clientSecret === undefined)
     throw invalid(
       'has no token server with a client id and secret',
-      'set sasl.oauthbearer.token.endpoint.url, and clientId and clientSecret in sasl.jaas.config',
+      `set ${TOKEN_URL_SETTING}, and clientId and clientSecret in sasl.jaas.config. For a signed assertion or a ` +
+        'callback class of your own, let a program write the token to a file, and give that URL as file:/path',
     )
-  if (!/^https?:/i.test(url))
-    throw invalid('sasl.oauthbearer.token.endpoint.url is not http', 'kdr asks a server for the token')
+  if (!/^https?:/i.test(url) || !URL.canParse(url))
+    throw invalid(`${TOKEN_URL_SETTING} is not a URL`, 'write it as https://host/path, or as file:/path')
   registerSecrets([clientSecret])
-  return { mechanism: 'oauthbearer', server: { url, ca: null, clientId, clientSecret, scope }, extensions }
+  const server = {
+    ...{ url, clientId, clientSecret, urlencode: isTrue(get('sasl.oauthbearer.header.urlencode')) },
+    parameters: listTokenParameters(properties, options),
+    ...(/^https:/i.test(url) ? readTokenServerTls(properties, options, readTls) : { ca: null, cert: null, key: null }),
+  }
+  return { mechanism: 'oauthbearer', server, extensions }
 }
 
-export const readSaslLogin = (properties: ClientPropertiesReader): KafkaLogin => {
+/** null: the login uses a ticket. With both, the file is for machines with and without the keytab. */
+const findKeytab = ({ locateFile, readFile, invalid }: ClientPropertiesReader, options: JaasOptions): string | null => {
+  const usesTicket = isTrue(options.get('useTicketCache'))
+  const keytab = isTrue(options.get('useKeyTab')) ? options.get('keyTab')?.replace(/^file:/i, '') : undefined
+  if (usesTicket && (keytab === undefined || !existsSync(locateFile(keytab)))) return null
+  if (keytab === undefined)
+    throw invalid(
+      'sasl.jaas.config names neither a keytab nor a ticket',
+      'add useKeyTab=true keyTab="…" principal="…", or useTicketCache=true',
+    )
+  if (!isKeytab(readFile(keytab, 'the keytab')))
+    throw invalid(`${locateFile(keytab)} is not a keytab`, 'name a file that klist -k can list')
+  return locateFile(keytab)
+}
+
+const readKerberosLogin = (properties: ClientPropertiesReader, jaas: JaasConfig | null): KafkaLogin => {
+  const { get, invalid, javaProperty, useFile } = properties
+  if (jaas === null || /^(?:Plain|Scram|OAuthBearer|IAM)LoginModule$/.test(jaas.module))
+    throw invalid(
+      'has no Kerberos login, and sasl.mechanism is GSSAPI or missing',
+      'set sasl.mechanism to that of your login, or name Krb5LoginModule in sasl.jaas.config',
+    )
+  const { options } = jaas
+  const serviceName = options.get('serviceName') ?? get('sasl.kerberos.service.name')
+  if (serviceName === undefined)
+    throw invalid('sasl.kerberos.service.name is missing', "it begins the brokers' principals, and is usually kafka")
+  const krb5Config = javaProperty('java.security.krb5.conf')
+  return {
+    mechanism: 'gssapi',
+    serviceName,
+    principal: options.get('principal') ?? null,
+    keytab: findKeytab(properties, options),
+    ticketCache: options.get('ticketCache') ?? null,
+    krb5Config: krb5Config === undefined ? null : useFile(krb5Config),
+  }
+}
+
+const PASSWORD_MECHANISMS = {
+  PLAIN: 'plain',
+  'SCRAM-SHA-256': 'scram-sha-256',
+  'SCRAM-SHA-512': 'scram-sha-512',
+} as const
+const SUPPORTED_MECHANISMS = [...Object.keys(PASSWORD_MECHANISMS), 'GSSAPI', 'OAUTHBEARER', 'AWS_MSK_IAM']
+
+const readPasswordLogin = ({ invalid }: ClientPropertiesReader, name: string, jaas: JaasConfig | null): KafkaLogin => {
+  if (jaas === null) throw invalid('sasl.jaas.config is missing', `it has the user and the password for ${name}`)
+  const [username, password] = [jaas.options.get('username'), jaas.options.get('password')]
+  if (username === undefined || password === undefined)
+    throw invalid(`sasl.jaas.config has no ${username === undefined ? 'username' : 'password'}`, `${name} needs both`)
+  const mechanism = PASSWORD_MECHANISMS[name as keyof typeof PASSWORD_MECHANISMS]
+  return { mechanism, username, password, ...(isTrue(jaas.options.get('tokenauth')) ? { delegationToken: true } : {}) }
+}
+
+/** Other values stay readable: errors name the principal and the keytab. Stores register their own passwords. */
+const SECRET_OPTION_PATTERN = /^(?!(?:oauth\.)?ssl\.).*(?:password|secret|token$|assertion$|AccessKey)/i
+
+export const readSaslLogin = (properties: ClientPropertiesReader, readTls: ReadTlsSettings): KafkaLogin => {
   const { get, invalid, registerSecrets } = properties
   const text = get('sasl.jaas.config')
   const jaas = text === undefined ? null : parseJaas(text)
-  const secrets = [...(jaas?.options ?? [])].flatMap(([key, value]) =>
-    /^(?:username|clientId|scope|awsProfileName)$/i.test(key) ? [] : [value],
-  )
-  registerSecrets(compact([text, ...secrets.filter((value) => value !== '')]))
+  const options = jaas?.options ?? new Map<string, string>()
+  registerSecrets(compact([text, ...[...options].map(([key, value]) => SECRET_OPTION_PATTERN.test(key) && value)]))
   // Kafka's own default is GSSAPI.
-  const mechanismName = get('sasl.mechanism') ?? 'GSSAPI'
-  if (!SUPPORTED_MECHANISMS.includes(mechanismName))
-    throw invalid(
-      `sasl.mechanism ${mechanismName}${mechanismName === 'GSSAPI' ? ' (Kerberos)' : ''} is not supported`,
-      `kdr knows ${SUPPORTED_MECHANISMS.join(', ')}`,
-    )
-  if (mechanismName === 'AWS_MSK_IAM')
-    return { mechanism: 'aws-msk-iam', region: null, profile: jaas?.options.get('awsProfileName') ?? null }
-  if (mechanismName === 'OAUTHBEARER') return readOAuthLogin(properties, jaas?.options ?? new Map())
-  const mechanism = PASSWORD_MECHANISMS[mechanismName as keyof typeof PASSWORD_MECHANISMS]
-  if (text === undefined)
-    throw invalid('sasl.jaas.config is missing', `it has the user and the password for ${mechanismName}`)
-  if (jaas === null)
+  const name = get('sasl.mechanism') ?? 'GSSAPI'
+  if (!SUPPORTED_MECHANISMS.includes(name))
+    throw invalid(`sasl.mechanism ${name} is not supported`, `kdr knows ${SUPPORTED_MECHANISMS.join(', ')}`)
+  if (text !== undefined && jaas === null)
     throw invalid(
       'sasl.jaas.config is not valid',
-      'write it as org.apache.kafka.common.security.….LoginModule required username="…" password="…";',
+      'write it as ….LoginModule required name="value" name="value"; with the semicolon at its end',
     )
-  const [username, password] = [jaas.options.get('username'), jaas.options.get('password')]
-  if (username === undefined || password === undefined)
-    throw invalid(
-      `sasl.jaas.config has no ${username === undefined ? 'username' : 'password'}`,
-      `${mechanismName} needs both`,
-    )
-  if (jaas.options.get('tokenauth') === 'true')
-    throw invalid('delegation tokens (tokenauth) are not supported', 'log in with a user and a password')
-  return { mechanism, username, password }
+  const handlers = ['login', 'client'].map((kind) => get(`sasl.${kind}.callback.handler.class`))
+  const hasAwsHandler = handlers.some((handler) => handler?.endsWith('.IAMOAuthBearerLoginCallbackHandler'))
+  if (name === 'AWS_MSK_IAM' || (name === 'OAUTHBEARER' && hasAwsHandler)) return readAwsIamLogin(options)
+  if (name === 'OAUTHBEARER') return readOAuthLogin(properties, options, readTls)
+  return name === 'GSSAPI' ? readKerberosLogin(properties, jaas) : readPasswordLogin(properties, name, jaas)
 }

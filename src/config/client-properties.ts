@@ -117,11 +117,13 @@ const readLogin = (properties: ClientPropertiesReader, librdkafka: boolean): Kaf
   ])
   const rename = (text: string): string =>
     jaasFile === null ? text : text.replaceAll('sasl.jaas.config', `KafkaClient in ${jaasFile.file}`)
-  return readSaslLogin({
+  const reader: ClientPropertiesReader = {
     ...properties,
     get: (key) => found.get(key) ?? get(key),
     invalid: (why, hint, cause) => invalid(rename(why), rename(hint), cause),
-  })
+  }
+  const withoutFile = librdkafka ? 'librdkafka' : 'java'
+  return { ...readSaslLogin(reader, readTlsSettings), spelling: jaasFile === null ? withoutFile : 'jaas-file' }
 }
 
 /** Java keeps quotes and what follows a # as parts of the value. */

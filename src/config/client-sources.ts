@@ -245,7 +245,8 @@ export const translateLibrdkafkaLogin = (mechanism: string, get: GetProperty, { 
     return formatJaasModule('Krb5LoginModule', [
       [keytab === undefined ? 'useTicketCache' : 'useKeyTab', 'true'],
       ['keyTab', keytab],
-      ['principal', get('sasl.kerberos.principal')],
+      // librdkafka gives it only to kinit.
+      ['principal', keytab === undefined ? undefined : get('sasl.kerberos.principal')],
       ['serviceName', get('sasl.kerberos.service.name') ?? 'kafka'],
     ])
   }
@@ -261,7 +262,8 @@ export const translateLibrdkafkaLogin = (mechanism: string, get: GetProperty, { 
   return formatJaasModule('OAuthBearerLoginModule', [
     ['clientId', need('sasl.oauthbearer.client.id')],
     ['clientSecret', need('sasl.oauthbearer.client.secret')],
-    ['ssl.truststore.location', get('https.ca.location')],
+    ['ssl.ca.location', get('https.ca.location')],
+    ['ssl.ca.pem', get('https.ca.pem')],
     ...extensions,
   ])
 }

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { KdrError } from '../errors.ts'
+import { isKeytab } from '../model/connection.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
 import type { SecretReference, TlsSection } from './schema.ts'
 
@@ -114,5 +115,12 @@ export const createReferenceResolver = (base: string, request: SecretSource) => 
     username,
     password: resolveSecret(`${path}.password`, password, base, request),
   }),
+  /** The absolute path of a file that a library opens later. It must be readable now. */
+  file: (key: string, file: string): string => {
+    const bytes = readReferencedFile(`${path}.${key}`, file, base, request)
+    if (key === 'keytab' && !isKeytab(bytes))
+      throw badReferenceError(`${path}.${key}`, 'is not a keytab', 'name a file that klist -k can list')
+    return resolveConfigPath(file, base, request.env['HOME'] || null)
+  },
   pem: (section: TlsSection): TlsPem => resolveTls(path, section, base, request),
 })

@@ -27,20 +27,37 @@ import type { ChannelSection } from './section-schemas.ts'
 
 /** Throws `bad-reference`. */
 const resolveKafkaLogin = (section: SaslSection, path: string, resolver: ReferenceResolver): KafkaLogin => {
-  const { mechanism, username = '', region = null, profile = null } = section
-  const { secret, pem } = resolver(path)
+  const { mechanism, username = '' } = section
+  const { secret, pem, file } = resolver(path)
   const readSecret = (key: 'password' | 'clientSecret') => (section[key] === undefined ? '' : secret(key, section[key]))
-  if (mechanism === 'aws-msk-iam') return { mechanism, region, profile }
+  if (mechanism === 'aws-msk-iam') {
+    const { region = null, profile = null, roleArn: arn, roleSessionName: sessionName, externalId, stsRegion } = section
+    const role = arn === undefined ? {} : { role: omitUndefined({ arn, sessionName, externalId, stsRegion }) }
+    return { mechanism, region, profile, ...role }
+  }
+  if (mechanism === 'gssapi') {
+    const { serviceName = 'kafka', principal = null } = section
+    const locate = (key: 'keytab' | 'krb5Config') => (section[key] === undefined ? null : file(key, section[key]))
+    return {
+      mechanism,
+      serviceName,
+      principal,
+      keytab: locate('keytab'),
+      ticketCache: null,
+      krb5Config: locate('krb5Config'),
+    }
+  }
   if (mechanism !== 'oauthbearer') return { mechanism, username, password: readSecret('password') }
-  const { token, tokenUrl: url = '', clientId = '', scope = null, ca, extensions = {} } = section
+  const { token, tokenUrl: url = '', clientId = '', scope, audience, urlencode = true, extensions = {} } = section
   if (token !== undefined) {
     // A missing file or variable is an error now, not when kdr connects.
     secret('token', token)
     return { mechanism, token: () => secret('token', token).trim(), extensions }
   }
+  const client = { clientId, clientSecret: readSecret('clientSecret'), urlencode }
   return {
     mechanism,
-    server: { url, ca: pem({ ca }).ca, clientId, clientSecret: readSecret('clientSecret'), scope },
+    server: { url, ...client, parameters: omitUndefined({ scope, audience }), ...pem(section) },
     extensions,
   }
 }

@@ -10,6 +10,7 @@ import {
   platformSectionSchema,
 } from './section-schemas.ts'
 import {
+  booleanSchema,
   choiceSchema,
   commaListSchema,
   durationSchema,
@@ -118,7 +119,7 @@ const scopeSchema = v.pipe(
 // `kafka.sasl`: how kdr logs in to brokers. Each mechanism has keys of its own.
 
 const saslKeysSchema = strictObjectSchema({
-  mechanism: choiceSchema(['plain', 'scram-sha-256', 'scram-sha-512', 'oauthbearer', 'aws-msk-iam']),
+  mechanism: choiceSchema(['plain', 'scram-sha-256', 'scram-sha-512', 'gssapi', 'oauthbearer', 'aws-msk-iam']),
   username: v.optional(textSchema('a user name')),
   password: v.optional(secretReferenceSchema),
   /** A token, or a file with one. */
@@ -127,24 +128,42 @@ const saslKeysSchema = strictObjectSchema({
   clientId: v.optional(textSchema('the id of a client')),
   clientSecret: v.optional(secretReferenceSchema),
   scope: v.optional(scopeSchema),
-  ca: pemFileSchema,
+  audience: v.optional(textSchema('an audience')),
+  urlencode: v.optional(booleanSchema),
+  ...trustEntries,
   extensions: v.optional(v.record(v.string(), textSchema('text'), 'expected names and values')),
   region: v.optional(textSchema('a region of AWS')),
   profile: v.optional(textSchema('a profile of AWS')),
+  roleArn: v.optional(textSchema('the ARN of a role')),
+  roleSessionName: v.optional(textSchema('the name of a session')),
+  externalId: v.optional(textSchema('the external id of a role')),
+  stsRegion: v.optional(textSchema('a region of AWS')),
+  serviceName: v.optional(textSchema("the first part of the brokers' principals")),
+  principal: v.optional(textSchema('a Kerberos principal')),
+  keytab: v.optional(pathSchema('the path of a keytab')),
+  krb5Config: v.optional(pathSchema('the path of a krb5.conf')),
 })
 
 export type SaslSection = v.InferOutput<typeof saslKeysSchema>
 type SaslSectionKey = Exclude<keyof SaslSection, 'mechanism'>
 
+const ROLE_KEYS = ['roleSessionName', 'externalId', 'stsRegion'] as const
+
 /** The keys that a mechanism has, and those of them that it needs. */
 const listMechanismKeys = ({
   mechanism,
   token,
+  ...others
 }: SaslSection): Readonly<Record<'own' | 'needed', readonly SaslSectionKey[]>> => {
-  if (mechanism === 'aws-msk-iam') return { own: ['region', 'profile'], needed: [] }
+  if (mechanism === 'aws-msk-iam') {
+    const needsRole = ROLE_KEYS.some((key) => others[key] !== undefined)
+    return { own: ['region', 'profile', 'roleArn', ...ROLE_KEYS], needed: needsRole ? ['roleArn'] : [] }
+  }
+  if (mechanism === 'gssapi') return { own: ['serviceName', 'principal', 'keytab', 'krb5Config'], needed: [] }
   if (mechanism !== 'oauthbearer') return { own: ['username', 'password'], needed: ['username', 'password'] }
   const server = ['tokenUrl', 'clientId', 'clientSecret'] as const
-  return { own: ['token', ...server, 'scope', 'ca', 'extensions'], needed: token === undefined ? server : [] }
+  const options = ['scope', 'audience', 'urlencode', 'ca', 'truststore', 'truststorePassword'] as const
+  return { own: ['token', ...server, ...options, 'extensions'], needed: token === undefined ? server : [] }
 }
 
 /** What contradicts the mechanism, or is missing for it; null: nothing. */

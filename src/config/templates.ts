@@ -104,7 +104,7 @@ clusters:
   #       # keystore: kdr.p12
   #       # keystorePassword: { env: KDR_KEYSTORE_PASSWORD }
   #     sasl:
-  #       mechanism: scram-sha-512        # plain, scram-sha-256, scram-sha-512, oauthbearer or aws-msk-iam
+  #       mechanism: scram-sha-512        # plain, scram-sha-256, scram-sha-512, gssapi, oauthbearer or aws-msk-iam
   #       username: kdr
   #       # Never the secret itself: { env: NAME } or { file: PATH }.
   #       password: { env: KDR_KAFKA_PASSWORD }
@@ -115,10 +115,16 @@ clusters:
   #     #   clientId: kdr
   #     #   clientSecret: { env: KDR_CLIENT_SECRET }
   #     #   scope: kafka
+  #     #   audience: kafka
+  #     #   urlencode: false                              # for a server that takes id and secret as they are
   #     #   ca: login-ca.pem
   #     #   extensions: { logicalCluster: lkc-ab12 }      # for Confluent Cloud
+  #     # Kerberos. Without keytab, kdr uses the ticket of kinit:
+  #     # sasl: { mechanism: gssapi, keytab: kdr.keytab, principal: kdr, serviceName: kafka, krb5Config: krb5.conf }
   #     # Amazon MSK with IAM, by the usual AWS credentials. Region and profile are optional:
   #     # sasl: { mechanism: aws-msk-iam, region: eu-central-1, profile: prod }
+  #     # The same with a role. Only roleArn is needed:
+  #     # sasl: { mechanism: aws-msk-iam, roleArn: ARN, roleSessionName: kdr, externalId: ID, stsRegion: eu-central-1 }
   #   # Only for a cluster with ZooKeeper.
   #   zookeeper:
   #     # The same as zookeeper.connect of the brokers, chroot included. Default: the servers that the platform runs or the

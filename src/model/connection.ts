@@ -19,49 +19,163 @@ export const urlToHostPort = (url: string): string => {
 export const isSameAddress = (one: string, other: string): boolean =>
   one === other || urlToHostPort(`http://${one}`) === urlToHostPort(`http://${other}`)
 
-interface PasswordLogin {
+/** Where a login is written: in Java's properties, its JAAS file, or librdkafka's properties. Absent: in kdr.yaml. */
+export type LoginSpelling = 'java' | 'jaas-file' | 'librdkafka'
+
+/** The settings that an error tells the operator to check. */
+const LOGIN_SETTING_NAMES = {
+  protocol: { yaml: 'kafka.sasl', java: 'security.protocol', librdkafka: 'security.protocol' },
+  mechanism: { yaml: 'kafka.sasl.mechanism', java: 'sasl.mechanism', librdkafka: 'sasl.mechanisms' },
+  password: {
+    yaml: 'kafka.sasl.username and kafka.sasl.password',
+    java: 'username and password in sasl.jaas.config',
+    librdkafka: 'sasl.username and sasl.password',
+  },
+  token: {
+    yaml: 'kafka.sasl.token',
+    java: 'the token that sasl.oauthbearer.token.endpoint.url or sasl.jaas.config gives',
+    librdkafka: 'sasl.oauthbearer.config',
+  },
+  tokenUrl: {
+    yaml: 'kafka.sasl.tokenUrl',
+    java: 'sasl.oauthbearer.token.endpoint.url',
+    librdkafka: 'sasl.oauthbearer.token.endpoint.url',
+  },
+  tokenTls: {
+    yaml: 'kafka.sasl.ca or kafka.sasl.truststore',
+    java: 'ssl.truststore.location in sasl.jaas.config',
+    librdkafka: 'https.ca.location',
+  },
+  client: {
+    yaml: 'clientId, clientSecret and scope of kafka.sasl',
+    java: 'clientId, clientSecret and scope in sasl.jaas.config',
+    librdkafka: 'sasl.oauthbearer.client.id, its secret and sasl.oauthbearer.scope',
+  },
+  scope: { yaml: 'kafka.sasl.scope', java: 'scope in sasl.jaas.config', librdkafka: 'sasl.oauthbearer.scope' },
+  awsRole: {
+    yaml: 'profile and roleArn of kafka.sasl, and the IAM policy',
+    java: 'awsProfileName and awsRoleArn in sasl.jaas.config, and the IAM policy',
+    librdkafka: 'AWS_PROFILE and the IAM policy',
+  },
+  keytab: {
+    yaml: 'kafka.sasl.keytab and kafka.sasl.principal',
+    java: 'useKeyTab, keyTab and principal in sasl.jaas.config',
+    librdkafka: 'sasl.kerberos.keytab and sasl.kerberos.principal',
+  },
+  serviceName: {
+    yaml: 'kafka.sasl.serviceName',
+    java: 'sasl.kerberos.service.name',
+    librdkafka: 'sasl.kerberos.service.name',
+  },
+} as const
+
+export type LoginSetting = keyof typeof LOGIN_SETTING_NAMES
+
+export const nameLoginSetting = (setting: LoginSetting, spelling: LoginSpelling | undefined): string =>
+  spelling === 'jaas-file'
+    ? LOGIN_SETTING_NAMES[setting].java.replace('sasl.jaas.config', 'the JAAS file of KAFKA_OPTS')
+    : LOGIN_SETTING_NAMES[setting][spelling ?? 'yaml']
+
+interface SpelledLogin {
+  readonly spelling?: LoginSpelling | undefined
+}
+
+interface PasswordLogin extends SpelledLogin {
   readonly mechanism: 'plain' | 'scram-sha-256' | 'scram-sha-512'
   readonly username: string
   readonly password: string
+  /** User and password are the id and the HMAC of a delegation token (KIP-48). */
+  readonly delegationToken?: true
 }
 
-interface OAuthLogin {
+/** The server that gives tokens for a client's id and secret (RFC 6749, client credentials). */
+export interface OAuthServer {
+  readonly url: string
+  readonly clientId: string
+  readonly clientSecret: string
+  /** Whether id and secret are URL-encoded in the header. RFC 6749 asks for it; Kafka's clients do it on request. */
+  readonly urlencode: boolean
+  /** More fields of the request, such as `scope`. */
+  readonly parameters: Readonly<Record<string, string>>
+  /** PEM texts; null for the system's certificate authorities or no client certificate. */
+  readonly ca: string | null
+  readonly cert: string | null
+  readonly key: string | null
+  /** The certificate may have another host name. */
+  readonly anyHost?: true
+}
+
+interface OAuthLogin extends SpelledLogin {
   readonly mechanism: 'oauthbearer'
   /** Reads the token again for each login: a file may get a new one. */
   readonly token?: () => string
-  /** The server that gives tokens for a client's id and secret (RFC 6749, client credentials). */
-  readonly server?: {
-    readonly url: string
-    readonly ca: string | null
-    readonly clientId: string
-    readonly clientSecret: string
-    readonly scope: string | null
-  }
+  readonly server?: OAuthServer
   /** As in KIP-342; Confluent Cloud wants logicalCluster and identityPoolId. */
   readonly extensions: Readonly<Record<string, string>>
 }
 
 /** A role or user of AWS, by the usual credentials of the machine. */
-interface AwsIamLogin {
+export interface AwsIamLogin extends SpelledLogin {
   readonly mechanism: 'aws-msk-iam'
   /** null: that of the brokers' names. */
   readonly region: string | null
   readonly profile: string | null
+  /** A role to assume. */
+  readonly role?: {
+    readonly arn: string
+    readonly sessionName?: string
+    readonly externalId?: string
+    readonly stsRegion?: string
+    readonly fips?: boolean
+    /** Keys that assume the role, instead of the machine's. */
+    readonly keys?: { readonly accessKeyId: string; readonly secretAccessKey: string; readonly sessionToken?: string }
+    /** As in AWS's library for Java: the role counts only on a machine that lacks the profile. */
+    readonly unlessProfile?: true
+  }
 }
 
-export type KafkaLogin = PasswordLogin | OAuthLogin | AwsIamLogin
+export interface KerberosLogin extends SpelledLogin {
+  readonly mechanism: 'gssapi'
+  /** The first part of the brokers' principals: `kafka` for `kafka/host@REALM`. */
+  readonly serviceName: string
+  /** null: that of the ticket, or the first one of the keytab. */
+  readonly principal: string | null
+  /** An absolute path; null: kdr uses the ticket of `kinit`. */
+  readonly keytab: string | null
+  /** null, for both: the machine's own. */
+  readonly ticketCache: string | null
+  readonly krb5Config: string | null
+}
+
+/** By its first bytes: the version of the format. */
+export const isKeytab = (bytes: Uint8Array): boolean => bytes[0] === 5 && (bytes[1] === 1 || bytes[1] === 2)
+
+export type KafkaLogin = PasswordLogin | OAuthLogin | AwsIamLogin | KerberosLogin
 
 export interface BearerToken {
   readonly value: string
   readonly extensions?: Readonly<Record<string, string>>
 }
 
-/** `until`: when it has to be renewed. */
 export interface ExpiringToken extends BearerToken {
-  readonly until: number
+  readonly expiresAt: number
 }
 
-/** What a connection uses. It fetches the token again for each login. */
+export interface TokenSource {
+  /** Called for each login. */
+  readonly token: () => Promise<BearerToken>
+  /** A broker has refused the token: the next login should get another one. */
+  readonly onRefused?: () => void
+}
+
+/** The client's side of one login. `next` answers a challenge of the broker; null: the login is complete. */
+export interface SaslConversation {
+  readonly first: Buffer
+  readonly next: (challenge: Buffer) => Promise<Buffer | null>
+}
+
+/** What a connection uses. `identity`: the settings that decide whose token it is. */
 export type SaslCredentials =
   | PasswordLogin
-  | { readonly mechanism: 'oauthbearer'; readonly token: () => Promise<BearerToken> }
+  | (SpelledLogin & TokenSource & { readonly mechanism: 'oauthbearer'; readonly identity?: LoginSetting })
+  | (SpelledLogin & { readonly mechanism: 'gssapi'; readonly begin: (host: string) => Promise<SaslConversation> })

@@ -21,6 +21,8 @@ import type { KdrRunner } from '../helpers/kdr.ts'
 import { createKeyFiles, STORE_PASSWORD } from '../helpers/key-files.ts'
 import { startRefusingBroker } from '../helpers/refusing-broker.ts'
 import { makeRawBatch, type SampleArchiveOptions, writeSampleArchive } from '../helpers/sample-archive.ts'
+import { decodeMskToken, startStsServer } from '../helpers/sts-server.ts'
+import { hasKerberosPackage } from '../lab/login-servers.ts'
 import { KDR_COMMAND, runInTerminal } from '../real/pseudo-terminal.ts'
 
 export interface BundledKdr {
@@ -110,23 +112,64 @@ const writeAwsProfile = ({ home }: BundledKdr): Readonly<Record<string, string>>
   return { AWS_SHARED_CREDENTIALS_FILE: join(home, 'aws-credentials'), AWS_EC2_METADATA_DISABLED: 'true' }
 }
 
-const checkMskLogin = async (kdr: BundledKdr): Promise<void> => {
+/** Runs `diagnose` against a broker that refuses every login. */
+const tryLogin = async (kdr: BundledKdr, flags: (broker: string) => string, env: Readonly<Record<string, string>>) => {
   const logins: string[] = []
   const broker = trackServer(
     await startRefusingBroker('Access denied', (request) => logins.push(request.toString('latin1'))),
   )
-  const config = writeConfig(kdr, {
-    clusters: { any: { kafka: { bootstrap: [broker], sasl: { mechanism: 'aws-msk-iam', region: 'eu-west-1' } } } },
-  })
-  const { out, err } = await kdr.run(`diagnose ${config} --timeout 30s`, writeAwsProfile(kdr))
+  const { code, out, err } = await kdr.run(`diagnose ${flags(broker)} --timeout 30s`, env)
   const [, token = ''] = /auth=Bearer ([\w-]+)/.exec(logins[0] ?? '') ?? []
-  expect(token, out + err).not.toBe('')
-  const signed = new URL(Buffer.from(token, 'base64url').toString())
-  expect(signed.host).toBe('kafka.eu-west-1.amazonaws.com')
-  expect(signed.searchParams.get('X-Amz-Credential')).toMatch(
-    /^AKIDEXAMPLE\/\d{8}\/eu-west-1\/kafka-cluster\/aws4_request$/,
+  return { code, token, text: (out + err).replaceAll(/\s+/g, ' ') }
+}
+
+const withSasl = (kdr: BundledKdr, sasl: object) => (broker: string) =>
+  writeConfig(kdr, { clusters: { any: { kafka: { bootstrap: [broker], sasl } } } })
+
+const MSK_FORMS = [
+  'sasl.mechanism=AWS_MSK_IAM',
+  'sasl.mechanism=OAUTHBEARER\nsasl.login.callback.handler.class=software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler',
+]
+
+const checkMskLogin = async (kdr: BundledKdr): Promise<void> => {
+  const sts = await startStsServer(3600)
+  const env = { ...writeAwsProfile(kdr), ...sts.env, AWS_REGION: 'eu-west-1' }
+  const expectKey = async (flags: (broker: string) => string, key: string): Promise<void> => {
+    const { token, text } = await tryLogin(kdr, flags, env)
+    expect(text).toContain('refused the login: Access denied')
+    expect(text).not.toContain('Warning')
+    expect(decodeMskToken(token)).toMatchObject({
+      host: 'kafka.eu-west-1.amazonaws.com',
+      'X-Amz-Credential': expect.stringMatching(`^${key}/\\d{8}/eu-west-1/kafka-cluster/aws4_request$`),
+      'X-Amz-Signature': expect.stringMatching(/^[0-9a-f]{64}$/),
+    })
+  }
+  await expectKey(withSasl(kdr, { mechanism: 'aws-msk-iam' }), 'AKIDEXAMPLE')
+  const role =
+    'awsRoleArn="arn:aws:iam::1:role/kafka" awsRoleSessionName="ops" awsRoleExternalId="e1" awsStsRegion="us-west-2"'
+  for (const [at, form] of MSK_FORMS.entries()) {
+    const lines = ['security.protocol=SASL_PLAINTEXT', form, `sasl.jaas.config=x.LoginModule required ${role};`]
+    writeFileSync(join(kdr.home, 'msk.properties'), lines.join('\n'))
+    await expectKey((broker) => `--bootstrap ${broker} --command-config msk.properties`, `ROLEKEY${at + 1}`)
+    expect(sts.requests[at]).toMatchObject({
+      RoleArn: 'arn:aws:iam::1:role/kafka',
+      RoleSessionName: 'ops',
+      ExternalId: 'e1',
+      signer: 'AKIDEXAMPLE us-west-2',
+    })
+  }
+}
+
+/** The package is optional. With it, the library misses a ticket; without it, kdr says how to get the package. */
+const checkKerberosLogin = async (kdr: BundledKdr): Promise<void> => {
+  const env = { KRB5_CONFIG: '/dev/null', KRB5CCNAME: `FILE:${join(kdr.home, 'no-ticket')}` }
+  const config = withSasl(kdr, { mechanism: 'gssapi' })
+  const { code, text } = await tryLogin(kdr, config, env)
+  const checked = await kdr.run(`config check ${config('localhost:9092')}`)
+  expect([code, checked.code, checked.err.includes('libkrb5-dev')]).toEqual(
+    hasKerberosPackage() ? [7, 0, false] : [2, 0, true],
   )
-  expect(signed.searchParams.get('X-Amz-Signature')).toMatch(/^[0-9a-f]{64}$/)
+  expect(text).toMatch(hasKerberosPackage() ? /Kerberos gave no ticket.*Run kinit/ : /optional npm package kerberos/)
 }
 
 const checkBucketListing = async (kdr: BundledKdr): Promise<void> => {
@@ -257,7 +300,8 @@ const checkStores = async (kdr: BundledKdr): Promise<void> => {
 
 /** Keyed by the packages that each check uses. */
 export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promise<void>>> = {
-  '@aws-sdk/credential-provider-node @smithy/signature-v4 kafkajs': checkMskLogin,
+  '@aws-sdk/client-sts @aws-sdk/credential-provider-node @smithy/signature-v4 kafkajs': checkMskLogin,
+  kerberos: checkKerberosLogin,
   '@aws-sdk/client-s3': checkBucketListing,
   '@node-rs/crc32 snappy': checkBatchDecoding(2),
   'lz4-napi': checkBatchDecoding(3),

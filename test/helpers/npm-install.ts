@@ -19,10 +19,13 @@ const getCleanEnvironment = (): NodeJS.ProcessEnv =>
     ),
   )
 
+/** The optional package kerberos can neither download its binary nor compile it. */
+const WITHOUT_COMPILER = { npm_config_build_from_source: 'true', NODE_GYP_FORCE_PYTHON: '/nonexistent' }
+
 const runProgram = (cwd: string, command: string, ...args: readonly string[]): string =>
   execFileSync(command, args, {
     cwd,
-    env: getCleanEnvironment(),
+    env: { ...getCleanEnvironment(), ...WITHOUT_COMPILER },
     encoding: 'utf8',
     stdio: ['ignore', 'pipe', 'pipe'],
     maxBuffer: 1 << 26,

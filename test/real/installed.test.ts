@@ -1,9 +1,10 @@
 // kdr works outside of the clone: everything that it needs is in the package. Real drills and other ways to install it:
 // test/long.
 import { execFileSync } from 'node:child_process'
-import { lstatSync, readdirSync, rmSync } from 'node:fs'
+import { lstatSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { findClosedAddress } from '../helpers/closed-address.ts'
 import { createTempFolder, installKdr, packKdr } from '../helpers/npm-install.ts'
 // @ts-expect-error The runner's own files are plain JavaScript.
 import { otherNode } from '../other-node.mjs'
@@ -32,6 +33,15 @@ it('drills a simulated cluster when installed from its tarball', async () => {
     outcome: 'recovered',
     problems: [],
   })
+})
+
+it('says how to get Kerberos, which could not be built', async () => {
+  const file = path.join(folder, 'kerberos.properties')
+  writeFileSync(file, 'security.protocol=SASL_PLAINTEXT\nsasl.mechanisms=GSSAPI\n')
+  const flags = ['--bootstrap', await findClosedAddress(), '--command-config', file]
+  const { code, err } = await sandbox.kdr(['diagnose', ...flags], { bin })
+  expect(err.replaceAll(/\s+/g, ' ')).toMatch(/optional npm package kerberos, which is not installed.*libkrb5-dev/)
+  expect(code).toBe(2)
 })
 
 it('takes less than 60 MB with all its packages', () => {

@@ -14,6 +14,7 @@ import { errorCode, errorMessage, KdrError, TransientError } from '../../errors.
 import { formatHostPort } from '../../model/connection.ts'
 import type { Millis } from '../../units.ts'
 import type { ProgramEnv } from '../system/programs.ts'
+import { getSecureContext, type TlsSettings } from '../system/tls.ts'
 
 const getVariable = (env: ProgramEnv, name: string): string | undefined =>
   env[name] || env[name.toLowerCase()] || undefined
@@ -101,12 +102,10 @@ export const openProxyAgents = async (
 
 // Sends one request to a service on the internet, through the proxy of the environment if there is one.
 
-interface HttpPostRequest {
+interface HttpPostRequest extends TlsSettings {
   readonly url: string
   readonly headers: Readonly<Record<string, string>>
   readonly body: string
-  /** PEM; null: the system's authorities. */
-  readonly ca?: string | null
 }
 
 interface HttpPostOptions {
@@ -143,7 +142,7 @@ const parseRetryAfter = ({ 'retry-after': value = '', date = '' }: IncomingHttpH
  * host: the rest of such a URL is often a secret.
  */
 export const postViaProxy = async (
-  { url: at, headers, body, ca = null }: HttpPostRequest,
+  { url: at, headers, body, ...tls }: HttpPostRequest,
   { env, signal, code }: HttpPostOptions,
 ): Promise<string> => {
   const url = new URL(at)
@@ -152,7 +151,10 @@ export const postViaProxy = async (
     method: 'POST',
     headers: { ...headers, 'content-length': Buffer.byteLength(body) },
     signal,
-    ...(await withProxyAgent(url, env, ca === null ? {} : { ca })),
+    // Node's shared agent would reuse a connection that other authorities have verified.
+    ...(await withProxyAgent(url, env, { agent: false })),
+    ...(url.protocol === 'https:' ? { secureContext: getSecureContext(tls) } : {}),
+    ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
   }
   return new Promise<string>((resolve, reject) => {
     const request = (url.protocol === 'https:' ? secure : plain)(url, options, (response) => {

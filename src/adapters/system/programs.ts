@@ -45,6 +45,25 @@ export interface RunningProgram {
   readonly exit: Promise<ProgramExit>
 }
 
+/** What these variables were before `setLibraryVariable`. */
+const originalVariables: Record<string, string | undefined> = {}
+
+/**
+ * Sets a variable for a library inside kdr; null: back to what kdr was started with. Other programs still get the
+ * original: ssh must find the operator's Kerberos ticket, not that of kdr's keytab.
+ */
+export const setLibraryVariable = (name: string, value: string | null): void => {
+  if (!(name in originalVariables)) originalVariables[name] = process.env[name]
+  const wanted = value ?? originalVariables[name]
+  if (wanted === undefined) delete process.env[name]
+  else if (process.env[name] !== wanted) process.env[name] = wanted
+}
+
+const withOriginalVariables = (env: ProgramEnv): ProgramEnv => ({
+  ...env,
+  ...Object.fromEntries(Object.entries(originalVariables).filter(([name]) => env[name] === process.env[name])),
+})
+
 const canExecute = (path: string): boolean => {
   try {
     accessSync(path, constants.X_OK)
@@ -78,6 +97,7 @@ const spawnProgram = async (program: string, args: readonly string[], options: O
     buffer: false,
     reject: false,
     ...options,
+    env: withOriginalVariables(options.env ?? {}),
   })
   const result = subprocess.then((ended) => ({
     code: ended.exitCode ?? null,

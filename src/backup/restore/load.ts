@@ -2,7 +2,7 @@
 // each partition, and up to five requests of a lane run at once. The memory of the open partitions is limited, not
 // their number.
 import { groupBy } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -241,7 +241,9 @@ class RecordLoader {
     this.#ports.restore
       .produceRaw(rows, this.#sending)
       .catch((error): readonly RawProduceResult[] => {
-        if (!aborting.aborted && !hasCode(error, ...NO_RESPONSE_CODES)) throw error
+        // A transient error: the token server or the KDC is away for now.
+        if (!aborting.aborted && !hasCode(error, ...NO_RESPONSE_CODES) && !(error instanceof TransientError))
+          throw error
         return rows.map(({ topic, partition }) => ({ topic, partition, ...noAnswer(errorMessage(error)) }))
       })
       .then((answers) => {

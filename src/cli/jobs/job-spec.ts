@@ -95,7 +95,17 @@ const chooseSecretKey = (path: string, taken: ReadonlyMap<string, string>): stri
 /** Sections of the configuration that a backup needs. */
 const POD_CONFIG_SECTIONS = ['kafka', 'zookeeper', 'connect', 'schemaRegistry', 'backup'] as const
 /** Keys that name a file. */
-const FILE_KEYS: ReadonlySet<string> = new Set(['truststore', 'keystore', 'commandConfig', 'to', 'ca', 'cert', 'key'])
+const FILE_KEYS: ReadonlySet<string> = new Set([
+  'truststore',
+  'keystore',
+  'commandConfig',
+  'to',
+  'ca',
+  'cert',
+  'key',
+  'keytab',
+  'krb5Config',
+])
 
 interface PodConfigSources {
   readonly platform: ConfigSection

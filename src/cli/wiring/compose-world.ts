@@ -257,13 +257,19 @@ export const composeWorld = async (
   const tls = settings.tls === null ? null : { ...settings.tls, rejectUnauthorized: true as const }
   const dial = platform.dial
   const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
+  const closed = new AbortController()
   const kafkaSettings = {
     bootstrap: endpoints,
     capabilities: { selfRun: settings.platform.kind !== 'none' },
     clientId: 'kdr',
     tls,
     tlsNames: nameKafkaTlsSettings(chosen),
-    sasl: resolveSaslCredentials(settings.sasl, { env, endpoints, onSecrets: terminal.registerSecrets }),
+    sasl: resolveSaslCredentials(settings.sasl, {
+      env,
+      endpoints,
+      onSecrets: terminal.registerSecrets,
+      signal: closed.signal,
+    }),
     dial,
   }
   const kafka = openKafka({ ...kafkaSettings, requestTimeout: timeout })
@@ -294,6 +300,7 @@ export const composeWorld = async (
     files: createFileReader(),
   }
   const close = async (): Promise<void> => {
+    closed.abort()
     await Promise.allSettled([kafka.close(), backupKafka.close(), coordination?.close(), platform.close()])
   }
   const surveySettings = {

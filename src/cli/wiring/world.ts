@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs'
 import { type ClusterSettings, loadConfig, type PlatformSettings, resolveStateDir } from '../../config/load.ts'
 import { type EscalationSettings, resolveEscalation } from '../../config/resolve-cluster.ts'
 import { type KdrError, usageError } from '../../errors.ts'
+import type { KafkaLogin } from '../../model/connection.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunStore } from '../../ports/run-store.ts'
@@ -169,4 +170,9 @@ export const validatePlatformFiles = async (platform: PlatformSettings, env: Inv
         'bad-reference',
       )
   }
+}
+
+/** Whether this machine has what the login needs. Throws `no-kerberos`. */
+export const validateLoginSupport = async (login: KafkaLogin | null): Promise<void> => {
+  if (login?.mechanism === 'gssapi') (await import('../../adapters/kafka/connection/kerberos.ts')).loadKerberos()
 }

@@ -131,7 +131,7 @@ describe('PEM', () => {
 
 describe('is refused with the next step:', () => {
   it.each([
-    ['Kerberos', [], /GSSAPI \(Kerberos\) is not supported/],
+    ['Kerberos', [], /has no Kerberos login, and sasl.mechanism is GSSAPI or missing/],
     ['a missing login', ['sasl.mechanism=PLAIN'], /sasl.jaas.config is missing/],
     ['a damaged login', ['sasl.mechanism=PLAIN', 'sasl.jaas.config=pa55word'], /sasl.jaas.config is not valid/],
     [

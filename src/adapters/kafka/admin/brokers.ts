@@ -1,18 +1,15 @@
 // Queries to each single broker: pings, log directories, and the release and certificate that a connection shows.
-import { errorCode, errorMessage, hasCode, KdrError, unlessAborted } from '../../../errors.ts'
+import { errorCode, errorMessage, hasCode, unlessAborted } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { LogDir } from '../../../model/survey.ts'
 import type { BrokerPing, BrokerServerInfo } from '../../../ports/kafka.ts'
 import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
 import { readOrUnknown } from '../connection/failures.ts'
 import type { ApiVersionRanges } from '../connection/kafkajs.ts'
+import { lacksCredentials, WrongListenerError } from '../connection/sasl.ts'
 import { Metadata } from '../messages/metadata.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
 import { formatKafkaError, getKafkaErrorName } from '../protocol/error-codes.ts'
-
-/** An error that Kafka itself answered: a listener without SASL answers a login with ILLEGAL_SASL_STATE. */
-const isProtocolError = (error: unknown): boolean =>
-  error instanceof KdrError && error.cause instanceof Error && error.cause.name === 'KafkaJSProtocolError'
 
 /**
  * A refused login comes after an answer to ApiVersions: the broker is ready. A failed TLS handshake proves nothing:
@@ -21,10 +18,10 @@ const isProtocolError = (error: unknown): boolean =>
 const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   const detail = errorMessage(error)
   const code = errorCode(error)
-  if (isProtocolError(error) && code !== 'authentication-failed')
-    return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
+  if (error instanceof WrongListenerError) return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
   if (code === 'closed') throw error
-  if (code === 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail }
+  if (code === 'authentication-failed' || lacksCredentials(error))
+    return { endpoint, answer: 'ready', id: null, detail }
   return { endpoint, answer: code === 'broker-refused' ? 'refused' : 'silent', id: null, detail }
 }
 

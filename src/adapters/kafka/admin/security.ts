@@ -113,9 +113,9 @@ const readClusterOperations = (
     toKnownOperations({ name: '', ...(await cluster.request(endpoint, 'read', DescribeCluster, null, signal)) }, by),
   )
 
-/** The principal's name in brokers that do not map names; null where only its certificate or token has the name. */
+/** The principal's name in brokers that do not map names; null where a certificate, token or ticket has the name. */
 const inferPrincipal = ({ sasl, tls }: Pick<LinkSettings, 'sasl' | 'tls'>): string | null => {
-  if (sasl !== null) return 'token' in sasl ? null : `User:${sasl.username}`
+  if (sasl !== null) return 'username' in sasl && sasl.delegationToken !== true ? `User:${sasl.username}` : null
   return tls === null || tls.cert === null ? 'User:ANONYMOUS' : null
 }
 

@@ -1,10 +1,9 @@
 // The only access to kafkajs. Its public client throws for partitions without a leader and hides what kdr
-// needs. So kdr uses the connections beneath it: framing, correlation, version handshake and login. These
+// needs. So kdr uses the connections beneath it: framing, correlation and version handshake. These
 // are internals, so the version is pinned to exactly 2.2.4. They are loaded for the first connection.
 import { createRequire } from 'node:module'
 import type { Duplex } from 'node:stream'
 import { KdrError } from '../../../errors.ts'
-import type { SaslCredentials } from '../../../model/connection.ts'
 import { MIB, type Millis } from '../../../units.ts'
 import { isTlsAlert, NEEDS_TLS } from '../../system/tls.ts'
 
@@ -40,8 +39,6 @@ export interface KafkajsConnection {
   processData(data: Buffer): void
   /** Length of the answer that is being received, with its length field. */
   readonly bytesNeeded: number
-  /** In milliseconds; 0: the session has no end. */
-  readonly sessionLifetime: { toNumber(): number }
   send(protocol: {
     readonly request: {
       readonly apiKey: number
@@ -62,7 +59,7 @@ export type ApiVersionRanges = Readonly<Record<number, { readonly minVersion: nu
 
 interface KafkajsBroker {
   readonly versions: ApiVersionRanges | null
-  /** Connects, asks ApiVersions and logs in. */
+  /** Connects, and asks ApiVersions. */
   connect(): Promise<void>
 }
 
@@ -108,19 +105,12 @@ export interface KafkajsConnectOptions {
   readonly clientId: string
   readonly socketFactory: KafkajsSocketFactory
   readonly tls: boolean
-  readonly sasl: SaslCredentials | null
   readonly timeout: Millis
   /** Called when the program on that port sends data that no broker would send. */
   readonly onUnreadable: (why: unknown) => void
 }
 
-/** Always a new object, because kafkajs stores its authenticator in it. */
-const toKafkajsSasl = (sasl: SaslCredentials | null): object | null => {
-  if (sasl === null) return null
-  return 'token' in sasl ? { mechanism: 'oauthbearer', oauthBearerProvider: sasl.token } : { ...sasl }
-}
-
-/** One connection, logged in once `broker.connect()` resolves. The caller sets deadlines. */
+/** One connection without a login, open once `broker.connect()` resolves. The caller sets deadlines. */
 export const createKafkajsConnection = (
   options: KafkajsConnectOptions,
 ): { readonly broker: KafkajsBroker; readonly connection: KafkajsConnection } => {
@@ -132,7 +122,6 @@ export const createKafkajsConnection = (
     logger: SILENT_LOGGER,
     socketFactory: options.socketFactory,
     ssl: options.tls ? {} : null,
-    sasl: toKafkajsSasl(options.sasl),
     requestTimeout: options.timeout,
     connectionTimeout: options.timeout,
     enforceRequestTimeout: false, // it would poll at intervals, and a link has its own deadlines
@@ -140,7 +129,6 @@ export const createKafkajsConnection = (
   const broker = new Broker({ connectionPool: pool, logger: SILENT_LOGGER, authenticationTimeout: options.timeout })
   const connection = pool.pool[0] as KafkajsConnection
   suppressIdleTimer(connection)
-  setReauthThreshold(connection, options.timeout)
   catchMalformedResponses(connection, options.onUnreadable)
   return { broker, connection }
 }
@@ -152,17 +140,6 @@ const suppressIdleTimer = (connection: KafkajsConnection): void => {
   queue.scheduleCheckPendingRequests = () => {
     if (queue.pending.length > 0) schedule()
   }
-}
-
-/**
- * kdr logs in again when a request with its whole timeout would outlast the session, but never in the first half of a
- * session: a token near its end, or a short `connections.max.reauth.ms`, would mean a login with every request, and
- * brokers refuse a second one within a second.
- */
-const setReauthThreshold = (connection: KafkajsConnection, timeout: Millis): void => {
-  Object.defineProperty(connection, 'reauthenticationThreshold', {
-    get: () => Math.min(timeout, Math.floor(connection.sessionLifetime.toNumber() / 2)),
-  })
 }
 
 /** All responses that kdr reads through kafkajs are smaller, because backups and restores use `RawLink`. */

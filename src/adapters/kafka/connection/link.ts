@@ -3,7 +3,7 @@
 // the process alive.
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
-import { KdrError } from '../../../errors.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
 import type { SaslCredentials } from '../../../model/connection.ts'
 import { limitHeapGrowth } from '../../../model/memory.ts'
 import type { ReceiveBuffer } from '../../../ports/platform.ts'
@@ -12,8 +12,10 @@ import type { TlsSettingNames } from '../../system/tls.ts'
 import { decodeResponse, type WireMessage } from '../protocol/message.ts'
 import { WireWriter } from '../protocol/wire.ts'
 import { type ApiVersionRanges, createKafkajsConnection, type KafkajsConnection, loadKafkajs } from './kafkajs.ts'
+import { findMissingLogin, lacksCredentials, SaslSession, type SendSaslRequest } from './sasl.ts'
 import {
   brokerHungUpError,
+  clientClosedError,
   createSocketFactory,
   type KafkaTlsSettings,
   parseBrokerEndpoint,
@@ -54,10 +56,19 @@ const notOfferedError = (endpoint: string, { name, version }: { name: string; ve
   })
 }
 
+/** A login has several requests, and may have to ask a token server or a KDC. */
+const LOGIN_TIMEOUT_FACTOR = 2
+
 export class BrokerLink {
   readonly endpoint: string
   readonly #settings: LinkSettings
   readonly #timeoutMode: LinkTimeoutMode
+  readonly #session: SaslSession | null
+  /** The login that is under way. */
+  #login: Promise<void> | null = null
+  /** Set during a re-authentication, which survives the loss of its connection. */
+  #onConnectionLost: ((reason: KdrError) => void) | null = null
+  #hasAnswered = false
   #abandoned = 0
   #streams: readonly Duplex[] = []
   #connection: KafkajsConnection | null = null
@@ -70,6 +81,7 @@ export class BrokerLink {
     this.endpoint = endpoint
     this.#settings = settings
     this.#timeoutMode = timeoutMode
+    this.#session = settings.sasl === null ? null : new SaslSession(endpoint, settings.sasl, settings.requestTimeout)
   }
 
   /** A broken link must not be used again. */
@@ -83,9 +95,11 @@ export class BrokerLink {
   }
 
   /** The versions that the broker offers, after ApiVersions and the login. */
-  versions(signal: AbortSignal): Promise<ApiVersionRanges> {
+  async versions(signal: AbortSignal): Promise<ApiVersionRanges> {
     this.#ready ??= this.#connect()
-    return this.#withTimeout('ApiVersions', this.#ready, this.#settings.requestTimeout, signal)
+    const versions = await this.#withTimeout('ApiVersions', this.#ready, this.#settings.requestTimeout, signal)
+    if (this.#session?.established === false) await this.#awaitLogin(this.#session, 0, signal)
+    return versions
   }
 
   /** When the certificate of the server expires, once connected; null: without TLS. */
@@ -107,7 +121,8 @@ export class BrokerLink {
 
   /**
    * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`, `api-not-offered`,
-   * `malformed-answer`. The extra timeout is the time that the request itself allows the broker to wait.
+   * `malformed-answer`, `no-token`, `no-ticket`.
+   * The extra timeout is the time that the request itself allows the broker to wait.
    */
   async request<Q, A>(
     message: WireMessage<Q, A>,
@@ -128,15 +143,69 @@ export class BrokerLink {
   }
 
   async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
+    while (this.#session?.due === true) await this.#awaitLogin(this.#session, extraTimeout, signal)
     const payload = await this.#withTimeout(
       message.name,
-      this.#send(message, request),
+      this.#send(this.#connection, message, request),
       this.#settings.requestTimeout + extraTimeout,
       signal,
       this.#timeoutMode,
-    )
+    ).catch(async (error: unknown) => {
+      const mayLackLogin = this.#session === null && !this.#hasAnswered && hasCode(error, 'broker-refused')
+      throw (mayLackLogin ? await this.#probeForLogin(signal) : null) ?? error
+    })
+    this.#hasAnswered = true
     if (payload.length > LARGE_RESPONSE_BYTES) limitHeapGrowth()
     return decodeResponse(this.endpoint, message, payload)
+  }
+
+  /** The error if the listener wants a login; null if it does not, or does not say. */
+  async #probeForLogin(signal: AbortSignal): Promise<KdrError | null> {
+    const probe = new BrokerLink(this.endpoint, this.#settings)
+    // Or its own failure would start another probe.
+    probe.#hasAnswered = true
+    try {
+      return await findMissingLogin(this.endpoint, (message, request) => probe.request(message, request, signal))
+    } catch {
+      signal.throwIfAborted()
+      return null
+    } finally {
+      probe.destroy(clientClosedError())
+    }
+  }
+
+  #awaitLogin(session: SaslSession, extraTimeout: Millis, signal: AbortSignal): Promise<void> {
+    this.#login ??= this.#logIn(session)
+      .catch((error: unknown) => this.destroy(toConnectionError(this.endpoint, error)))
+      .finally(() => {
+        this.#login = null
+      })
+    const timeoutMs = LOGIN_TIMEOUT_FACTOR * this.#settings.requestTimeout + extraTimeout
+    return this.#withTimeout('the login', this.#login, timeoutMs, signal)
+  }
+
+  /** A broker refuses a re-authentication under another principal, or too soon. A new connection has neither limit. */
+  async #logIn(session: SaslSession): Promise<void> {
+    const sendOn =
+      (connection: KafkajsConnection | null): SendSaslRequest =>
+      async (message, request) =>
+        decodeResponse(this.endpoint, message, await this.#send(connection, message, request))
+    if (this.#broken !== null) return
+    if (session.established) {
+      try {
+        return await new Promise((resolve, reject) => {
+          this.#onConnectionLost = reject
+          session.logIn(sendOn(this.#connection)).then(resolve, reject)
+        })
+      } catch (error) {
+        if (this.#broken !== null || lacksCredentials(error)) throw error
+      } finally {
+        this.#onConnectionLost = null
+      }
+      this.#disconnect(brokerHungUpError(this.endpoint))
+      await this.#connect()
+    }
+    await session.logIn(sendOn(this.#connection))
   }
 
   /** Destroys the connection; all waiting callers get `reason`. */
@@ -144,9 +213,15 @@ export class BrokerLink {
     if (this.#broken !== null) return
     this.#broken = reason
     for (const reject of this.#waiting) reject(reason)
+    this.#disconnect(reason)
+  }
+
+  #disconnect(reason: KdrError): void {
+    const streams = this.#streams
+    this.#streams = []
     this.#connection?.rejectRequests(reason)
     this.#connection?.requestQueue.destroy()
-    for (const stream of this.#streams) stream.destroy(reason)
+    for (const stream of streams) stream.destroy(reason)
   }
 
   #unlessBroken<T>(work: Promise<T>): Promise<T> {
@@ -166,9 +241,11 @@ export class BrokerLink {
   ): Promise<T> {
     let timeoutError: KdrError | null = null
     const buildTimeoutError = (): KdrError => {
-      timeoutError = new KdrError(`${this.endpoint} did not answer ${what} within ${timeoutMs} ms`, {
-        code: 'broker-silent',
-      })
+      timeoutError =
+        this.#session?.explainTimeout(timeoutMs) ??
+        new KdrError(`${this.endpoint} did not answer ${what} within ${timeoutMs} ms`, {
+          code: 'broker-silent',
+        })
       return timeoutError
     }
     try {
@@ -193,12 +270,11 @@ export class BrokerLink {
   }
 
   async #connect(): Promise<ApiVersionRanges> {
-    const { clientId, tls, sasl, dial, requestTimeout } = this.#settings
+    const { clientId, tls, dial, requestTimeout } = this.#settings
     const onCreated = (streams: readonly Duplex[]) => this.#adopt(streams)
     const { broker, connection } = createKafkajsConnection({
       ...parseBrokerEndpoint(this.endpoint),
       clientId,
-      sasl,
       tls: tls !== null,
       socketFactory: createSocketFactory(dial, tls, onCreated),
       timeout: requestTimeout,
@@ -212,14 +288,19 @@ export class BrokerLink {
   /** kafkajs does not notice a stream that closes without end or error. */
   #adopt(streams: readonly Duplex[]): void {
     this.#streams = streams
+    const lose = (reason: KdrError): void => {
+      if (this.#streams !== streams) return
+      if (this.#onConnectionLost === null) this.destroy(reason)
+      else this.#onConnectionLost(reason)
+    }
     for (const stream of streams) {
-      stream.on('error', (error) => this.destroy(toConnectionError(this.endpoint, error)))
-      stream.on('close', () => this.destroy(brokerHungUpError(this.endpoint)))
+      stream.on('error', (error) => lose(toConnectionError(this.endpoint, error)))
+      stream.on('close', () => lose(brokerHungUpError(this.endpoint)))
       if (this.#broken !== null) stream.destroy(this.#broken)
     }
   }
 
-  #send<Q, A>(message: WireMessage<Q, A>, body: Q): Promise<Buffer> {
+  #send<Q, A>(connection: KafkajsConnection | null, message: WireMessage<Q, A>, body: Q): Promise<Buffer> {
     const { Encoder } = loadKafkajs()
     const encode = async () => {
       const writer = new WireWriter()
@@ -231,8 +312,8 @@ export class BrokerLink {
     }
     const passThrough = async (payload: Buffer) => payload
     const request = { apiKey: message.key, apiVersion: message.version, apiName: message.name, encode }
-    if (this.#connection === null) return Promise.reject(new Error('not connected'))
-    return this.#connection.send({
+    if (connection === null) return Promise.reject(new Error('not connected'))
+    return connection.send({
       request,
       response: { decode: passThrough, parse: passThrough },
       logResponseError: false,

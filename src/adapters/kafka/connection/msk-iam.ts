@@ -1,13 +1,24 @@
-// A token for Amazon MSK with IAM: a signed URL, which only its brokers ever read. Credentials come from AWS's default
-// provider chain.
+// Tokens for Amazon MSK with IAM: signed URLs, which only its brokers ever read. Credentials come from AWS's default
+// provider chain, or from a role that they assume.
 import { createHash, createHmac } from 'node:crypto'
+import { getDefaultRoleAssumer, getDefaultRoleAssumerWithWebIdentity } from '@aws-sdk/client-sts'
+import { fromIni } from '@aws-sdk/credential-provider-ini'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
 import { SignatureV4 } from '@smithy/signature-v4'
-import { errorMessage, KdrError } from '../../../errors.ts'
-import type { ExpiringToken, KafkaLogin } from '../../../model/connection.ts'
+import { HttpsProxyAgent } from 'hpagent'
+import { omitUndefined } from '../../../collections.ts'
+import { errorMessage, KdrError, TransientError } from '../../../errors.ts'
+import { type AwsIamLogin, type ExpiringToken, nameLoginSetting } from '../../../model/connection.ts'
+import { resolveProxyUrl } from '../../http/proxy.ts'
+import type { SaslEnvironment } from './tokens.ts'
 
 const TOKEN_LIFETIME_SECONDS = 900
-const RENEW_AT_LIFETIME_SHARE = 0.8
+const STS_TIMEOUT_MS = 5000
+
+/** The session's name is part of the principal, and MSK refuses a new login of a connection under another one. */
+const SESSION_NAME = 'kdr'
+/** Where nothing names the session, the SDK makes a new name from the time for each request. */
+const INVENTED_SESSION_NAME_PATTERN = /^aws-sdk-js-(?:session-)?\d+$/
 
 /** `b-1.prod.ab12.c2.kafka.eu-central-1.amazonaws.com`, `boot-ab12.c1.kafka-serverless.us-east-1.amazonaws.com` */
 const REGION_PATTERN = /\.kafka(?:-serverless)?\.([a-z0-9-]+)\.amazonaws\.com(\.cn)?(?::\d+)?$/
@@ -32,29 +43,64 @@ class SignerSha256 {
   }
 }
 
-/** Throws `no-token`. */
-export const createMskIamToken = async (
-  { region, profile }: Extract<KafkaLogin, { readonly mechanism: 'aws-msk-iam' }>,
-  endpoints: readonly string[],
-): Promise<ExpiringToken> => {
+type AwsCredentials = Awaited<ReturnType<ReturnType<typeof defaultProvider>>>
+
+const withFixedSessionName = <Request extends { readonly RoleSessionName: string }>(request: Request): Request => ({
+  ...request,
+  RoleSessionName: request.RoleSessionName.replace(INVENTED_SESSION_NAME_PATTERN, SESSION_NAME),
+})
+
+/** One provider for all tokens, so that all of them name the same principal. */
+const createCredentialsProvider = (
+  { profile, role }: AwsIamLogin,
+  region: string,
+  env: SaslEnvironment['env'],
+): (() => Promise<AwsCredentials>) => {
+  // Must be set to exactly this text before the first client: otherwise the SDK prints a warning about Node 20.
+  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
+  const stsRegion = role?.stsRegion ?? region
+  const stsUrl = env['AWS_ENDPOINT_URL_STS'] ?? env['AWS_ENDPOINT_URL'] ?? `https://sts.${stsRegion}.amazonaws.com`
+  const proxy = resolveProxyUrl(stsUrl, env)
+  const requestHandler = {
+    connectionTimeout: STS_TIMEOUT_MS,
+    socketTimeout: STS_TIMEOUT_MS,
+    ...(proxy === null ? {} : { httpsAgent: new HttpsProxyAgent({ proxy }) }),
+  }
+  const sts = omitUndefined({ region: stsRegion, useFipsEndpoint: role?.fips, requestHandler })
+  const assumeRole = getDefaultRoleAssumer(sts)
+  const assumeWithWebIdentity = getDefaultRoleAssumerWithWebIdentity(sts)
+  const options: NonNullable<Parameters<typeof defaultProvider>[0]> = {
+    roleAssumer: (source, request) => assumeRole(source, withFixedSessionName(request)),
+    roleAssumerWithWebIdentity: (request) => assumeWithWebIdentity(withFixedSessionName(request)),
+  }
+  const machine = defaultProvider(profile === null || role?.unlessProfile === true ? options : { ...options, profile })
+  if (role === undefined) return machine
+  const request = { RoleArn: role.arn, RoleSessionName: role.sessionName ?? SESSION_NAME, ExternalId: role.externalId }
+  const assumed = async () => getDefaultRoleAssumer(sts)(role.keys ?? (await machine()), request)
+  if (profile === null || role.unlessProfile !== true) return assumed
+  const ofProfile = fromIni({ ...options, profile })
+  // The SDK marks the error for a profile that does not exist.
+  return () =>
+    ofProfile().catch((error: { tryNextLink?: boolean }) => (error.tryNextLink ? assumed() : Promise.reject(error)))
+}
+
+/** Returns what signs a token. Both throw `no-token`. */
+export const createMskTokenSigner = (
+  login: AwsIamLogin,
+  { endpoints, env, onSecrets }: SaslEnvironment,
+): (() => Promise<ExpiringToken>) => {
   const [, endpointRegion, china = ''] =
     endpoints.map((endpoint) => REGION_PATTERN.exec(endpoint)).find((match) => match !== null) ?? []
-  const awsRegion = region ?? endpointRegion ?? process.env['AWS_REGION'] ?? process.env['AWS_DEFAULT_REGION']
-  if (awsRegion === undefined)
+  const region =
+    login.region ?? endpointRegion ?? env['AWS_REGION'] ?? env['AWS_DEFAULT_REGION'] ?? login.role?.stsRegion
+  if (region === undefined)
     throw new KdrError('kdr does not know the AWS region of the brokers', {
       code: 'no-token',
       exit: 'usage',
-      hint: 'set kafka.sasl.region, or AWS_REGION',
+      hint: login.spelling === undefined ? 'Set kafka.sasl.region, or AWS_REGION.' : 'Set AWS_REGION.',
     })
-  const credentials = defaultProvider(profile === null ? {} : { profile })
-  const signer = new SignatureV4({
-    service: 'kafka-cluster',
-    region: awsRegion,
-    credentials,
-    sha256: SignerSha256,
-    applyChecksum: false,
-  })
-  const hostname = `kafka.${awsRegion}.amazonaws.com${china}`
+  const provide = createCredentialsProvider(login, region, env)
+  const hostname = `kafka.${region}.amazonaws.com${china}`
   const request = {
     method: 'GET',
     protocol: 'https:',
@@ -63,21 +109,36 @@ export const createMskIamToken = async (
     headers: { host: hostname },
     query: { Action: 'kafka-cluster:Connect' },
   }
-  const { query = {} } = await signer
-    .presign(request, { expiresIn: TOKEN_LIFETIME_SECONDS })
-    .catch((cause: unknown) => {
-      throw new KdrError(`AWS gave no credentials: ${errorMessage(cause)}`, {
-        code: 'no-token',
-        hint: 'aws sts get-caller-identity has to work',
-        cause,
-      })
+  let hasWorked = false
+  const toNoTokenError = (cause: unknown): KdrError => {
+    const settings = nameLoginSetting('awsRole', login.spelling)
+    const options = { code: 'no-token', hint: `Check ${settings}. aws sts get-caller-identity has to work.`, cause }
+    const message = `AWS gave no credentials: ${errorMessage(cause)}`
+    const { name, $fault } = cause as { readonly name?: string; readonly $fault?: string }
+    const isRefusal = $fault === 'client' && name?.startsWith('Throttling') !== true
+    return hasWorked && !isRefusal ? new TransientError(message, options) : new KdrError(message, options)
+  }
+  return async () => {
+    const credentials = await provide().catch((cause: unknown) => Promise.reject(toNoTokenError(cause)))
+    hasWorked = true
+    onSecrets([credentials.secretAccessKey])
+    // A signature is worth nothing after its credentials have expired.
+    const left = ((credentials.expiration?.getTime() ?? Number.POSITIVE_INFINITY) - Date.now()) / 1000
+    const expiresIn = Math.max(1, Math.floor(Math.min(TOKEN_LIFETIME_SECONDS, left)))
+    const signer = new SignatureV4({
+      service: 'kafka-cluster',
+      region,
+      credentials,
+      sha256: SignerSha256,
+      applyChecksum: false,
     })
-  const text = Object.entries(query).map(
-    ([key, value]) => `${encodeURIComponent(key)}=${encodeURIComponent(String(value))}`,
-  )
-  const url = `https://${hostname}/?${[...text, 'User-Agent=kdr'].join('&')}`
-  return {
-    value: Buffer.from(url).toString('base64url'),
-    until: Date.now() + TOKEN_LIFETIME_SECONDS * 1000 * RENEW_AT_LIFETIME_SHARE,
+    // The signature has its time in whole seconds.
+    const signingDate = new Date(Math.floor(Date.now() / 1000) * 1000)
+    const { query = {} } = await signer.presign(request, { expiresIn, signingDate })
+    const text = Object.entries(query).map(
+      ([key, value]) => `${encodeURIComponent(key)}=${encodeURIComponent(String(value))}`,
+    )
+    const url = `https://${hostname}/?${[...text, 'User-Agent=kdr'].join('&')}`
+    return { value: Buffer.from(url).toString('base64url'), expiresAt: signingDate.getTime() + expiresIn * 1000 }
   }
 }

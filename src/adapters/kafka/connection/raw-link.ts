@@ -17,7 +17,7 @@ import {
   type ResponseFrame,
   ResponseFrameReader,
 } from './raw-frames.ts'
-import { authenticateSasl } from './sasl.ts'
+import { lacksCredentials, SaslSession, type SendSaslRequest } from './sasl.ts'
 import {
   brokerHungUpError,
   createSocketFactory,
@@ -26,15 +26,15 @@ import {
   unreadableDataError,
 } from './socket.ts'
 
-/** The part of a session's time after which kdr logs in again. */
-const REAUTH_AT_SESSION_SHARE = 0.8
-
 export class RawLink {
   readonly endpoint: string
   readonly #settings: LinkSettings
-  readonly #reader: ResponseFrameReader
+  readonly #slabs: SlabPool | null
+  readonly #timeoutMs: Millis
+  readonly #session: SaslSession | null
   readonly #outbox: PendingRawRequest[] = []
   readonly #sent: PendingRawRequest[] = []
+  #reader: ResponseFrameReader | null = null
   #streams: readonly Duplex[] = []
   #stream: Duplex | null = null
   #broken: KdrError | null = null
@@ -45,14 +45,16 @@ export class RawLink {
   #timeoutTimer: NodeJS.Timeout | undefined
   #throttledUntil = 0
   #throttleTimer: NodeJS.Timeout | undefined
-  #sessionEnds = Number.POSITIVE_INFINITY
+  #reauthenticating = false
 
   /** Connects at once. The timeout covers connection and login. */
   constructor(endpoint: string, settings: LinkSettings, slabs: SlabPool | null, timeoutMs: Millis) {
     this.endpoint = endpoint
     this.#settings = settings
-    this.#reader = new ResponseFrameReader(slabs, (frame) => this.#onFrame(frame))
-    this.#connect(timeoutMs)
+    this.#slabs = slabs
+    this.#timeoutMs = timeoutMs
+    this.#session = settings.sasl === null ? null : new SaslSession(endpoint, settings.sasl, timeoutMs)
+    this.#connect()
   }
 
   get broken(): boolean {
@@ -65,7 +67,8 @@ export class RawLink {
 
   /**
    * The response after its correlation id; the caller must release it. The timeout is the longest silence, not the time
-   * for the whole response. Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`.
+   * for the whole response. Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`,
+   * `no-token`, `no-ticket`.
    */
   request(
     kind: RawRequest['kind'],
@@ -87,9 +90,31 @@ export class RawLink {
     this.#broken = reason
     clearTimeout(this.#timeoutTimer)
     clearTimeout(this.#throttleTimer)
-    for (const stream of this.#streams) stream.destroy(reason)
-    this.#reader.drop()
-    for (const pending of [...this.#sent.splice(0), ...this.#outbox.splice(0)]) pending.reject(reason)
+    this.#disconnect(reason)
+    for (const pending of this.#outbox.splice(0)) pending.reject(reason)
+  }
+
+  /** Requests that were not sent stay. */
+  #disconnect(reason: KdrError): void {
+    const streams = this.#streams
+    this.#streams = []
+    for (const stream of streams) stream.destroy(reason)
+    this.#reader?.drop()
+    this.#reader = null
+    for (const pending of this.#sent.splice(0)) pending.reject(reason)
+  }
+
+  /**
+   * The connection with these streams has failed. A broker refuses a re-authentication under another principal, or too
+   * soon. A new connection has neither limit, and no request is open at that time.
+   */
+  #lose(streams: readonly Duplex[], reason: KdrError): void {
+    if (streams !== this.#streams) return
+    if (this.#reauthenticating && !lacksCredentials(reason)) {
+      this.#reauthenticating = false
+      this.#disconnect(reason)
+      this.#connect()
+    } else this.destroy(reason)
   }
 
   #enqueue(
@@ -106,12 +131,14 @@ export class RawLink {
     })
   }
 
-  #connect(timeoutMs: Millis): void {
+  #connect(): void {
     const { dial, tls } = this.#settings
-    this.#armLoginTimeout(timeoutMs)
+    this.#armLoginTimeout()
+    const reader = new ResponseFrameReader(this.#slabs, (frame) => this.#onFrame(frame))
+    this.#reader = reader
     const intake = {
-      buffer: () => this.#reader.buffer(),
-      filled: (bytes: number) => this.#receive(() => this.#reader.filled(bytes)),
+      buffer: () => reader.buffer(),
+      filled: (bytes: number) => this.#receive(reader, () => reader.filled(bytes)),
     }
     const open = createSocketFactory(
       (host, port) => dial(host, port, tls === null ? intake : undefined),
@@ -119,8 +146,8 @@ export class RawLink {
       (streams) => this.#adopt(streams),
     )
     try {
-      this.#stream = open({ ...parseBrokerEndpoint(this.endpoint), onConnect: () => this.#logIn(timeoutMs) })
-      this.#stream.on('data', (chunk: Buffer) => this.#receive(() => this.#reader.take(chunk)))
+      this.#stream = open({ ...parseBrokerEndpoint(this.endpoint), onConnect: () => this.#logIn() })
+      this.#stream.on('data', (chunk: Buffer) => this.#receive(reader, () => reader.take(chunk)))
     } catch (error) {
       this.destroy(toConnectionError(this.endpoint, error))
     }
@@ -129,55 +156,53 @@ export class RawLink {
   #adopt(streams: readonly Duplex[]): void {
     this.#streams = streams
     for (const stream of streams) {
-      stream.on('error', (error) => this.destroy(toConnectionError(this.endpoint, error)))
-      for (const event of ['end', 'close']) stream.on(event, () => this.destroy(brokerHungUpError(this.endpoint)))
+      stream.on('error', (error) => this.#lose(streams, toConnectionError(this.endpoint, error)))
+      for (const event of ['end', 'close'])
+        stream.on(event, () => this.#lose(streams, brokerHungUpError(this.endpoint)))
     }
   }
 
-  #armLoginTimeout(timeoutMs: Millis): void {
+  #armLoginTimeout(): void {
+    const timeoutMs = this.#timeoutMs
     const onTimeout = () =>
       this.destroy(
-        new KdrError(`${this.endpoint} did not accept the connection and login within ${timeoutMs} ms`, {
-          code: 'broker-silent',
-        }),
+        this.#session?.explainTimeout(timeoutMs) ??
+          new KdrError(`${this.endpoint} did not accept the connection and login within ${timeoutMs} ms`, {
+            code: 'broker-silent',
+          }),
       )
     this.#timeoutTimer ??= setTimeout(onTimeout, timeoutMs)
   }
 
   /** Logs in, also again later. No other request may be open. */
-  #logIn(timeoutMs: Millis): void {
-    const { sasl } = this.#settings
-    this.#armLoginTimeout(timeoutMs)
+  #logIn(): void {
+    const streams = this.#streams
     const opened = () => {
+      if (streams !== this.#streams) return
       clearTimeout(this.#timeoutTimer)
       this.#timeoutTimer = undefined
       this.#loggedIn = true
+      this.#reauthenticating = false
       this.#flush()
     }
-    if (sasl === null) {
+    if (this.#session === null) {
       opened()
       return
     }
-    authenticateSasl(
-      this.endpoint,
-      (message, request) => this.#sendLoginMessage(message, request, timeoutMs),
-      sasl,
-    ).then(
-      (lifetime) => {
-        this.#sessionEnds =
-          lifetime > 0 ? performance.now() + lifetime * REAUTH_AT_SESSION_SHARE : Number.POSITIVE_INFINITY
-        opened()
-      },
-      (error: unknown) => this.destroy(toConnectionError(this.endpoint, error)),
-    )
+    this.#armLoginTimeout()
+    const send: SendSaslRequest = (message, request) =>
+      streams === this.#streams
+        ? this.#sendLoginMessage(message, request)
+        : Promise.reject(brokerHungUpError(this.endpoint))
+    this.#session.logIn(send).then(opened, (error) => this.#lose(streams, toConnectionError(this.endpoint, error)))
   }
 
   /** Sends a message of the login before all other requests. */
-  async #sendLoginMessage<Q, A>(message: WireMessage<Q, A>, request: Q, timeoutMs: Millis): Promise<A> {
+  async #sendLoginMessage<Q, A>(message: WireMessage<Q, A>, request: Q): Promise<A> {
     const first: PendingRawRequest[] = []
     const answer = this.#enqueue(
       first,
-      { kind: message, buffers: [encodeRequestBody(message, request)], timeoutMs },
+      { kind: message, buffers: [encodeRequestBody(message, request)], timeoutMs: this.#timeoutMs },
       null,
     )
     this.#write(first)
@@ -191,10 +216,11 @@ export class RawLink {
 
   #flush(): void {
     if (!this.#loggedIn || this.#outbox.length === 0) return
-    if (performance.now() >= this.#sessionEnds) {
+    if (this.#session?.due === true) {
       if (this.#sent.length > 0) return // flushes again when the last response has arrived
       this.#loggedIn = false
-      this.#logIn(this.#outbox[0]?.timeoutMs ?? 0)
+      this.#reauthenticating = true
+      this.#logIn()
       return
     }
     const throttledMs = this.#throttledUntil - performance.now()
@@ -223,8 +249,8 @@ export class RawLink {
     this.#armResponseTimeout()
   }
 
-  #receive(read: () => void): void {
-    if (this.#broken !== null) return
+  #receive(reader: ResponseFrameReader, read: () => void): void {
+    if (reader !== this.#reader) return
     this.#lastDataAt = performance.now()
     try {
       read()

@@ -1,15 +1,23 @@
-// Logging in to brokers: the SASL exchange of kdr's own connections, and the bearer tokens for all connections.
+// Logging in to brokers, for every kind of connection: SaslHandshake, then PLAIN (RFC 4616), SCRAM (RFC 5802),
+// OAUTHBEARER (RFC 7628) or GSSAPI through SaslAuthenticate. The login is repeated before its session ends (KIP-368).
 import { createHash, createHmac, pbkdf2, randomBytes, timingSafeEqual } from 'node:crypto'
 import { promisify } from 'node:util'
-import { KdrError } from '../../../errors.ts'
-import type { BearerToken, ExpiringToken, KafkaLogin, SaslCredentials } from '../../../model/connection.ts'
-import { postViaProxy } from '../../http/proxy.ts'
-import { formatKafkaError } from '../protocol/error-codes.ts'
+import { errorMessage, hasCode, KdrError, TransientError } from '../../../errors.ts'
+import {
+  type BearerToken,
+  type ExpiringToken,
+  type KafkaLogin,
+  type LoginSetting,
+  nameLoginSetting,
+  type SaslConversation,
+  type SaslCredentials,
+} from '../../../model/connection.ts'
+import type { Millis } from '../../../units.ts'
+import { getKafkaErrorName } from '../protocol/error-codes.ts'
 import type { WireMessage } from '../protocol/message.ts'
-import { loginRefusedError } from './socket.ts'
-
-// The login for kdr's own connections: SaslHandshake, then PLAIN (RFC 4616), SCRAM (RFC 5802) or OAUTHBEARER through
-// SaslAuthenticate. kdr also refuses a server that cannot prove that it knows the password.
+import { createKerberosLogin } from './kerberos.ts'
+import { parseBrokerEndpoint } from './socket.ts'
+import { fetchOAuthToken, type SaslEnvironment, TokenCache } from './tokens.ts'
 
 const SaslHandshake: WireMessage<string, { readonly error: number; readonly mechanisms: readonly string[] }> = {
   name: 'SaslHandshake',
@@ -42,22 +50,38 @@ const SaslAuthenticate: WireMessage<Buffer, SaslAuthenticateResponse> = {
   },
 }
 
-type SendSaslRequest = <Q, A>(message: WireMessage<Q, A>, request: Q) => Promise<A>
+export type SendSaslRequest = <Q, A>(message: WireMessage<Q, A>, request: Q) => Promise<A>
 
-const exchangeSaslBytes = async (
-  endpoint: string,
-  send: SendSaslRequest,
-  bytes: Buffer,
-): Promise<SaslAuthenticateResponse> => {
-  const answer = await send(SaslAuthenticate, bytes)
-  if (answer.error !== 0) throw loginRefusedError(endpoint, formatKafkaError(answer.error, answer.message))
-  return answer
+const UNSUPPORTED_SASL_MECHANISM = 33
+
+/** The listener takes another kind of login, or none. */
+export class WrongListenerError extends KdrError {
+  constructor(message: string, hint: string) {
+    super(message, { code: 'authentication-failed', hint })
+  }
+}
+
+/** kdr has nothing to log in with: that says nothing about the broker, and a new connection would not help. */
+export const lacksCredentials = (error: unknown): boolean => hasCode(error, 'no-token', 'no-ticket')
+
+/**
+ * A listener with SASL hangs up on a client without a login, as a dying broker does. Only the former answers a
+ * handshake with its mechanisms. null: it takes no login.
+ */
+export const findMissingLogin = async (endpoint: string, send: SendSaslRequest): Promise<KdrError | null> => {
+  const { error, mechanisms } = await send(SaslHandshake, 'NONE')
+  if (error !== UNSUPPORTED_SASL_MECHANISM) return null
+  return new WrongListenerError(
+    `${endpoint} requires a login by ${mechanisms.join(' or ')}, and kdr has none`,
+    'Set kafka.sasl, or security.protocol and sasl.mechanism in the file of --command-config.',
+  )
 }
 
 export const SCRAM_HASHES: Readonly<Record<string, string>> = { 'SCRAM-SHA-256': 'sha256', 'SCRAM-SHA-512': 'sha512' }
 
+/** Kafka takes the password's UTF-8 bytes as they are, although RFC 5802 asks to normalise it. */
 export const saltScramPassword = (password: string, salt: Buffer, iterations: number, hash: string): Promise<Buffer> =>
-  promisify(pbkdf2)(password.normalize('NFKC'), salt, iterations, createHash(hash).digest().length, hash)
+  promisify(pbkdf2)(password, salt, iterations, createHash(hash).digest().length, hash)
 
 /** `r=…,s=…,i=…` */
 const parseScramAttributes = (text: string): ReadonlyMap<string, string> =>
@@ -65,160 +89,200 @@ const parseScramAttributes = (text: string): ReadonlyMap<string, string> =>
 
 const xorBytes = (a: Buffer, b: Buffer): Buffer => Buffer.from(a.map((byte, at) => byte ^ (b[at] ?? 0)))
 
-const authenticateScram = async (
-  endpoint: string,
-  send: SendSaslRequest,
-  { username, password }: Extract<SaslCredentials, { readonly password: string }>,
+/** kdr also refuses a server that cannot prove that it knows the password. */
+const beginScram = (
+  { username, password, delegationToken }: Extract<SaslCredentials, { readonly password: string }>,
   hash: string,
-): Promise<SaslAuthenticateResponse> => {
+  refused: (why: string) => KdrError,
+): SaslConversation => {
   const nonce = randomBytes(24).toString('base64url')
-  const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${nonce}`
-  const challenge = (await exchangeSaslBytes(endpoint, send, Buffer.from(`n,,${first}`))).bytes.toString()
-  const attributes = parseScramAttributes(challenge)
-  const [combinedNonce = '', salt = '', iterations = 0] = [
-    attributes.get('r'),
-    attributes.get('s'),
-    Number(attributes.get('i')),
-  ]
-  if (!combinedNonce.startsWith(nonce) || salt === '' || !(iterations >= 4096))
-    throw loginRefusedError(endpoint, 'its challenge is not a SCRAM challenge')
+  const name = username.replaceAll('=', '=3D').replaceAll(',', '=2C')
+  const first = `n=${name},r=${nonce}${delegationToken === true ? ',tokenauth=true' : ''}`
   const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest()
-  const salted = await saltScramPassword(password, Buffer.from(salt, 'base64'), iterations, hash)
-  const clientKey = hmac(salted, 'Client Key')
-  const final = `c=biws,r=${combinedNonce}`
-  const signed = `${first},${challenge},${final}`
-  const proof = xorBytes(clientKey, hmac(createHash(hash).update(clientKey).digest(), signed))
-  const answer = await exchangeSaslBytes(endpoint, send, Buffer.from(`${final},p=${proof.toString('base64')}`))
-  const serverSignature = Buffer.from(parseScramAttributes(answer.bytes.toString()).get('v') ?? '', 'base64')
-  const expected = hmac(hmac(salted, 'Server Key'), signed)
-  if (serverSignature.length !== expected.length || !timingSafeEqual(serverSignature, expected))
-    throw loginRefusedError(endpoint, 'it has not proved that it knows the password, too')
-  return answer
+  let expected: Buffer | null = null
+  const prove = async (challenge: string): Promise<Buffer> => {
+    const attributes = parseScramAttributes(challenge)
+    const [combinedNonce = '', salt = '', iterations] = [attributes.get('r'), attributes.get('s'), attributes.get('i')]
+    if (!combinedNonce.startsWith(nonce) || salt === '' || !(Number(iterations) >= 4096))
+      throw refused('its challenge is not a SCRAM challenge')
+    const salted = await saltScramPassword(password, Buffer.from(salt, 'base64'), Number(iterations), hash)
+    const clientKey = hmac(salted, 'Client Key')
+    const final = `c=biws,r=${combinedNonce}`
+    const signed = `${first},${challenge},${final}`
+    const proof = xorBytes(clientKey, hmac(createHash(hash).update(clientKey).digest(), signed))
+    expected = hmac(hmac(salted, 'Server Key'), signed)
+    return Buffer.from(`${final},p=${proof.toString('base64')}`)
+  }
+  return {
+    first: Buffer.from(`n,,${first}`),
+    next: async (challenge) => {
+      if (expected === null) return prove(challenge.toString())
+      const signature = Buffer.from(parseScramAttributes(challenge.toString()).get('v') ?? '', 'base64')
+      if (signature.length !== expected.length || !timingSafeEqual(signature, expected))
+        throw refused('it has not proved that it knows the password, too')
+      return null
+    },
+  }
 }
 
-/** RFC 7628. A broker that refuses a token says why, and ends the login only after one more byte. */
-const authenticateBearer = async (
-  endpoint: string,
-  send: SendSaslRequest,
-  { value, extensions = {} }: BearerToken,
-): Promise<SaslAuthenticateResponse> => {
+/** A broker that refuses a token says why, and ends the login only after one more byte. */
+const beginBearer = ({ value, extensions = {} }: BearerToken): SaslConversation => {
   const pairs = [`auth=Bearer ${value}`, ...Object.entries(extensions).map(([key, text]) => `${key}=${text}`)]
-  const answer = await exchangeSaslBytes(endpoint, send, Buffer.from(`n,,\x01${pairs.join('\x01')}\x01\x01`))
-  return answer.bytes.length === 0 ? answer : exchangeSaslBytes(endpoint, send, Buffer.from('\x01'))
-}
-
-/** Resolves to the time in ms until the next login is needed, 0 for never. Errors: `authentication-failed`. */
-export const authenticateSasl = async (
-  endpoint: string,
-  send: SendSaslRequest,
-  sasl: SaslCredentials,
-): Promise<number> => {
-  const mechanism = sasl.mechanism.toUpperCase()
-  const { error, mechanisms } = await send(SaslHandshake, mechanism)
-  if (error !== 0) throw loginRefusedError(endpoint, `${formatKafkaError(error)}; it supports ${mechanisms.join(', ')}`)
-  if ('token' in sasl) return (await authenticateBearer(endpoint, send, await sasl.token())).lifetime
-  const hash = SCRAM_HASHES[mechanism]
-  if (hash !== undefined) return (await authenticateScram(endpoint, send, sasl, hash)).lifetime
-  return (await exchangeSaslBytes(endpoint, send, Buffer.from(`\0${sasl.username}\0${sasl.password}`))).lifetime
-}
-
-// Asks an OAuth server for a token with a client's id and secret (RFC 6749, section 4.4).
-
-type OAuthServerSettings = NonNullable<Extract<KafkaLogin, { readonly mechanism: 'oauthbearer' }>['server']>
-
-const TOKEN_REQUEST_TIMEOUT_MS = 10_000
-const RENEW_AT_LIFETIME_SHARE = 0.8
-/** For a server that does not send `expires_in`. */
-const DEFAULT_TOKEN_SECONDS = 300
-
-const parseTokenResponse = (text: string): { readonly value: string; readonly seconds: number } | null => {
-  try {
-    const { access_token: value, expires_in: seconds } = JSON.parse(text) as Readonly<Record<string, unknown>>
-    return typeof value === 'string' && value !== ''
-      ? { value, seconds: Number(seconds) || DEFAULT_TOKEN_SECONDS }
-      : null
-  } catch {
-    return null
+  return {
+    first: Buffer.from(`n,,\x01${pairs.join('\x01')}\x01\x01`),
+    next: async (challenge) => (challenge.length === 0 ? null : Buffer.from('\x01')),
   }
 }
 
-/** Throws `no-token`. */
-const fetchOAuthToken = async (
-  { url, ca, clientId, clientSecret, scope }: OAuthServerSettings,
-  extensions: Readonly<Record<string, string>>,
-  env: Readonly<Record<string, string | undefined>>,
-): Promise<ExpiringToken> => {
-  const login = Buffer.from(`${encodeURIComponent(clientId)}:${encodeURIComponent(clientSecret)}`).toString('base64')
-  const form = new URLSearchParams({ grant_type: 'client_credentials', ...(scope === null ? {} : { scope }) })
-  const headers = {
-    accept: 'application/json',
-    authorization: `Basic ${login}`,
-    'content-type': 'application/x-www-form-urlencoded',
+/** The settings that say who kdr is. */
+const findIdentitySetting = (sasl: SaslCredentials): LoginSetting => {
+  if (sasl.mechanism === 'oauthbearer') return sasl.identity ?? 'token'
+  return sasl.mechanism === 'gssapi' ? 'serviceName' : 'password'
+}
+
+/** No mechanism needs as many. */
+const MAX_LOGIN_ROUNDS = 10
+const MIN_SESSION_USE_MS: Millis = 100
+
+/** The login of one link, over all its connections. */
+export class SaslSession {
+  readonly #endpoint: string
+  readonly #sasl: SaslCredentials
+  readonly #requestTimeout: Millis
+  #renewAt = 0
+  #awaitsCredentials = false
+
+  constructor(endpoint: string, sasl: SaslCredentials, requestTimeout: Millis) {
+    this.#endpoint = endpoint
+    this.#sasl = sasl
+    this.#requestTimeout = requestTimeout
   }
-  const text = await postViaProxy(
-    { url, headers, body: form.toString(), ca },
-    { env, signal: AbortSignal.timeout(TOKEN_REQUEST_TIMEOUT_MS), code: 'no-token' },
-  )
-  const token = parseTokenResponse(text)
-  if (token === null)
-    throw new KdrError(`${new URL(url).host} gave no access_token`, {
+
+  /** Whether a login has succeeded before. */
+  get established(): boolean {
+    return this.#renewAt > 0
+  }
+
+  /** Whether a login must end before the next request. */
+  get due(): boolean {
+    return performance.now() >= this.#renewAt
+  }
+
+  /** The error for a timeout that is not the broker's fault; null if it is. */
+  explainTimeout(timeoutMs: Millis): KdrError | null {
+    if (!this.#awaitsCredentials) return null
+    const within = `within ${Math.round(timeoutMs)} ms`
+    if (this.#sasl.mechanism === 'gssapi')
+      return new TransientError(`Kerberos gave no ticket ${within}`, {
+        code: 'no-ticket',
+        hint: 'Check that the KDC of krb5.conf can be reached, or raise --timeout.',
+      })
+    const source = findIdentitySetting(this.#sasl) === 'awsRole' ? 'awsRole' : 'tokenUrl'
+    return new TransientError(`kdr got no token for its login ${within}`, {
       code: 'no-token',
-      hint: 'check tokenUrl, clientId and scope',
+      hint: `Check ${nameLoginSetting(source, this.#sasl.spelling)}, or raise --timeout.`,
     })
-  return { value: token.value, extensions, until: Date.now() + token.seconds * 1000 * RENEW_AT_LIFETIME_SHARE }
-}
+  }
 
-// Turns the configured login into SASL settings. OAuth and AWS tokens are fetched, cached while they are valid, and
-// renewed.
-
-interface SaslEnvironment {
-  readonly env: Readonly<Record<string, string | undefined>>
-  /** `host:port` of brokers. */
-  readonly endpoints: readonly string[]
-  /** Receives every token before kdr prints anything, so that it can be redacted. */
-  readonly onSecrets: (secrets: readonly string[]) => void
-}
-
-/** All connections share one token, and one request for it. */
-const cacheToken = (
-  fetch: () => Promise<ExpiringToken>,
-  learn: SaslEnvironment['onSecrets'],
-): (() => Promise<BearerToken>) => {
-  let current: Promise<ExpiringToken> | null = null
-  let until = 0
-  return async () => {
-    if (current === null || Date.now() >= until) {
-      until = Number.POSITIVE_INFINITY
-      current = fetch().then(
-        (token) => {
-          until = token.until
-          learn([token.value])
-          return token
-        },
-        (error: unknown) => {
-          current = null
-          throw error
-        },
-      )
+  /** No other request may be sent meanwhile. Errors: `authentication-failed`, `no-token`, `no-ticket`. */
+  async logIn(send: SendSaslRequest): Promise<void> {
+    // Before the handshake: after it, the broker takes nothing but the login.
+    const conversation = await this.#begin()
+    await this.#shakeHands(send)
+    let bytes: Buffer | null = conversation.first
+    let lifetime = 0
+    for (let round = 0; bytes !== null; round += 1) {
+      if (round === MAX_LOGIN_ROUNDS) throw this.#refused('its challenges do not end')
+      const answer: SaslAuthenticateResponse = await send(SaslAuthenticate, bytes)
+      if (answer.error !== 0) throw this.#refused(answer.message || getKafkaErrorName(answer.error))
+      lifetime = answer.lifetime
+      bytes = await conversation.next(answer.bytes)
     }
-    const { value, extensions } = await current
-    return extensions === undefined ? { value } : { value, extensions }
+    this.#renewAt = lifetime > 0 ? performance.now() + this.#computeUsableTime(lifetime) : Number.POSITIVE_INFINITY
+  }
+
+  /**
+   * A request may wait its whole timeout in the broker's socket, and must be read within the session. But kdr uses at
+   * least half of a session: brokers refuse a second login within a second.
+   */
+  #computeUsableTime(lifetime: Millis): Millis {
+    return Math.max(Math.min(lifetime * 0.8, lifetime - this.#requestTimeout), lifetime / 2, MIN_SESSION_USE_MS)
+  }
+
+  async #begin(): Promise<SaslConversation> {
+    const sasl = this.#sasl
+    if ('password' in sasl) {
+      const hash = SCRAM_HASHES[sasl.mechanism.toUpperCase()]
+      if (hash !== undefined) return beginScram(sasl, hash, (why) => this.#refused(why))
+      return { first: Buffer.from(`\0${sasl.username}\0${sasl.password}`), next: async () => null }
+    }
+    this.#awaitsCredentials = true
+    try {
+      return 'token' in sasl
+        ? beginBearer(await sasl.token())
+        : await sasl.begin(parseBrokerEndpoint(this.#endpoint).host)
+    } finally {
+      this.#awaitsCredentials = false
+    }
+  }
+
+  async #shakeHands(send: SendSaslRequest): Promise<void> {
+    const { spelling } = this.#sasl
+    const mechanism = this.#sasl.mechanism.toUpperCase()
+    const { error, mechanisms } = await send(SaslHandshake, mechanism)
+    if (error === 0) return
+    const refused = `${this.#endpoint} refused the login: its listener`
+    throw error === UNSUPPORTED_SASL_MECHANISM
+      ? new WrongListenerError(
+          `${refused} offers ${mechanisms.join(' and ')}, not ${mechanism}`,
+          `Change ${nameLoginSetting('mechanism', spelling)}, or name the port of another listener.`,
+        )
+      : new WrongListenerError(
+          `${refused} takes none (${getKafkaErrorName(error)})`,
+          `Name the port of a listener with SASL, or take the login out of ${nameLoginSetting('protocol', spelling)}.`,
+        )
+  }
+
+  #refused(why: string): KdrError {
+    if ('token' in this.#sasl) this.#sasl.onRefused?.()
+    return new KdrError(`${this.#endpoint} refused the login: ${why}`, {
+      code: 'authentication-failed',
+      hint: `Check ${nameLoginSetting(findIdentitySetting(this.#sasl), this.#sasl.spelling)}.`,
+    })
   }
 }
 
+/** What all connections of a command log in with. Throws `no-kerberos` (exit 2). */
 export const resolveSaslCredentials = (
   login: KafkaLogin | null,
-  { env, endpoints, onSecrets }: SaslEnvironment,
+  environment: SaslEnvironment,
 ): SaslCredentials | null => {
-  if (login === null) return null
-  if (login.mechanism === 'aws-msk-iam')
-    return {
-      mechanism: 'oauthbearer',
-      token: cacheToken(async () => (await import('./msk-iam.ts')).createMskIamToken(login, endpoints), onSecrets),
-    }
-  if (login.mechanism !== 'oauthbearer') return login
+  if (login === null || 'password' in login) return login
+  const { spelling } = login
+  if (login.mechanism === 'gssapi')
+    return { mechanism: 'gssapi', spelling, begin: createKerberosLogin(login, environment.signal) }
+  const cached = (identity: LoginSetting, fetch: () => Promise<ExpiringToken>): SaslCredentials => {
+    const { token, onRefused } = new TokenCache(fetch, environment)
+    return { mechanism: 'oauthbearer', spelling, identity, token, onRefused }
+  }
+  if (login.mechanism === 'aws-msk-iam') {
+    let sign: (() => Promise<ExpiringToken>) | undefined
+    return cached('awsRole', async () => {
+      sign ??= (await import('./msk-iam.ts')).createMskTokenSigner(login, environment)
+      return sign()
+    })
+  }
   const { token, server, extensions } = login
   if (server !== undefined)
-    return { mechanism: 'oauthbearer', token: cacheToken(() => fetchOAuthToken(server, extensions, env), onSecrets) }
-  return { mechanism: 'oauthbearer', token: async () => ({ value: token?.() ?? '', extensions }) }
+    return cached('client', async () => ({ ...(await fetchOAuthToken(server, spelling, environment)), extensions }))
+  const read = async (): Promise<BearerToken> => {
+    try {
+      return { value: token?.() ?? '', extensions }
+    } catch (cause) {
+      // Another program may be replacing the file.
+      const hint = `Check ${nameLoginSetting('token', spelling)}.`
+      throw new TransientError(errorMessage(cause), { code: 'no-token', hint, cause })
+    }
+  }
+  return { mechanism: 'oauthbearer', spelling, token: read }
 }

@@ -13,13 +13,6 @@ export const parseBrokerEndpoint = (endpoint: string): { readonly host: string; 
   return { host: endpoint.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(endpoint.slice(colon + 1)) }
 }
 
-export const loginRefusedError = (endpoint: string, text: string, cause?: unknown): KdrError =>
-  new KdrError(`${endpoint} refused the login: ${text}`, {
-    code: 'authentication-failed',
-    cause,
-    hint: 'Check the user, the password and the SASL mechanism.',
-  })
-
 export const unreadableDataError = (endpoint: string, cause: unknown): KdrError =>
   new KdrError(
     `${endpoint}${hasCode(cause, NEEDS_TLS.kind) ? '' : ' sent data that kdr cannot read'}: ${errorMessage(cause)}`,
@@ -35,14 +28,13 @@ export const brokerHungUpError = (endpoint: string): KdrError =>
 export const clientClosedError = (): KdrError => new KdrError('the Kafka connection was closed', { code: 'closed' })
 
 /**
- * Classifies errors of network, TLS and login by what they prove: only `broker-refused` proves that no broker listens
+ * Classifies errors of network and TLS by what they prove: only `broker-refused` proves that no broker listens
  * there.
  */
 export const toConnectionError = (endpoint: string, error: unknown): KdrError => {
   if (error instanceof KdrError) return error
   const { name, code } = error as { name?: string; code?: string }
   const text = explainTlsError(error)?.why ?? errorMessage(error).replace(/^Connection error: /, '')
-  if (name === 'KafkaJSSASLAuthenticationError') return loginRefusedError(endpoint, text, error)
   const refused = name === 'KafkaJSConnectionClosedError' || REFUSED_ERROR_CODES.includes(code ?? '')
   return new KdrError(`${endpoint}: ${text}`, { code: refused ? 'broker-refused' : 'broker-unreachable', cause: error })
 }

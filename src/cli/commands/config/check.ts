@@ -16,7 +16,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
 import { readCommandConfig } from '../../wiring/select-cluster.ts'
-import { validatePlatformFiles } from '../../wiring/world.ts'
+import { validateLoginSupport, validatePlatformFiles } from '../../wiring/world.ts'
 
 export const spec = defineCommand({
   flags: { '--command-config <file>': 'check this client.properties instead, with its stores and keys' },
@@ -36,7 +36,10 @@ const runConfigCheck = async ({ path, check }: ConfigCheck): Promise<readonly Co
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     // The hint of a store names the setting to change.
-    const hint = hasCode(error, 'bad-config', 'bad-client-config') && error.hint !== undefined ? `; ${error.hint}` : ''
+    const hint =
+      hasCode(error, 'bad-config', 'bad-client-config', 'no-kerberos') && error.hint !== undefined
+        ? `; ${error.hint}`
+        : ''
     return [{ path, line: null, message: `${error.message}${hint}` }]
   }
 }
@@ -135,6 +138,7 @@ const checkConfiguration = async (invocation: Invocation) => {
       check: () => validatePlatformFiles(settings.platform, invocation.env),
     },
     ...listCertificateChecks(settings),
+    { path: '', check: () => validateLoginSupport(settings.sasl) },
   ])
   const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
   const warnings = problems.length > 0 ? [] : (await Promise.all([...optional, ...calls].map(runConfigCheck))).flat()
@@ -142,11 +146,14 @@ const checkConfiguration = async (invocation: Invocation) => {
 }
 
 /** Reading the file opens its stores and keys. */
-const checkClientProperties = async ({ path, tls }: ClientProperties) => ({
+const checkClientProperties = async ({ path, tls, sasl }: ClientProperties) => ({
   path,
   clusters: [],
   problems: [],
-  warnings: await runConfigCheck({ path, check: () => requireValidCertificate(tls) }),
+  warnings: [
+    ...(await runConfigCheck({ path, check: () => requireValidCertificate(tls) })),
+    ...(await runConfigCheck({ path: '', check: () => validateLoginSupport(sasl) })),
+  ],
 })
 
 const formatValidConfig = (path: string, clusters: readonly string[]): string =>

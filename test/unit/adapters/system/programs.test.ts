@@ -6,6 +6,7 @@ import {
   openProgramStream,
   runProgram,
   runProgramOrThrow,
+  setLibraryVariable,
   startDetachedProgram,
   startProgram,
 } from '../../../../src/adapters/system/programs.ts'
@@ -74,4 +75,16 @@ describe('a program that keeps running', () => {
     await expect(stream.toArray()).rejects.toMatchObject({ code: 'ENOENT' })
     expect(await startDetachedProgram(MISSING, [], { env: {}, cwd: '/' })).toMatchObject({ code: 'ENOENT' })
   })
+})
+
+it('keeps the variables of a library from other programs', async () => {
+  setLibraryVariable('KRB5CCNAME', 'MEMORY:kdr')
+  try {
+    expect(process.env['KRB5CCNAME']).toBe('MEMORY:kdr')
+    const { stdout } = await runProgram('env', [])
+    expect(String(stdout)).toMatch(/^PATH=/m)
+    expect(String(stdout)).not.toContain('MEMORY:kdr')
+  } finally {
+    setLibraryVariable('KRB5CCNAME', null)
+  }
 })

@@ -266,6 +266,13 @@ describe('a login', () => {
     await expect(ask(liar, Buffer.from('inside'))).rejects.toMatchObject({ code: 'authentication-failed' })
   })
 
+  test('by SCRAM takes the bytes of a password as they are, as Kafka does', async () => {
+    const password = 'm² µs ´ e\u0301'
+    const link = open(await serve(scramServer('sha512', password)), true, user('scram-sha-512', password))
+    expect((await ask(link, Buffer.from('inside'))).toString()).toBe('inside')
+    link.destroy(closed)
+  })
+
   test('by OAUTHBEARER takes a token for each login, and reports why it is refused', async () => {
     const server = ({ key, body }: Request): Buffer => {
       if (key === 17) return handshaken

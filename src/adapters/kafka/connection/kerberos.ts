@@ -1,0 +1,109 @@
+// The Kerberos login (SASL GSSAPI, RFC 4752), by the machine's own Kerberos library. The optional package `kerberos`
+// binds it. The library gets tickets with a keytab, and new ones before they expire; kdr keeps those in memory only.
+import { createRequire } from 'node:module'
+import { errorMessage, hasCode, KdrError, TransientError, usageError } from '../../../errors.ts'
+import { type KerberosLogin, nameLoginSetting, type SaslConversation } from '../../../model/connection.ts'
+import { createSerialQueue } from '../../../ports/async.ts'
+import { setLibraryVariable } from '../../system/programs.ts'
+
+/** What kdr uses of the package; all messages are in base64. Its own types may not be installed. */
+interface KerberosPackage {
+  readonly GSS_MECH_OID_KRB5: number
+  initializeClient(service: string, options: { principal?: string; mechOID: number }): Promise<GssContext>
+}
+
+interface GssContext {
+  readonly contextComplete: boolean
+  readonly username: string
+  step(challenge: string): Promise<string | null>
+  unwrap(challenge: string): Promise<string>
+  wrap(challenge: string, options: { user: string }): Promise<string>
+}
+
+/** Throws `no-kerberos` (exit 2). */
+export const loadKerberos = (): KerberosPackage => {
+  try {
+    return createRequire(import.meta.url)('kerberos') as KerberosPackage
+  } catch (error) {
+    if (errorMessage(error).includes('Opening library'))
+      throw usageError(
+        'a Kerberos login needs the libraries of MIT Kerberos, which this machine lacks',
+        'install libgssapi-krb5-2 (on RHEL: krb5-libs)',
+        'no-kerberos',
+      )
+    const why = hasCode(error, 'MODULE_NOT_FOUND') ? 'is not installed' : `does not load: ${errorMessage(error)}`
+    throw usageError(
+      `a Kerberos login needs the optional npm package kerberos, which ${why}`,
+      'install libkrb5-dev (on RHEL: krb5-devel), g++, make and python3. Then install kdr again ' +
+        '(in a clone: npm ci), and let npm run install scripts',
+      'no-kerberos',
+    )
+  }
+}
+
+const KDC_UNREACHABLE_PATTERN = /Cannot (?:contact any KDC|resolve network address)/
+
+const adviseOnKerberosFailure = (reason: string, { keytab, spelling }: KerberosLogin): string => {
+  if (KDC_UNREACHABLE_PATTERN.test(reason) || /Cannot find KDC|default realm|configuration file/i.test(reason))
+    return 'Check the realm and its KDC in /etc/krb5.conf, or in the file that KRB5_CONFIG names.'
+  if (reason.includes('Clock skew')) return "Set this machine's clock."
+  if (/Server .*not found/.test(reason))
+    return `Check ${nameLoginSetting('serviceName', spelling)}, and name brokers as their principals do.`
+  const settings = nameLoginSetting('keytab', spelling)
+  return keytab === null ? `Run kinit, or set ${settings}.` : `Check ${settings}; klist -k lists a keytab.`
+}
+
+const toKerberosError = (cause: unknown, login: KerberosLogin): KdrError => {
+  // The library first gives a general status, which says nothing.
+  const status = errorMessage(cause).replace(/^[^:]*: (?=\S)(?!Unknown|Success)/, '')
+  // It speaks of its cache even if it has looked into the keytab.
+  const lacksKey = login.keytab !== null && status.startsWith("Can't find client principal")
+  const reason = lacksKey ? `${login.keytab} has no key for ${login.principal}` : status
+  const options = { code: 'no-ticket', hint: adviseOnKerberosFailure(reason, login), cause }
+  const message = `Kerberos gave no ticket: ${reason}`
+  return KDC_UNREACHABLE_PATTERN.test(reason) ? new TransientError(message, options) : new KdrError(message, options)
+}
+
+/** The library takes its settings only from variables. Tickets of a keytab must not replace those of the user. */
+const configureLibrary = ({ keytab, ticketCache, krb5Config, principal }: KerberosLogin): void => {
+  setLibraryVariable('KRB5_CONFIG', krb5Config)
+  setLibraryVariable('KRB5_CLIENT_KTNAME', keytab === null ? null : `FILE:${keytab}`)
+  setLibraryVariable('KRB5CCNAME', keytab === null ? ticketCache : `MEMORY:kdr ${principal} ${keytab}`)
+}
+
+/** One call at a time: calls share a ticket cache, and a silent KDC would block all threads that Node has for files. */
+const enqueue = createSerialQueue()
+
+/** Returns what begins a login to the broker on a host. That throws `no-ticket`; this throws `no-kerberos`. */
+export const createKerberosLogin = (
+  login: KerberosLogin,
+  signal: AbortSignal,
+): ((host: string) => Promise<SaslConversation>) => {
+  const kerberos = loadKerberos()
+  // Fixed by the first login: a later kinit as another user must not change who kdr is.
+  let principal = login.principal ?? ''
+  const call = <T>(work: () => Promise<T>): Promise<T> =>
+    enqueue(() => {
+      signal.throwIfAborted()
+      configureLibrary(login)
+      return work().catch((error: unknown) => Promise.reject(toKerberosError(error, login)))
+    })
+  const toBytes = (base64: string | null): Buffer => Buffer.from(base64 ?? '', 'base64')
+  return async (host) => {
+    const options = { principal, mechOID: kerberos.GSS_MECH_OID_KRB5 }
+    const context = await call(() => kerberos.initializeClient(`${login.serviceName}@${host}`, options))
+    let finished = false
+    return {
+      first: toBytes(await call(() => context.step(''))),
+      next: async (bytes) => {
+        const challenge = bytes.toString('base64')
+        if (!context.contextComplete) return toBytes(await call(() => context.step(challenge)))
+        if (finished) return null
+        finished = true
+        principal = context.username
+        // The broker offers security layers. Kafka uses none: it encrypts with TLS.
+        return toBytes(await call(async () => context.wrap(await context.unwrap(challenge), { user: principal })))
+      },
+    }
+  }
+}

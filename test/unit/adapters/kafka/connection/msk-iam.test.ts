@@ -1,0 +1,110 @@
+// Tokens for Amazon MSK name one principal throughout, and end with their credentials. The STS is this test's own.
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
+import { createMskTokenSigner } from '../../../../../src/adapters/kafka/connection/msk-iam.ts'
+import type { AwsIamLogin } from '../../../../../src/model/connection.ts'
+import { decodeMskToken, startStsServer } from '../../../../helpers/sts-server.ts'
+
+const BROKER = 'b-1.prod.ab12.c2.kafka.eu-central-1.amazonaws.com:9098'
+const ROLE = 'arn:aws:iam::123456789012:role/kafka'
+const KEYS = { AWS_ACCESS_KEY_ID: 'MACHINEKEY', AWS_SECRET_ACCESS_KEY: 'secret' }
+const PROFILES = `[profile keys]
+aws_access_key_id = PROFILEKEY
+aws_secret_access_key = secret
+[profile role]
+role_arn = ${ROLE}
+source_profile = keys
+[profile named]
+role_arn = ${ROLE}
+source_profile = keys
+role_session_name = ops
+`
+
+afterEach(() => {
+  vi.unstubAllEnvs()
+  vi.useRealTimers()
+})
+
+const open = async (login: Partial<AwsIamLogin>, variables: Readonly<Record<string, string>> = {}) => {
+  const sts = await startStsServer(360)
+  const folder = mkdtempSync(join(tmpdir(), 'kdr-aws-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  writeFileSync(join(folder, 'config'), PROFILES)
+  writeFileSync(join(folder, 'token'), 'of the service account')
+  for (const name of Object.keys(process.env)) if (name.startsWith('AWS_')) vi.stubEnv(name, undefined)
+  const files = { AWS_CONFIG_FILE: join(folder, 'config'), AWS_SHARED_CREDENTIALS_FILE: join(folder, 'none') }
+  const identity = 'AWS_ROLE_ARN' in variables ? { AWS_WEB_IDENTITY_TOKEN_FILE: join(folder, 'token') } : {}
+  const env = { ...sts.env, ...files, ...identity, ...variables }
+  for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value)
+  const sign = createMskTokenSigner(
+    { mechanism: 'aws-msk-iam', region: null, profile: null, ...login },
+    { env, endpoints: [BROKER], onSecrets: () => {}, signal: new AbortController().signal },
+  )
+  return { sign, requests: sts.requests, read: async () => decodeMskToken((await sign()).value) }
+}
+
+it('signs a URL in the region of the brokers', async () => {
+  const { read } = await open({}, { ...KEYS, AWS_SESSION_TOKEN: 'session' })
+  expect(await read()).toMatchObject({
+    host: 'kafka.eu-central-1.amazonaws.com',
+    Action: 'kafka-cluster:Connect',
+    'X-Amz-Algorithm': 'AWS4-HMAC-SHA256',
+    'X-Amz-Expires': '900',
+    'X-Amz-Security-Token': 'session',
+    'X-Amz-SignedHeaders': 'host',
+    'X-Amz-Credential': expect.stringMatching(/^MACHINEKEY\/\d{8}\/eu-central-1\/kafka-cluster\/aws4_request$/),
+    'X-Amz-Signature': expect.stringMatching(/^[0-9a-f]{64}$/),
+    'User-Agent': 'kdr',
+  })
+})
+
+it.each([
+  ['a web identity', {}, { AWS_ROLE_ARN: ROLE }, 'kdr'],
+  ['a web identity with a name', {}, { AWS_ROLE_ARN: ROLE, AWS_ROLE_SESSION_NAME: 'pod' }, 'pod'],
+  ['a profile with a role', { profile: 'role' }, {}, 'kdr'],
+  ['a profile with a name', { profile: 'named' }, {}, 'ops'],
+  ['a role', { role: { arn: ROLE } }, KEYS, 'kdr'],
+])('keeps the session name of %s, and ends a token with its credentials', async (_, login, variables, name) => {
+  const { sign, read, requests } = await open(login, variables)
+  const { value, expiresAt } = await sign()
+  expect(Number(decodeMskToken(value)['X-Amz-Expires'])).toBeLessThanOrEqual(360)
+  expect(expiresAt).toBeLessThanOrEqual(Date.now() + 360_000)
+  vi.setSystemTime(Date.now() + 400_000)
+  expect((await read())['X-Amz-Credential']).toMatch(/^ROLEKEY2\//)
+  expect(requests.map((request) => request['RoleSessionName'])).toEqual([name, name])
+})
+
+it.each([
+  [
+    'assumes the role with the profile',
+    { profile: 'keys', role: { arn: ROLE } },
+    'ROLEKEY1',
+    ['PROFILEKEY eu-central-1'],
+  ],
+  [
+    "prefers the profile, as AWS's library",
+    { profile: 'keys', role: { arn: ROLE, unlessProfile: true } },
+    'PROFILEKEY',
+    [],
+  ],
+  [
+    'takes the role where the profile is missing',
+    { profile: 'absent', role: { arn: ROLE, unlessProfile: true } },
+    'ROLEKEY1',
+    ['MACHINEKEY eu-central-1'],
+  ],
+] as const)('%s', async (_, login, key, signers) => {
+  const { read, requests } = await open(login, KEYS)
+  expect((await read())['X-Amz-Credential']?.split('/')[0]).toBe(key)
+  expect(requests.map(({ signer }) => signer)).toEqual(signers)
+})
+
+it('does not log in as the machine when AWS refuses the role', async () => {
+  const { sign } = await open({ spelling: 'java', role: { arn: `${ROLE}-denied` } }, KEYS)
+  await expect(sign()).rejects.toMatchObject({
+    message: 'AWS gave no credentials: kdr may not assume it',
+    hint: expect.stringContaining('awsRoleArn'),
+  })
+})

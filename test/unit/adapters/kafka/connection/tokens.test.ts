@@ -1,0 +1,167 @@
+// Tokens are shared by all connections, renewed in time, and come from where the configuration says. The server is this
+// test's own.
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished, vi } from 'vitest'
+import { resolveSaslCredentials } from '../../../../../src/adapters/kafka/connection/sasl.ts'
+import { TransientError } from '../../../../../src/errors.ts'
+import type { KafkaLogin, LoginSpelling, OAuthServer } from '../../../../../src/model/connection.ts'
+
+type TokenAnswer = readonly [status: number, body: string]
+
+const asked: { readonly authorization: string | undefined; readonly form: string }[] = []
+/** The last one is repeated. Status 0: no answer. */
+let answers: TokenAnswer[] = []
+const server = createServer((request, response) => {
+  let form = ''
+  request.setEncoding('utf8').on('data', (text: string) => {
+    form += text
+  })
+  request.on('end', () => {
+    asked.push({ authorization: request.headers.authorization, form })
+    const [status = 500, body] = (answers.length > 1 ? answers.shift() : answers[0]) ?? []
+    if (status !== 0) response.writeHead(status).end(body)
+  })
+})
+let url = ''
+beforeAll(async () => {
+  server.listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/token`
+})
+afterAll(() => server.close())
+afterEach(() => {
+  asked.length = 0
+  vi.useRealTimers()
+})
+
+const giving = (token: string, seconds?: number): TokenAnswer => [
+  200,
+  JSON.stringify({ access_token: token, expires_in: seconds }),
+]
+const BUSY: TokenAnswer = [503, 'busy']
+const skipSeconds = (seconds: number) => vi.setSystemTime(Date.now() + seconds * 1000)
+
+const learned: string[] = []
+const open = (login: KafkaLogin) => {
+  const closed = new AbortController()
+  onTestFinished(() => closed.abort())
+  const onSecrets = (secrets: readonly string[]) => void learned.push(...secrets)
+  const sasl = resolveSaslCredentials(login, { env: {}, endpoints: [], onSecrets, signal: closed.signal })
+  if (sasl === null || !('token' in sasl)) throw new Error('no token')
+  return { ...sasl, value: async () => (await sasl.token()).value, close: () => closed.abort() }
+}
+const client = (more: Partial<OAuthServer> = {}, spelling?: LoginSpelling): KafkaLogin => ({
+  mechanism: 'oauthbearer',
+  spelling,
+  server: {
+    ...{ url, clientId: 'kdr', clientSecret: 'p&ss', urlencode: true, parameters: { scope: 'kafka' } },
+    ...{ ca: null, cert: null, key: null, ...more },
+  },
+  extensions: { logicalCluster: 'lkc-1' },
+})
+
+it('asks once for all connections, and again when half of the lifetime is over', async () => {
+  answers = [giving('first', 100), giving('second', 100)]
+  const { token, value } = open(client())
+  expect(await Promise.all([token(), token(), token()])).toMatchObject(
+    Array(3).fill({ value: 'first', extensions: { logicalCluster: 'lkc-1' } }),
+  )
+  expect(asked).toEqual([
+    { authorization: `Basic ${btoa('kdr:p%26ss')}`, form: 'grant_type=client_credentials&scope=kafka' },
+  ])
+  expect(learned).toContain('first')
+  skipSeconds(30)
+  expect(await value()).toBe('first')
+  skipSeconds(70)
+  expect(await value()).toBe('second')
+})
+
+it("sends id and secret as they are, as Kafka's clients do", async () => {
+  answers = [giving('first')]
+  await open(client({ urlencode: false })).token()
+  expect(asked[0]?.authorization).toBe(`Basic ${btoa('kdr:p&ss')}`)
+})
+
+it('renews a token while no connection asks for it, also after failures', async () => {
+  answers = [giving('first', 4), [401, 'not now'], BUSY, giving('second', 100)]
+  await open(client()).token()
+  await vi.waitFor(() => expect(asked).toHaveLength(4), 20_000)
+})
+
+it('goes by the claims of a token that expires sooner than its server says', async () => {
+  const now = Math.floor(Date.now() / 1000)
+  const short = `e30.${Buffer.from(JSON.stringify({ iat: now, exp: now + 60 })).toString('base64url')}.x`
+  answers = [giving(short, 3600), giving('second', 100)]
+  const { value } = open(client())
+  expect(await value()).toBe(short)
+  skipSeconds(60)
+  expect(await value()).toBe('second')
+})
+
+it('tries again at once after a 503', async () => {
+  answers = [BUSY, BUSY, giving('good')]
+  expect(await open(client()).value()).toBe('good')
+})
+
+it.each([
+  ['fails', BUSY],
+  ['does not answer', [0, ''] as const],
+])('uses the old token while the server %s', async (_, failure) => {
+  answers = [giving('old', 100), failure]
+  const { value } = open(client())
+  await value()
+  skipSeconds(60)
+  expect(await value()).toBe('old')
+  await vi.waitFor(() => expect(asked.length).toBeGreaterThan(1), 20_000)
+})
+
+it('never uses an expired token, and says that a later attempt may help', async () => {
+  answers = [giving('old', 100), BUSY]
+  const { value } = open(client())
+  await value()
+  skipSeconds(100)
+  await expect(value()).rejects.toBeInstanceOf(TransientError)
+})
+
+it('replaces a token that a broker has refused, but not at once', async () => {
+  answers = [giving('revoked', 3600), giving('new', 3600)]
+  const { value, onRefused } = open(client())
+  vi.useFakeTimers({ toFake: ['Date'] })
+  await value()
+  onRefused?.()
+  expect(await value()).toBe('revoked')
+  skipSeconds(3)
+  await vi.waitFor(async () => expect(await value()).toBe('new'), 20_000)
+})
+
+it.each([
+  [[401, '{"error":"invalid_client"}'], undefined, 'answered 401: {"error"', 'clientSecret and scope of kafka.sasl'],
+  [[400, '{"error":"invalid_scope"}'], 'java', 'answered 400', 'scope in sasl.jaas.config'],
+  [[404, ''], 'java', 'answered 404', 'sasl.oauthbearer.token.endpoint.url'],
+  [[200, '<html>'], undefined, 'gave no access_token', 'kafka.sasl.tokenUrl'],
+] as const)('names the setting after %j, and asks only once', async (answer, spelling, message, setting) => {
+  answers = [answer, giving('good')]
+  const { value } = open(client({}, spelling))
+  await expect(value()).rejects.toMatchObject({
+    code: 'no-token',
+    message: expect.stringContaining(message),
+    hint: expect.stringContaining(setting),
+  })
+  expect(await value()).toBe('good')
+})
+
+it('stops waiting when the connections are closed', async () => {
+  answers = [[0, '']]
+  const { token, close } = open(client())
+  const waiting = token()
+  close()
+  await expect(waiting).rejects.toMatchObject({ name: 'AbortError' })
+})
+
+it('reads a file again for each login', async () => {
+  const tokens = ['one', 'two']
+  const { value } = open({ mechanism: 'oauthbearer', token: () => tokens.shift() ?? '', extensions: {} })
+  expect([await value(), await value()]).toEqual(['one', 'two'])
+})

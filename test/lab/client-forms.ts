@@ -62,7 +62,7 @@ const provider = (name: string, kind: string): readonly string[] => [
 const placeholder = (...parts: readonly string[]): string => `\${${parts.join(':')}}`
 
 const LEGACY = '-J-Dkeystore.pkcs12.legacy'
-const KCAT = {
+export const KCAT = {
   librdkafka: true,
   obstacle: findProgram('kcat', (process.env['PATH'] ?? '').split(':')) === null ? 'kcat is not installed' : null,
 } as const

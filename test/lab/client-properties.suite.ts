@@ -52,7 +52,11 @@ export const defineClientFormTests = (forms: readonly ClientForm[]): (() => Secu
       const env = form.env?.(keys) ?? {}
       const list = ['--bootstrap-server', node.address(form.listener), '--command-config', file, '--list']
       const proof = form.librdkafka
-        ? execFileSync('kcat', ['-F', file, '-L', '-m', '60'], { encoding: 'utf8', stdio: 'pipe' })
+        ? execFileSync('kcat', ['-F', file, '-L', '-m', '60'], {
+            encoding: 'utf8',
+            stdio: 'pipe',
+            env: { ...process.env, ...env },
+          })
         : await node.tool('kafka-topics', list, env)
       expect(proof).toContain('orders')
 

@@ -4,6 +4,7 @@ import { compact, groupBy, unique } from '../collections.ts'
 import type { Guard, GuardRefusal } from '../engine/step.ts'
 import { classifyFolderName, type LogDirEntries, type LogDirFiles } from '../model/damaged-files/formats.ts'
 import { FILE_DAMAGES, type FileDamage, listFileDamages, type MoveCondition } from '../model/damaged-files/table.ts'
+import { METADATA_LOG_DIR } from '../model/disks.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
 import {
@@ -89,6 +90,17 @@ export const describeFindings = (
     const files = joinTruncatedBy(own, ({ damaged }) => damaged, 3)
     return `${damage.cause}${damage.cause.startsWith(files) ? '' : ` (${files})`}${then(damage)}`
   })
+
+const MANUAL_MOVES: Readonly<Record<Exclude<MoveCondition, 'never'>, string>> = {
+  always: 'move that file or folder out of the log directory',
+  'other-replica': 'if another broker has the partition in sync, move its folder out of the log directory',
+  'no-election': `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
+  quorum: `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
+}
+
+/** For disks that kdr cannot reach. */
+export const describeManualRepair = ({ condition, byHand = 'read its log' }: FileDamage): string =>
+  condition === 'never' ? byHand : MANUAL_MOVES[condition]
 
 // The conditions.
 

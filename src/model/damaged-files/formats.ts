@@ -1,5 +1,6 @@
 // The small files of a log directory as kdr reads them, and whether Kafka could read each one. A check is never
-// stricter than Kafka: kdr must not ask about a file that a start would accept.
+// stricter than Kafka: kdr must not ask about a file that a start would accept. The exception is a snapshot that was
+// cut off, from which Kafka silently loads a part of the metadata.
 import { parseJsonObject } from '../../collections.ts'
 import { BATCH_FIELD_OFFSET, hasValidBatchCrc, walkBatches } from '../batches/batch.ts'
 
@@ -36,7 +37,7 @@ export interface LogDirEntries {
  */
 export const KEPT_FILES_DIR = '__cluster_metadata-999'
 
-export const SEGMENT_NAME_PATTERN = /^\d+\.log$/
+const SEGMENT_NAME_PATTERN = /^\d+\.log$/
 export const SNAPSHOT_NAME_PATTERN = /^\d{20}-\d{10}\.checkpoint$/
 
 /** The offset with which the name of a segment or a snapshot begins. */
@@ -120,3 +121,34 @@ export const classifyFolderName = (name: string): 'active' | 'inactive' | 'ignor
 /** Kafka takes it for a part of a segment by its ending, and fails to read an offset from its name (LogLoader). */
 export const isMisnamedFile = ({ name }: DataFile): boolean =>
   /\.(?:log|index|timeindex|txnindex|snapshot|cleaned|swap)$/.test(name) && !/^\d+\./.test(name)
+
+export type FileCheck = (content: Buffer) => boolean
+type FileList = Pick<DataSubfolder, 'files'>
+
+export const findFile = ({ files }: FileList, name: string): DataFile | undefined =>
+  files.find((file) => file.name === name)
+
+export const isInvalid = (file: DataFile | undefined, isValid: FileCheck): boolean =>
+  file?.content != null && !isValid(file.content)
+
+export const listSegments = ({ files }: FileList) => files.filter(({ name }) => SEGMENT_NAME_PATTERN.test(name))
+
+/**
+ * The snapshots that Kafka would try and fail to load. `isRedundant`: the log has all that they had. `lacksSnapshot`: it
+ * begins after the last usable one.
+ */
+export const inspectSnapshots = (folder: DataSubfolder) => {
+  const all = folder.files.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name))
+  const newestFirst = all.sort((a, b) => (a.name < b.name ? 1 : -1))
+  const usable = newestFirst.find((file) => !isInvalid(file, isValidSnapshot))
+  const damaged = usable === undefined ? newestFirst : newestFirst.slice(0, newestFirst.indexOf(usable))
+  const segments = listSegments(folder)
+  const start = Math.min(...segments.map(parseFileOffset))
+  // The snapshot at offset 0 has the first voters, and no log has them before the first election.
+  const isRedundant =
+    segments.some(({ bytes }) => bytes > 0) &&
+    start <= (usable === undefined ? 0 : parseFileOffset(usable)) &&
+    damaged.every((file) => parseFileOffset(file) > 0)
+  const lacksSnapshot = segments.length > 0 && start > (usable === undefined ? 0 : parseFileOffset(usable))
+  return { damaged: damaged.map(({ name }) => `${folder.name}/${name}`), isRedundant, lacksSnapshot }
+}

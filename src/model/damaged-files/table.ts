@@ -7,8 +7,11 @@
 import { METADATA_LOG_DIR } from '../disks.ts'
 import {
   classifyFolderName,
-  type DataFile,
   type DataSubfolder,
+  type FileCheck,
+  findFile,
+  inspectSnapshots,
+  isInvalid,
   isMisnamedFile,
   isValidEpochCheckpoint,
   isValidKraftIdentity,
@@ -18,9 +21,8 @@ import {
   isValidSnapshot,
   isValidTransactionIndex,
   type LogDirFiles,
+  listSegments,
   parseFileOffset,
-  SEGMENT_NAME_PATTERN,
-  SNAPSHOT_NAME_PATTERN,
 } from './formats.ts'
 
 /**
@@ -72,14 +74,6 @@ export interface FileDamage {
   readonly find?: (search: DamageSearch) => readonly DamageSite[]
 }
 
-type FileCheck = (content: Buffer) => boolean
-type FileList = Pick<DataSubfolder, 'files'>
-
-const findFile = ({ files }: FileList, name: string): DataFile | undefined => files.find((file) => file.name === name)
-
-const isInvalid = (file: DataFile | undefined, isValid: FileCheck): boolean =>
-  file?.content != null && !isValid(file.content)
-
 const toSite = (name: string): DamageSite => ({ damaged: name, names: [name] })
 
 const listFolders = ({ folders }: LogDirFiles, ...kinds: readonly ReturnType<typeof classifyFolderName>[]) =>
@@ -87,7 +81,6 @@ const listFolders = ({ folders }: LogDirFiles, ...kinds: readonly ReturnType<typ
 const listPartitionFolders = (dir: LogDirFiles) => listFolders(dir, 'active', 'inactive')
 const listMetadataFolders = ({ folders }: LogDirFiles) => folders.filter(({ name }) => name === METADATA_LOG_DIR)
 const listAllLogFolders = (dir: LogDirFiles) => [...listPartitionFolders(dir), ...listMetadataFolders(dir)]
-const listSegments = ({ files }: FileList) => files.filter(({ name }) => SEGMENT_NAME_PATTERN.test(name))
 
 const inLogDir =
   (name: string, isValid: FileCheck) =>
@@ -197,22 +190,6 @@ const COPY_FOLDER_FIRST = 'Kafka cuts a log off at a damaged batch, so copy the 
 
 const SNAPSHOT_SIGNATURE =
   /fault in MetadataLoader#handleLoadSnapshot|(?:starting SharedServer|raft IO thread).{0,200}CorruptRecordException|CorruptRecordException.{0,300}\d{10}\.checkpoint/
-
-const inspectSnapshots = (folder: DataSubfolder) => {
-  const all = folder.files.filter(({ name }) => SNAPSHOT_NAME_PATTERN.test(name))
-  const newestFirst = all.sort((a, b) => (a.name < b.name ? 1 : -1))
-  const usable = newestFirst.find((file) => !isInvalid(file, isValidSnapshot))
-  const damaged = usable === undefined ? newestFirst : newestFirst.slice(0, newestFirst.indexOf(usable))
-  const segments = listSegments(folder)
-  const start = Math.min(...segments.map(parseFileOffset))
-  // The snapshot at offset 0 has the first voters, and no log has them before the first election.
-  const isRedundant =
-    segments.some(({ bytes }) => bytes > 0) &&
-    start <= (usable === undefined ? 0 : parseFileOffset(usable)) &&
-    damaged.every((file) => parseFileOffset(file) > 0)
-  const lacksSnapshot = segments.length > 0 && start > (usable === undefined ? 0 : parseFileOffset(usable))
-  return { damaged: damaged.map(({ name }) => `${folder.name}/${name}`), isRedundant, lacksSnapshot }
-}
 
 const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly DamageSite[] =>
   listMetadataFolders(dir).flatMap((folder): readonly DamageSite[] => {

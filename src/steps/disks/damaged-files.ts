@@ -18,6 +18,7 @@ import {
   type DamagedFilesTarget,
   type DamageFinding,
   describeFindings,
+  describeManualRepair,
   findDamagedFiles,
   lastCopyGuard,
   listEntriesToMove,
@@ -300,10 +301,16 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
 ]
 
 /** kdr has not read the files. A dry run goes on as if the pod or container had found what the log says. */
-const resolveUnreadFiles = (now: Survey, { member, state }: FileRepairContext): StepResolution<MoveFilesTarget> => {
-  if (!state.inspected) return { target: { member: member(), uid: null, findings: [], left: [] } }
-  const line = findLoggedDamage(now, state.signals)?.line
-  return { nothing: `NOT REPAIRED: ${describeCheck(member(), state, [])}. Its log says: ${line}` }
+const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolution<MoveFilesTarget> => {
+  const [member, { state }] = [context.member(), context]
+  const logged = findLoggedDamage(now, state.signals)
+  if (!state.inspected || logged === null) return { target: { member, uid: null, findings: [], left: [] } }
+  const because = `${logged.damage.cause} (${logged.line}), but ${describeCheck(member, state, [])}`
+  const hint = describeManualRepair(logged.damage)
+  // Elsewhere the log may be older than a repair by hand, and only a start tells.
+  return findNodeByName(now, member)?.revives === 'always' && !context.mayPostpone
+    ? { blocked: because, hint }
+    : { nothing: `NOT REPAIRED: ${because}. To repair it: ${hint}` }
 }
 
 const resolveFilesToMove = async (

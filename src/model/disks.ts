@@ -47,6 +47,12 @@ export const findLastZxid = (names: readonly string[]): bigint | null =>
     return zxid !== null && zxid > (last ?? -1n) ? zxid : last
   }, null)
 
+/** A file of a node, by its name in its folder. */
+export interface NodeFile {
+  readonly name: string
+  readonly content: Buffer
+}
+
 /** The controller's log. A disk that is only formatted has an identity but no log yet (KafkaRaftManager). */
 export const METADATA_LOG_DIR = '__cluster_metadata-0'
 

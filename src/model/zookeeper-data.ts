@@ -4,6 +4,7 @@ import { gunzipSync } from 'node:zlib'
 import { parseJsonObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { formatBytes, type Instant, MIB } from '../units.ts'
+import type { NodeFile } from './disks.ts'
 
 // A chroot is the znode under which one Kafka cluster stores everything, so that several clusters can share an ensemble
 // (zookeeper.connect=zk-1:2181,zk-2:2181/kafka). '' is the root.
@@ -90,10 +91,7 @@ export const adler32 = (bytes: Uint8Array): number => {
 }
 
 /** One file of ZooKeeper's `version-2`. */
-export interface ZooKeeperFile {
-  readonly name: string
-  readonly content: Buffer
-}
+export type ZooKeeperFile = NodeFile
 
 /** After unpacking. A snapshot of 200,000 partitions has 100 MB. */
 export const MAX_ZK_SNAPSHOT_BYTES = 256 * MIB

@@ -5,6 +5,7 @@ import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.
 import type { ReplicaOnDisk } from '../model/disks.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
+import type { MetadataLogCopy, MetadataLogInstall } from '../model/metadata-log.ts'
 import type { ClusterNode, NodePrecautions, PlatformKind, TargetIdentity } from '../model/node.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from '../model/rebuild.ts'
 import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
@@ -122,6 +123,11 @@ export interface PlatformReader {
    * where only `PlatformWriter.inspectDataFiles` reaches them.
    */
   dataFiles(node: string, paths: readonly string[], signal: AbortSignal): Promise<readonly LogDirFiles[]>
+  /**
+   * The copy of the metadata log on a KRaft controller or broker, running or not. It is `previous` if the files have not
+   * changed since. Throws `data-unreachable`, also for a node whose volume claims no pod mounts.
+   */
+  metadataLog(node: string, previous: MetadataLogCopy | null, signal: AbortSignal): Promise<MetadataLogCopy>
   /** Events on the platform since then; empty if it does not record them. */
   events(since: Instant, signal: AbortSignal): Promise<readonly PlatformEvent[]>
   /**
@@ -216,6 +222,10 @@ export interface PlatformWriter {
    * are gone. Deletes nothing. Returns the folders that have them now. Throws `member-changed`, `data-unreachable`.
    */
   moveAside(node: NodeRef, entries: readonly LogDirEntries[], signal: AbortSignal): Promise<readonly string[]>
+  /** The same for the metadata log of a KRaft node. It creates the node's disk if that is gone. */
+  installMetadataLog(node: NodeRef, install: MetadataLogInstall, signal: AbortSignal): Promise<string | null>
+  /** `PlatformReader.metadataLog` of a stopped node, through a pod as in `inspect`. Omitted: no node needs that. */
+  readonly mountMetadataLog?: (node: NodeRef, signal: AbortSignal) => Promise<MetadataLogCopy>
   /** null: the platform has none. */
   readonly workloads: WorkloadWriter | null
   /** null: kdr cannot rebuild clusters here. */

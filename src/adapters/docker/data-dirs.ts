@@ -1,21 +1,31 @@
-// Operations on a container's data directories: copy them, list their replicas, place ZooKeeper files, free disk
+// Operations on a container's data directories: copy them, list their replicas, install a copy of the metadata, free disk
 // space. kdr uses files where the volumes are on this machine, else the engine's archives, which also work for a
 // stopped container.
 import { uptime } from 'node:os'
 import { addAbortSignal, pipeline, type Readable } from 'node:stream'
 import { createGzip } from 'node:zlib'
-import { hasCode, onCode } from '../../errors.ts'
-import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
+import { METADATA_LOG_DIR, type ReplicaOnDisk } from '../../model/disks.ts'
+import type { MetadataLogCopy, MetadataLogInstall } from '../../model/metadata-log.ts'
 import type { ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { DataDirArchive } from '../../ports/platform.ts'
 import { openLocalShell, type ShellPathResolver } from '../log-dir/data-files.ts'
 import { measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
+import { createLocalInstaller, createShellInstaller, type FileOwner, installZkData } from '../log-dir/install-files.ts'
+import {
+  installMetadataLog,
+  listArchivedMetadataDir,
+  listLocalMetadataDir,
+  readMetadataLog,
+} from '../log-dir/metadata-log.ts'
 import { HIGH_WATERMARK_FILE, readLogDirReplicas, readTarReplicas } from '../log-dir/replicas.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
-import { installZkData, type ZkFileOwner } from '../zookeeper/install-data.ts'
+import { getMetadataLogDir, sortMetadataDirFirst } from '../nodes/environment.ts'
+import { isInsideFolder } from '../system/platforms.ts'
+import { buildOneFileTar } from '../system/tar.ts'
 import { type DockerContainer, execInContainerRaw } from './containers.ts'
-import type { DockerEngine } from './engine.ts'
+import { type DockerEngine, onEngineStatus } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
 const openArchive = (
@@ -92,7 +102,7 @@ const findImageUser = async (
   engine: DockerEngine,
   container: DockerContainer,
   signal: AbortSignal,
-): Promise<ZkFileOwner | null> => {
+): Promise<FileOwner | null> => {
   const [user = '', group = ''] = (container.inspected.Config.User ?? '').split(':')
   if (['', '0', 'root'].includes(user)) return null
   const isNumber = (text: string | undefined): boolean => /^\d+$/.test(text ?? '')
@@ -118,7 +128,55 @@ export const placeFilesInContainer = async (
     data: await resolveVolumeHostPath(engine, container, data, signal),
     log: await resolveVolumeHostPath(engine, container, log, signal),
   }
-  return installZkData(places, files, await findImageUser(engine, container, signal))
+  return installZkData(createLocalInstaller(await findImageUser(engine, container, signal)), places, files)
+}
+
+/** In a container of kdr: the standard input of the next command, because an exec has none. */
+const INPUT_FILE = 'kdr-input'
+
+const listKraftDirs = (container: DockerContainer): readonly string[] =>
+  sortMetadataDirFirst(listContainerDataPaths(container), getMetadataLogDir(container.env))
+
+/** Throws `data-unreachable`. */
+export const readContainerMetadataLog = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  previous: MetadataLogCopy | null,
+  signal: AbortSignal,
+): Promise<MetadataLogCopy> => {
+  const [dir] = listKraftDirs(container)
+  if (dir === undefined)
+    throw new KdrError(`kdr does not know the data folders of ${container.name}`, { code: 'data-unreachable' })
+  const folder = await resolveVolumeHostPath(engine, container, dir, signal).catch(onCode(null, 'data-unreachable'))
+  if (folder !== null) return readMetadataLog(() => listLocalMetadataDir(folder), previous, signal)
+  const listArchive = async () => {
+    const meta = await (await openContainerReader(engine, container, dir, signal)).text(`${dir}/meta.properties`)
+    const tar = await openArchive(engine, 'read', container, `${dir}/${METADATA_LOG_DIR}`, signal).catch(
+      onEngineStatus(404),
+    )
+    return listArchivedMetadataDir(meta, tar && addAbortSignal(signal, tar as Readable))
+  }
+  const isMounted = container.inspected.Mounts.some(
+    ({ Type, Destination }) => Type !== 'tmpfs' && isInsideFolder(dir, Destination),
+  )
+  return readMetadataLog(listArchive, previous, signal, isMounted ? null : `${dir} is on no volume of its container`)
+}
+
+/** Throws `data-unreachable`. */
+export const installContainerMetadataLog = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  install: MetadataLogInstall,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const dirs = listKraftDirs(container)
+  const owner = await findImageUser(engine, container, signal)
+  const folders = await Promise.all(dirs.map((path) => resolveVolumeHostPath(engine, container, path, signal))).catch(
+    onCode(null, 'data-unreachable'),
+  )
+  if (folders !== null) return installMetadataLog(createLocalInstaller(owner), folders, install)
+  const write = (run: DiskShell) => installMetadataLog(createShellInstaller(run), dirs, install)
+  return withDiskContainer(engine, container, 'rw', write, signal)
 }
 
 // Disk usage of a container, and the leftovers that Kafka would delete itself. kdr reads volumes on this machine
@@ -182,9 +240,14 @@ const withDiskContainer = async <T>(
   )
   try {
     await engine.call(what, signal, (abortSignal) => own.start({ abortSignal }))
-    return await work((argv) =>
-      execInContainerRaw(engine, { id: own.id, name: `a container for ${name}` }, argv, signal),
-    )
+    const exec = (argv: readonly string[]) =>
+      execInContainerRaw(engine, { id: own.id, name: `a container for ${name}` }, argv, signal)
+    return await work(async (argv, input) => {
+      if (input === undefined) return exec(argv)
+      const tar = buildOneFileTar(INPUT_FILE, input)
+      await engine.call(what, signal, (abortSignal) => own.putArchive(tar, { path: '/', abortSignal }))
+      return exec(['sh', '-c', `exec "$@" < /${INPUT_FILE}`, 'kdr', ...argv])
+    })
   } finally {
     await own.remove({ force: true }).catch(() => undefined)
   }

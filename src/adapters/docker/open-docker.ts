@@ -28,8 +28,10 @@ import {
 import { recheckContainer, reconnectContainer, startContainer, stopContainer } from './control.ts'
 import {
   copyContainerData,
+  installContainerMetadataLog,
   measureContainerDisks,
   placeFilesInContainer,
+  readContainerMetadataLog,
   readContainerReplicas,
   resolveDataHostPaths,
   withContainerShell,
@@ -262,6 +264,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         signal,
       )
     },
+    metadataLog: async (nodeName, previous, signal) =>
+      readContainerMetadataLog(engine, await requireContainer(nodeName, signal), previous, signal),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, project, absentNames),
     precautions: async (signal) =>
@@ -306,6 +310,15 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       const current = await findUnchanged(ref, signal)
       if (current === null) throw notRunningError(ref.name, 'it has no container')
       return placeFilesInContainer(engine, current, files, signal)
+    },
+    installMetadataLog: async (ref, install, signal) => {
+      const { container, all, absent } = await find(ref.name, signal)
+      // A container that was removed with its volumes is created first, and not started.
+      if (container === null)
+        await compose.create([absent.find(({ name }) => name === ref.name)?.service ?? ref.name], all, signal)
+      const current = await findUnchanged(ref, signal)
+      if (current === null) throw notRunningError(ref.name, 'it has no container')
+      return installContainerMetadataLog(engine, current, install, signal)
     },
     disks: {
       usage: async (name, all, signal) =>

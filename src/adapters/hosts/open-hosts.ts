@@ -6,8 +6,11 @@ import { pipeToolInput } from '../../model/kafka-tools.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLeftoversByShell, measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
+import { createShellInstaller, installZkData } from '../log-dir/install-files.ts'
+import { installMetadataLog, listMetadataDirByShell, readMetadataLog } from '../log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
+import { getMetadataLogDir, sortMetadataDirFirst } from '../nodes/environment.ts'
 import {
   addServerArgs,
   archiveFoldersByTar,
@@ -16,7 +19,6 @@ import {
   unknownNodeNameError,
 } from '../system/platforms.ts'
 import { getLastStderrLine } from '../system/programs.ts'
-import { installZkDataByShell } from '../zookeeper/install-data.ts'
 import { checkHostAccess } from './access.ts'
 import { hostNodeChangedError, readUnitLog, startSystemdUnit, stopSystemdUnit } from './control.ts'
 import { type HostNode, listHostNodes, listHostPrecautions } from './nodes.ts'
@@ -141,6 +143,7 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
       })
     return paths
   }
+  const listKraftDirs = (node: HostNode) => sortMetadataDirFirst(listDataPaths(node), getMetadataLogDir(node.env))
   /** The ssh host of the node that advertises this name. */
   const findSshHost = (name: string): string | null => {
     const answering = last.filter(({ unit }) => unit !== null)
@@ -175,6 +178,11 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
       const node = await findFresh(ref.name, signal)
       if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
       return moveAsideByShell(shell(node.host, signal), entries)
+    },
+    metadataLog: async (name, previous, signal) => {
+      const node = await find(name, signal)
+      const [dir = ''] = listKraftDirs(node)
+      return readMetadataLog(() => listMetadataDirByShell(shell(node.host, signal), dir), previous, signal)
     },
     events: async () => [],
     dial: createHostsDialer(findSshHost),
@@ -221,7 +229,12 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
       const node = await findFresh(ref.name, signal)
       if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
       const [data = '', log = data] = listDataPaths(node)
-      return installZkDataByShell(shell(node.host, signal), { data, log }, files, true)
+      return installZkData(createShellInstaller(shell(node.host, signal), true), { data, log }, files)
+    },
+    installMetadataLog: async (ref, install, signal) => {
+      const node = await findFresh(ref.name, signal)
+      if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
+      return installMetadataLog(createShellInstaller(shell(node.host, signal), true), listKraftDirs(node), install)
     },
     workloads: null,
     rebuild: null,

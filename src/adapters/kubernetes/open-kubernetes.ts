@@ -4,15 +4,26 @@ import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
+import { installZkData } from '../log-dir/install-files.ts'
+import { installMetadataLog } from '../log-dir/metadata-log.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
 import { growVolumeClaim } from './disks/claims.ts'
-import { copyPodData, openPodDiskReader, openPodShell, readReplicasInPod } from './disks/contents.ts'
+import {
+  copyPodData,
+  listPodKraftDirs,
+  openPodDiskReader,
+  openPodShell,
+  readPodMetadataLog,
+  readReplicasInPod,
+} from './disks/contents.ts'
 import {
   clearLeftoversOnClaims,
+  findZooKeeperDirs,
   moveAsideOnClaims,
   openDiskPodRunner,
   placeCopyOnClaims,
   readDataFilesOnClaims,
+  readMetadataLogOnClaims,
   readUnmountedDisks,
 } from './disks/disk-pod.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
@@ -144,6 +155,10 @@ const createKubeReader = (
       const { entry } = await readRosterEntry(client, settings, name, signal)
       return readDataFilesByShell(openPodShell(client, entry, signal), paths)
     },
+    metadataLog: async (name, previous, signal) => {
+      const { entry } = await readRosterEntry(client, settings, name, signal)
+      return readPodMetadataLog(openPodShell(client, entry, signal), entry, previous, signal)
+    },
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
     permissions: (need, signal) => checkKubePermissions(client, need, signal),
     rebuild: {
@@ -171,6 +186,17 @@ const createKubeWriter = (
   const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
   const find = async (name: string, signal: AbortSignal): Promise<ExpectedPod> =>
     (await findWithClaims(name, signal)).entry
+  const findWithoutPod = async (ref: NodeRef, signal: AbortSignal): Promise<ExpectedPod> => {
+    const entry = await find(ref.name, signal)
+    if (entry.pod !== null || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
+    return entry
+  }
+  const placeCopy = async (entry: ExpectedPod, write: Parameters<typeof placeCopyOnClaims>[3], signal: AbortSignal) => {
+    const { kept, disks } = await placeCopyOnClaims(client, withDiskPod, entry, write, signal)
+    const { claims } = await findWithClaims(entry.name, signal)
+    if (claims !== null) inspector.remember(entry.name, claims, { disks, replicas: null })
+    return kept
+  }
   const exec = async (ref: NodeRef, argv: readonly string[], signal: AbortSignal) => {
     const { pod } = await find(ref.name, signal)
     const now = getPodIncarnation(pod)
@@ -203,12 +229,19 @@ const createKubeWriter = (
       inspector.remember(ref.name, claims, await readUnmountedDisks(withDiskPod, entry, replicas, signal))
     },
     installZooKeeperData: async (ref, files, signal) => {
+      const entry = await findWithoutPod(ref, signal)
+      const dirs = findZooKeeperDirs(entry)
+      return placeCopy(entry, (install) => installZkData(install, dirs, files), signal)
+    },
+    installMetadataLog: async (ref, copy, signal) => {
+      const entry = await findWithoutPod(ref, signal)
+      return placeCopy(entry, (install) => installMetadataLog(install, listPodKraftDirs(entry), copy), signal)
+    },
+    mountMetadataLog: async (ref, signal) => {
       const entry = await find(ref.name, signal)
-      if (entry.pod !== null || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
-      const { kept, disks } = await placeCopyOnClaims(client, withDiskPod, entry, files, signal)
-      const { claims } = await findWithClaims(ref.name, signal)
-      if (claims !== null) inspector.remember(ref.name, claims, { disks, replicas: null })
-      return kept
+      const now = getPodIncarnation(entry.pod)
+      if (now !== null) throw podChangedError(ref, now)
+      return readMetadataLogOnClaims(withDiskPod, entry, signal)
     },
     inspectDataFiles: async (name, paths, signal) =>
       readDataFilesOnClaims(withDiskPod, await find(name, signal), paths, signal),

@@ -77,6 +77,10 @@ export const findConfiguredNodeId = (
 export const getMetadataLogDir = (env: NodeEnvironment): string | null =>
   getKafkaVariable(env, 'METADATA_LOG_DIR') ?? null
 
+/** The directories of a KRaft node, that of the metadata log first: metadata.log.dir, else the first of log.dirs. */
+export const sortMetadataDirFirst = (paths: readonly string[], metadataDir: string | null): readonly string[] =>
+  unique(compact([metadataDir, ...paths]))
+
 /** zookeeper.connect of a broker; null where neither environment nor command line sets it. */
 export const findZooKeeperConnect = (env: NodeEnvironment, args: readonly string[]): string | null => {
   const own = getKafkaVariable(env, 'ZOOKEEPER_CONNECT')

@@ -7,11 +7,13 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
 import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
+import { createLocalInstaller, installZkData } from '../log-dir/install-files.ts'
+import { installMetadataLog, listLocalMetadataDir, readMetadataLog } from '../log-dir/metadata-log.ts'
 import { readLogDirReplicas } from '../log-dir/replicas.ts'
+import { sortMetadataDirFirst } from '../nodes/environment.ts'
 import { archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
 import { startProgram } from '../system/programs.ts'
 import { buildOnReadOptions } from '../system/streams.ts'
-import { installZkData } from '../zookeeper/install-data.ts'
 import { holdProcessApplication, listProcessApplications, releaseProcessApplication } from './applications.ts'
 import { buildProcessCommands } from './commands.ts'
 import { recheckNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
@@ -26,7 +28,7 @@ import {
   readProcessState,
   writeProcessState,
 } from './state-file.ts'
-import { findUnmountedDataDirs, listNodeDataDirs, readKafkaDir } from './volumes.ts'
+import { findUnmountedDataDirs, listNodeDataDirs, readKafkaDir, readNodeProperties, resolveLogDirs } from './volumes.ts'
 
 /** Refuses a cluster that is still being set up: some of its nodes are missing. */
 const requireCompleteSetup = (state: ProcessState, file: string): ProcessState => {
@@ -39,6 +41,11 @@ const requireCompleteSetup = (state: ProcessState, file: string): ProcessState =
 const unlessCancelled = async <T>(signal: AbortSignal, read: () => Promise<T>): Promise<T> => {
   signal.throwIfAborted()
   return read()
+}
+
+const listKraftDirs = async (node: ProcessNode): Promise<readonly string[]> => {
+  const { paths, metadata } = resolveLogDirs(await readNodeProperties(node), node)
+  return sortMetadataDirFirst(paths, metadata)
 }
 
 export const dialLocal = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
@@ -107,6 +114,10 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       await recheckNodeProcess(getNode(ref.name), ref)
       return moveAsideByShell(openLocalShell(signal), entries)
     },
+    metadataLog: async (nodeName, previous, signal) => {
+      const [dir = ''] = await listKraftDirs(getNode(nodeName))
+      return readMetadataLog(() => listLocalMetadataDir(dir), previous, signal)
+    },
     // The system keeps no record of events for local processes.
     events: async () => [],
     dial: dialLocal,
@@ -128,7 +139,13 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       await recheckNodeProcess(node, ref)
       signal.throwIfAborted()
       const [data = node.home, log = data] = node.dataDirs
-      return installZkData({ data, log }, files)
+      return installZkData(createLocalInstaller(), { data, log }, files)
+    },
+    installMetadataLog: async (ref, install, signal) => {
+      const node = getNode(ref.name)
+      await recheckNodeProcess(node, ref)
+      signal.throwIfAborted()
+      return installMetadataLog(createLocalInstaller(), await listKraftDirs(node), install)
     },
     disks: {
       usage: async (nodeName, all, signal) => measureDiskUsage(await listNodeDataDirs(getNode(nodeName)), all, signal),

@@ -261,8 +261,8 @@ const scheduleSessionExpiry = (cluster: SimCluster, registration: SimRegistratio
 
 /** A new leader of the quorum gives every session its full time again. */
 export const onQuorumChange = (cluster: SimCluster): void => {
-  if (cluster.ensemble.emptied) {
-    // The sessions were lost with the quorum's data.
+  // The sessions were lost with the quorum's data. In KRaft they are in the copy of the log that each broker has.
+  if (cluster.ensemble.emptied && cluster.mode === 'zookeeper') {
     cluster.registrations.clear()
     cluster.controller = null
   }

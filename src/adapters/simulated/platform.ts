@@ -34,6 +34,7 @@ import {
   throwSimUnsupported,
   updateStatefulSet,
 } from './lifecycle.ts'
+import { installSimMetadataLog, readSimMetadataLog } from './metadata-log.ts'
 import type { SimPortContext } from './port-calls.ts'
 import {
   getProcessUid,
@@ -232,6 +233,12 @@ export const createSimPlatformReader = (context: SimPortContext): PlatformReader
         throw new KdrError(`cannot read the disk of ${name}: no pod mounts it`, { code: 'data-unreachable' })
       }),
     dataFiles: (name, _paths, signal) => call('platform.files', signal, () => readDataFiles(cluster, name), FILES_MS),
+    metadataLog: (name, _, signal) =>
+      call('platform.metadataLog', signal, () => {
+        const node = getSimNode(cluster, name)
+        if (cluster.findStatefulSet(node) === null || !hasNoPod(node)) return readSimMetadataLog(cluster, node)
+        throw new KdrError(`cannot read the disk of ${name}: no pod mounts it`, { code: 'data-unreachable' })
+      }),
     events: (_since, signal) => call('platform.events', signal, () => []),
     dial,
     permissions: (_need, signal) => call('platform.permissions', signal, () => []),
@@ -322,6 +329,14 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
         record('move-aside', node.name)
         return entries.map(({ names }) => moveSimFilesAside(cluster, node, names))
       }),
+    installMetadataLog: (ref, install, signal) =>
+      call('platform.place', signal, () => {
+        const node = getUnchangedNode(cluster, ref)
+        record('place', node.name)
+        return installSimMetadataLog(cluster, node, install)
+      }),
+    mountMetadataLog: (ref, signal) =>
+      call('platform.inspect', signal, () => readSimMetadataLog(cluster, getUnchangedNode(cluster, ref))),
     builder: createSimRebuildWriter(context),
     diskSpace: createSimDiskWriter(context),
     workloads: cluster.statefulSets.length === 0 ? null : createSimWorkloadWriter(context),

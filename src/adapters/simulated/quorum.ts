@@ -64,6 +64,12 @@ export class SimQuorum {
     if (!this.nodes.some(isActiveInQuorum)) this.#regainData()
   }
 
+  /** The node has a copy of the old metadata log again, with this epoch. */
+  install(node: SimNode, epoch: number): void {
+    this.#lostData.delete(node)
+    this.epoch = Math.max(this.epoch, epoch)
+  }
+
   #regainData(): void {
     this.emptied = false
     this.keepsId = false

@@ -114,3 +114,21 @@ export async function* readTarEntries(
     await source.return?.()
   }
 }
+
+/** An archive of one file that every user may read. `name` has at most 100 bytes. */
+export const buildOneFileTar = (name: string, content: Buffer): Buffer => {
+  const header = Buffer.alloc(BLOCK_BYTES)
+  const size = content.length.toString(8).padStart(11, '0')
+  // By position: name, mode, size, the checksum as blanks, type, format.
+  const fields = { 0: name, 100: '0000644', 124: size, 148: ' '.repeat(8), 156: '0', 257: 'ustar\u000000' }
+  for (const [at, text] of Object.entries(fields)) header.write(text, Number(at))
+  header.write(
+    `${header
+      .reduce((sum, byte) => sum + byte, 0)
+      .toString(8)
+      .padStart(6, '0')}\0`,
+    148,
+  )
+  const padding = (BLOCK_BYTES - (content.length % BLOCK_BYTES)) % BLOCK_BYTES
+  return Buffer.concat([header, content, Buffer.alloc(padding + 2 * BLOCK_BYTES)])
+}

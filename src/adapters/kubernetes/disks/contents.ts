@@ -3,11 +3,15 @@
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
 import { parsePropertyLine } from '../../../model/java-properties.ts'
+import type { MetadataLogCopy } from '../../../model/metadata-log.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
+import { listMetadataDirByShell, readMetadataLog } from '../../log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import { type DiskShell, parseDfLine } from '../../log-dir/shell.ts'
+import { getMetadataLogDir, listNodeDataPaths, sortMetadataDirFirst } from '../../nodes/environment.ts'
+import { isInsideFolder } from '../../system/platforms.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { getMainContainer, getPodIncarnation, readPod } from '../read/pods.ts'
@@ -155,6 +159,34 @@ export const readReplicasInPod = async (
   } catch (error) {
     throw hasCode(error, 'forbidden', 'exec-failed') ? refused(errorMessage(error)) : error
   }
+}
+
+/** The directories of a KRaft node, that of the metadata log first. Without a setting, where the known images have it. */
+export const listPodKraftDirs = (entry: ExpectedPod): readonly string[] => {
+  const env = new Map((entry.container?.env ?? []).map(({ name, value = '' }) => [name, value]))
+  const { configured, defaults } = listNodeDataPaths(env, entry.roles)
+  const mounts = listDataMounts(entry)
+  const mounted = defaults.filter((path) => mounts.some((mount) => isInsideFolder(path, mount.path)))
+  return sortMetadataDirFirst(configured.length > 0 ? configured : mounted.slice(0, 1), getMetadataLogDir(env))
+}
+
+const explainUnwritable = (entry: ExpectedPod, dir: string | undefined): string | null => {
+  if (dir === undefined) return 'its environment does not name its log directory (KAFKA_LOG_DIRS)'
+  const isOnClaim = listDataMounts(entry).some(({ claim, path }) => claim !== null && isInsideFolder(dir, path))
+  return isOnClaim ? null : `${dir} is on no volume claim, so it ends with its pod`
+}
+
+/** `run`: a shell in which the node's volumes are at its own paths. Throws `data-unreachable`. */
+export const readPodMetadataLog = (
+  run: DiskShell,
+  entry: ExpectedPod,
+  previous: MetadataLogCopy | null,
+  signal: AbortSignal,
+): Promise<MetadataLogCopy> => {
+  const [dir] = listPodKraftDirs(entry)
+  const mounts = listDataMounts(entry).map(({ path }) => path)
+  const list = () => listMetadataDirByShell(run, dir ?? mounts[0] ?? '', mounts)
+  return readMetadataLog(list, previous, signal, explainUnwritable(entry, dir))
 }
 
 /** `paths`: where the node's volume claims are mounted. */

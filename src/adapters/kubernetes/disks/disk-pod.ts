@@ -6,16 +6,16 @@ import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import type { LogDirEntries, LogDirFiles } from '../../../model/damaged-files/formats.ts'
 import type { ReplicaOnDisk } from '../../../model/disks.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import type { ZooKeeperFile } from '../../../model/zookeeper-data.ts'
+import type { MetadataLogCopy } from '../../../model/metadata-log.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
 import type { DiskCleanupResult } from '../../../ports/platform.ts'
 import { KDR_CONTAINER_NAME, NO_SIDECAR_METADATA } from '../../../ports/workers.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../../log-dir/data-files.ts'
 import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
+import { createShellInstaller, type FileInstaller } from '../../log-dir/install-files.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../log-dir/shell.ts'
-import { installZkDataByShell } from '../../zookeeper/install-data.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
@@ -24,7 +24,7 @@ import { getPodIncarnation, getPodName, hasPodEnded, podOutcomeUnknownError, pol
 import { buildClaimName, type ExpectedPod, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
 import { listResources, requestPodDeletion } from '../resources.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
-import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput } from './contents.ts'
+import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput, readPodMetadataLog } from './contents.ts'
 import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
 
 const POLL_INTERVAL_MS: Millis = 300
@@ -289,17 +289,20 @@ export const clearLeftoversOnClaims = (
   )
 }
 
-/** Mounts the claims read-only, at the node's own paths. Throws what `readUnmountedDisks` throws. */
+/** Mounts the claims at the node's own paths. */
+const mountReadOnly = (entry: ExpectedPod): DiskPodRequest => {
+  const request = mountForWriting('look-at-disks', listClaimMounts(entry))
+  return { ...request, mounts: request.mounts.map((mount) => ({ ...mount, readOnly: true })) }
+}
+
+/** Throws what `readUnmountedDisks` throws. */
 export const readDataFilesOnClaims = (
   withDiskPod: DiskPodRunner,
   entry: ExpectedPod,
   paths: readonly string[],
   signal: AbortSignal,
-): Promise<readonly LogDirFiles[]> => {
-  const request = mountForWriting('look-at-disks', listClaimMounts(entry))
-  const mounts = request.mounts.map((mount) => ({ ...mount, readOnly: true }))
-  return withDiskPod(entry, { ...request, mounts }, (run) => readDataFilesByShell(run, paths), signal)
-}
+): Promise<readonly LogDirFiles[]> =>
+  withDiskPod(entry, mountReadOnly(entry), (run) => readDataFilesByShell(run, paths), signal)
 
 /**
  * The kubelet starts a container that crashes again and again, also while kdr's pod starts. So kdr moves the files only
@@ -330,7 +333,7 @@ export const moveAsideOnClaims = (
   return withDiskPod(entry, mountForWriting('move-aside', claims), move, signal)
 }
 
-// Puts a copy of a ZooKeeper server's files on its volume claims, mounted at the server's own paths. The copy appears
+// Puts a copy of the metadata on the volume claims of a node, mounted at the node's own paths. The copy appears
 // whole under its name or not at all, and older files are kept beside it.
 
 /** Where the images of Confluent, ZooKeeper and Bitnami keep snapshots, and the first two their logs. */
@@ -351,10 +354,9 @@ const isUnderMount = (path: string, { path: mount }: ClaimMount): boolean =>
   path === mount || path.startsWith(`${mount}/`)
 
 /** Folders for snapshots and transaction logs, often the same. Throws `data-unreachable`. */
-const findZooKeeperDirs = (
-  { name, container }: ExpectedPod,
-  claims: readonly ClaimMount[],
-): { readonly log: string; readonly data: string } => {
+export const findZooKeeperDirs = (entry: ExpectedPod): { readonly log: string; readonly data: string } => {
+  const { name, container } = entry
+  const claims = listClaimMounts(entry)
   const isOnClaim = (path: string) => claims.some((mount) => isUnderMount(path, mount))
   const data =
     getContainerEnv(container, 'ZOO_DATA_DIR', 'ZOOKEEPER_DATA_DIR') ??
@@ -410,15 +412,22 @@ export const placeCopyOnClaims = async (
   client: KubeClient,
   withDiskPod: DiskPodRunner,
   entry: ExpectedPod,
-  files: readonly ZooKeeperFile[],
+  write: (install: FileInstaller) => Promise<string | null>,
   signal: AbortSignal,
 ): Promise<ClaimCopyResult> => {
   const claims = listClaimMounts(entry)
-  const { log, data } = findZooKeeperDirs(entry, claims)
   await createMissingClaims(client, entry, claims, signal)
   const place = async (run: DiskShell): Promise<ClaimCopyResult> => {
-    const kept = await installZkDataByShell(run, { log, data }, files)
+    const kept = await write(createShellInstaller(run))
     return { kept, disks: parseDiskScriptOutput(await run(buildDiskCommand(claims.map(({ path }) => path)))) }
   }
   return withDiskPod(entry, mountForWriting('place-copy', claims), place, signal)
 }
+
+/** Throws `data-unreachable`, `disk-unreachable`, and what `DiskPodRunner` throws. */
+export const readMetadataLogOnClaims = (
+  withDiskPod: DiskPodRunner,
+  entry: ExpectedPod,
+  signal: AbortSignal,
+): Promise<MetadataLogCopy> =>
+  withDiskPod(entry, mountReadOnly(entry), (run) => readPodMetadataLog(run, entry, null, signal), signal)

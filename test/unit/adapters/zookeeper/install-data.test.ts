@@ -14,8 +14,8 @@ import {
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { createLocalInstaller, installZkData } from '../../../../src/adapters/log-dir/install-files.ts'
 import { createFileReader } from '../../../../src/adapters/system/file-reader.ts'
-import { installZkData } from '../../../../src/adapters/zookeeper/install-data.ts'
 
 let root: string
 const folder = (name: string) => path.join(root, name)
@@ -39,18 +39,18 @@ describe('a copy written to a node', () => {
     writeFileSync(path.join(folder('data'), 'myid'), '1')
     // Left by an interrupted attempt.
     mkdirSync(path.join(folder('data'), 'version-2.kdr-new'))
-    const kept = await installZkData({ data: folder('data'), log: folder('data') }, FILES)
+    const kept = await installZkData(createLocalInstaller(), { data: folder('data'), log: folder('data') }, FILES)
     expect(kept).toBe(path.join(folder('data'), 'version-2.kept-1'))
     expect(readdirSync(folder('data')).sort()).toEqual(['myid', 'version-2', 'version-2.kept-1'])
     expect(readFileSync(path.join(folder('data'), 'version-2.kept-1', 'snapshot.0'), 'utf8')).toBe('begun')
     expect(readdirSync(path.join(folder('data'), 'version-2')).sort()).toEqual(FILES.map(({ name }) => name))
-    expect(await installZkData({ data: folder('data'), log: folder('data') }, FILES)).toBe(
+    expect(await installZkData(createLocalInstaller(), { data: folder('data'), log: folder('data') }, FILES)).toBe(
       path.join(folder('data'), 'version-2.kept-2'),
     )
   })
 
   it('has its logs in the log directory, if the node has one', async () => {
-    expect(await installZkData({ data: folder('data'), log: folder('log') }, FILES)).toBeNull()
+    expect(await installZkData(createLocalInstaller(), { data: folder('data'), log: folder('log') }, FILES)).toBeNull()
     expect(readdirSync(path.join(folder('log'), 'version-2'))).toEqual(['log.300000001'])
     expect(existsSync(path.join(folder('data'), 'version-2', 'log.300000001'))).toBe(false)
   })
@@ -60,7 +60,7 @@ describe('a copy written to a node', () => {
     for (const name of ['data', 'log']) mkdirSync(folder(name), { mode: 0o777 })
     writeFileSync(path.join(folder('data'), 'myid'), '1')
     chownSync(path.join(folder('data'), 'myid'), id, process.getgid?.() ?? 0)
-    await installZkData({ data: folder('data'), log: folder('log') }, FILES)
+    await installZkData(createLocalInstaller(), { data: folder('data'), log: folder('log') }, FILES)
     const placed = ['data', 'log'].flatMap((name) =>
       ['', ...readdirSync(path.join(folder(name), 'version-2'))].map((file) =>
         path.join(folder(name), 'version-2', file),
@@ -75,7 +75,7 @@ describe('a copy that an operator names', () => {
   const { readZooKeeperFiles } = createFileReader()
 
   it('reads the same from a data directory, its version-2, a tar of it, or separate data and log directories', async () => {
-    await installZkData({ data: folder('data'), log: folder('data') }, FILES)
+    await installZkData(createLocalInstaller(), { data: folder('data'), log: folder('data') }, FILES)
     writeFileSync(
       path.join(folder('data'), 'version-2', 'log.300000001'),
       Buffer.concat([Buffer.from('logged'), Buffer.alloc(1 << 20)]),
@@ -86,12 +86,12 @@ describe('a copy that an operator names', () => {
     expect(whole.files).toEqual(FILES)
     expect(await readZooKeeperFiles([path.join(folder('data'), 'version-2')])).toEqual(whole)
     expect(await readZooKeeperFiles([folder('zk.tar.gz')])).toEqual(whole)
-    await installZkData({ data: folder('two'), log: folder('logs') }, FILES)
+    await installZkData(createLocalInstaller(), { data: folder('two'), log: folder('logs') }, FILES)
     expect(await readZooKeeperFiles([folder('two'), folder('logs')])).toEqual(whole)
   })
 
   it('is refused if it mixes two nodes, cannot be read, or is not a tar', async () => {
-    await installZkData({ data: folder('data'), log: folder('data') }, FILES)
+    await installZkData(createLocalInstaller(), { data: folder('data'), log: folder('data') }, FILES)
     await expect(readZooKeeperFiles([folder('data'), path.join(folder('data'), 'version-2')])).rejects.toMatchObject({
       code: 'bad-snapshot',
     })

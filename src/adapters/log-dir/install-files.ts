@@ -1,0 +1,171 @@
+// Installs a file or a folder in a data directory of a stopped node: on this machine, or by a shell that reaches it.
+// Each appears whole under its name or not at all, and the older one is kept beside it.
+import { createHash } from 'node:crypto'
+import { chown, mkdir, open, rename, rm, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { compact, unique } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import type { NodeFile } from '../../model/disks.ts'
+import type { DiskShell } from './shell.ts'
+
+export interface InstallEntry {
+  readonly dir: string
+  readonly name: string
+  /** Its name while it is written. */
+  readonly staging: string
+  /** The path of the older one in `dir`, without the number at its end. */
+  readonly kept: string
+  /** It gets the owner of the first of these paths that exists, else that of `dir`. */
+  readonly ownerOf: readonly string[]
+  /** A file, or the files of a folder. */
+  readonly content: Buffer | readonly NodeFile[]
+}
+
+/** Installs the entries in their order. Returns the paths of the older ones; null: there were none. */
+export type FileInstaller = (entries: readonly InstallEntry[]) => Promise<string | null>
+
+export interface FileOwner {
+  readonly uid: number
+  readonly gid: number
+}
+
+const listStagedFiles = ({ dir, staging, content }: InstallEntry): readonly NodeFile[] =>
+  Buffer.isBuffer(content)
+    ? [{ name: `${dir}/${staging}`, content }]
+    : content.map((file) => ({ ...file, name: `${dir}/${staging}/${file.name}` }))
+
+const writeAndSync = async (path: string, content: Buffer | null): Promise<void> => {
+  const handle = await open(path, content === null ? 'r' : 'wx', 0o640)
+  try {
+    if (content !== null) await handle.writeFile(content)
+    await handle.sync()
+  } finally {
+    await handle.close()
+  }
+}
+
+const statOrNull = (path: string) => stat(path).catch(() => null)
+
+const prepareKeptPath = async ({ dir, kept }: InstallEntry, { uid, gid }: FileOwner): Promise<string> => {
+  const stem = join(dir, kept)
+  if ((await mkdir(dirname(stem), { recursive: true })) !== undefined) await chown(dirname(stem), uid, gid)
+  for (let count = 1; ; count += 1) if ((await statOrNull(`${stem}${count}`)) === null) return `${stem}${count}`
+}
+
+const findOwner = async ({ dir, ownerOf }: InstallEntry): Promise<FileOwner> =>
+  compact(await Promise.all(ownerOf.map(statOrNull)))[0] ?? stat(dir)
+
+const installEntry = async (entry: InstallEntry, runsAs: FileOwner | null): Promise<string | null> => {
+  const { dir, name, staging, content } = entry
+  const isNewDir = (await mkdir(dir, { recursive: true })) !== undefined
+  const { uid, gid } = runsAs ?? (await findOwner(entry))
+  if (isNewDir) await chown(dir, uid, gid)
+  const [target, fresh] = [join(dir, name), join(dir, staging)]
+  await rm(fresh, { recursive: true, force: true })
+  if (!Buffer.isBuffer(content)) await mkdir(fresh, { mode: 0o750 })
+  for (const file of listStagedFiles(entry)) {
+    await writeAndSync(file.name, file.content)
+    await chown(file.name, uid, gid)
+  }
+  await chown(fresh, uid, gid)
+  await writeAndSync(fresh, null)
+  const kept = (await statOrNull(target)) === null ? null : await prepareKeptPath(entry, { uid, gid })
+  if (kept !== null) await rename(target, kept)
+  await rename(fresh, target)
+  await writeAndSync(dir, null)
+  return kept
+}
+
+/** `runsAs`: the server's user, if known. */
+export const createLocalInstaller =
+  (runsAs: FileOwner | null = null): FileInstaller =>
+  async (entries) => {
+    const kept: (string | null)[] = []
+    for (const entry of entries) kept.push(await installEntry(entry, runsAs))
+    return compact(kept).join(', ') || null
+  }
+
+// The same by a shell.
+
+const writeFailedError = (text: string): KdrError =>
+  new KdrError(text, {
+    code: 'data-unreachable',
+    hint: 'check that the disk has free space and that kdr may write to it, then run the same command again',
+  })
+
+const PREPARE_SCRIPT = 'umask 027; mkdir -p "$1" && rm -rf "$1/$2" && { [ "$3" = file ] || mkdir "$1/$2"; }'
+/** `head` stops after this many bytes: closing the input would end the connection before the answer. */
+const WRITE_SCRIPT = 'umask 027; head -c "$2" | dd of="$1" bs=65536 conv=fsync 2> /dev/null && sha256sum < "$1"'
+/** A root shell must hand the files to the server's user. */
+const CHOWN_SCRIPT =
+  'new=$1; shift; o=; for f in "$@"; do [ -n "$o" ] || o=$(stat -Lc %u:%g "$f" 2> /dev/null); done; chown -R "$o" "$new"'
+/** Small images lack `sync`: there, unmounting the volume writes the renamed files to disk. */
+const COMMIT_SCRIPT = `
+n=1; while [ -e "$1/$4$n" ]; do n=$((n + 1)); done
+if [ -e "$1/$2" ]; then mkdir -p "$(dirname "$1/$4")" && mv "$1/$2" "$1/$4$n" || exit 1; echo "$1/$4$n"; fi
+mv "$1/$3" "$1/$2" || exit 1
+if command -v sync > /dev/null; then sync; fi
+`
+
+const runScriptOrThrow = async (
+  run: DiskShell,
+  script: string,
+  args: readonly string[],
+  input?: Buffer,
+): Promise<string> => {
+  const { code, stdout, stderr } = await run(['sh', '-c', script, 'kdr', ...args], input)
+  if (code !== 0) throw writeFailedError(`cannot write the copy: ${stderr.trim() || `exit ${code}`}`)
+  return stdout.toString('utf8').trim()
+}
+
+const writeVerified = async (run: DiskShell, { name: path, content }: NodeFile): Promise<void> => {
+  const checksum = await runScriptOrThrow(run, WRITE_SCRIPT, [path, String(content.length)], content)
+  const expected = createHash('sha256').update(content).digest('hex')
+  if (!checksum.startsWith(expected))
+    throw writeFailedError(`${path} differs from the copy that kdr sent: ${checksum || 'no checksum'}`)
+}
+
+/** Its calls throw `data-unreachable`. */
+export const createShellInstaller =
+  (run: DiskShell, asRoot = false): FileInstaller =>
+  async (entries) => {
+    for (const entry of entries) {
+      const { dir, staging, content, ownerOf } = entry
+      await runScriptOrThrow(run, PREPARE_SCRIPT, [dir, staging, Buffer.isBuffer(content) ? 'file' : 'folder'])
+      for (const file of listStagedFiles(entry)) await writeVerified(run, file)
+      if (asRoot) await runScriptOrThrow(run, CHOWN_SCRIPT, [`${dir}/${staging}`, ...ownerOf, dir])
+    }
+    const kept: string[] = []
+    for (const entry of entries)
+      kept.push(await runScriptOrThrow(run, COMMIT_SCRIPT, [entry.dir, entry.name, entry.staging, entry.kept]))
+    return kept.filter(Boolean).join(', ') || null
+  }
+
+// A copy of a ZooKeeper server's files.
+
+interface ZkDataDirs {
+  /** Snapshots and epochs (dataDir). */
+  readonly data: string
+  /** Transaction logs (dataLogDir), often the same. */
+  readonly log: string
+}
+
+/**
+ * Places snapshots last: without them there is no data. A server in a container runs as its image's user, perhaps on a
+ * volume that belongs to root. The server itself writes version-2, and its image `myid`, so their owner counts.
+ */
+export const installZkData = (
+  install: FileInstaller,
+  { data, log }: ZkDataDirs,
+  files: readonly NodeFile[],
+): Promise<string | null> =>
+  install(
+    unique([log, data]).map((dir) => ({
+      dir,
+      name: 'version-2',
+      staging: 'version-2.kdr-new',
+      kept: 'version-2.kept-',
+      ownerOf: [`${data}/version-2`, `${log}/version-2`, `${data}/myid`, data],
+      content: files.filter(({ name }) => dir === (name.startsWith('log.') ? log : data)),
+    })),
+  )

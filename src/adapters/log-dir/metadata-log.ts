@@ -1,0 +1,196 @@
+// Reads a node's copy of the KRaft metadata log, also while the node writes to it, and installs one on a stopped node.
+// The files come from this machine, from a shell that reaches the disk, or from a tar.
+import { readdir, readFile, stat } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { compact } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
+import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
+import { METADATA_LOG_DIR, type NodeFile } from '../../model/disks.ts'
+import { parseServerProperties } from '../../model/java-properties.ts'
+import type { MetadataLogCopy, MetadataLogInstall, StorageIdentity } from '../../model/metadata-log.ts'
+import { MIB } from '../../units.ts'
+import { createChunkCollector, readTarEntries } from '../system/tar.ts'
+import type { FileInstaller, InstallEntry } from './install-files.ts'
+import { encodeSealSegment, parseMetadataFiles, selectMetadataFiles } from './metadata-records.ts'
+import type { DiskShell } from './shell.ts'
+
+const META_PROPERTIES = 'meta.properties'
+const QUORUM_STATE = 'quorum-state'
+
+interface ListedFile {
+  readonly name: string
+  readonly size: number
+}
+
+interface MetadataDirListing {
+  /** The text of meta.properties; null: there is none. */
+  readonly meta: string | null
+  /** The files in the folder of the log. */
+  readonly files: readonly ListedFile[]
+  /** At least the listed bytes. */
+  readonly read: (file: ListedFile) => Promise<Buffer>
+}
+
+export const listLocalMetadataDir = async (dir: string): Promise<MetadataDirListing> => {
+  const folder = join(dir, METADATA_LOG_DIR)
+  const names = await readdir(folder).catch(onCode([], 'ENOENT'))
+  const measure = (name: string) =>
+    stat(join(folder, name)).then(({ size }) => ({ name, size }), onCode(null, 'ENOENT'))
+  return {
+    meta: await readFile(join(dir, META_PROPERTIES), 'utf8').catch(onCode(null, 'ENOENT')),
+    files: compact(await Promise.all(names.map(measure))),
+    read: ({ name }) => readFile(join(folder, name)),
+  }
+}
+
+/** $1: the directory. If it is not formatted, the log is searched in the other arguments and one folder below. */
+const LIST_SCRIPT = `
+d=$1; shift
+[ -f "$d/${META_PROPERTIES}" ] || for r in "$@"; do
+  for e in "$r/${METADATA_LOG_DIR}" "$r"/*/${METADATA_LOG_DIR}; do [ -d "$e" ] && { d=\${e%/*}; break 2; }; done
+done
+echo "@$d"
+[ -e "$d" ] || exit 0
+cd "$d" || exit 1
+[ ! -e ${META_PROPERTIES} ] || { sed 's/^/+/' ${META_PROPERTIES} && echo; } || exit 1
+[ ! -e ${METADATA_LOG_DIR} ] || LC_ALL=C ls -ln ${METADATA_LOG_DIR}/ || exit 1
+`
+const READ_SCRIPT = 'dd if="$1" bs=1048576 skip="$2" count="$3"'
+/** Below the output limit of a command in a pod. */
+const READ_CHUNK_MIB = 32
+
+/** `searched`: folders in which the directory may be, if it is not `expected`. */
+export const listMetadataDirByShell = async (
+  run: DiskShell,
+  expected: string,
+  searched: readonly string[] = [],
+): Promise<MetadataDirListing & { readonly dir: string }> => {
+  const runScript = async (script: string, ...args: readonly string[]): Promise<Buffer> => {
+    const { code, stdout, stderr } = await run(['sh', '-c', script, 'kdr', ...args])
+    if (code !== 0) throw new Error(stderr.trim().split('\n')[0] || `exit ${code}`)
+    return stdout
+  }
+  const lines = (await runScript(LIST_SCRIPT, expected, ...searched)).toString('utf8').split('\n')
+  const linesWith = (mark: string) => lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1))
+  const [dir = expected] = linesWith('@')
+  const read = async ({ name, size }: ListedFile): Promise<Buffer> => {
+    const parts: Buffer[] = []
+    for (let at = 0; at * MIB < size; at += READ_CHUNK_MIB)
+      parts.push(await runScript(READ_SCRIPT, `${dir}/${METADATA_LOG_DIR}/${name}`, String(at), String(READ_CHUNK_MIB)))
+    return Buffer.concat(parts)
+  }
+  const files = linesWith('-').map((line) => {
+    const columns = line.trim().split(/\s+/)
+    return { name: columns.at(-1) ?? '', size: Number(columns[4]) }
+  })
+  return { dir, meta: linesWith('+').join('\n') || null, files, read }
+}
+
+/** `tar`: of the folder of the log; null: there is no such folder. */
+export const listArchivedMetadataDir = async (
+  meta: string | null,
+  tar: AsyncIterable<Uint8Array> | null,
+): Promise<MetadataDirListing> => {
+  const contents = new Map<string, Buffer>()
+  const chooseCollector = (name: string) =>
+    /^[^/]+\/(?:[\d-]+\.(?:log|checkpoint)|quorum-state)$/.test(name) ? createChunkCollector() : null
+  for await (const { name, content } of tar === null
+    ? []
+    : readTarEntries(tar, { chooseCollector, requireEndMark: true }))
+    if (content.length > 0) contents.set(basename(name), content)
+  return {
+    meta,
+    files: [...contents].map(([name, { length: size }]) => ({ name, size })),
+    read: async ({ name }) => contents.get(name) ?? Buffer.alloc(0),
+  }
+}
+
+const parseIdentity = (meta: string | null): StorageIdentity | null => {
+  const properties = parseServerProperties(meta ?? '')
+  const [clusterId, nodeId] = [properties.get('cluster.id'), Number(properties.get('node.id'))]
+  return clusterId === undefined ? null : { clusterId, nodeId, directoryId: properties.get('directory.id') ?? null }
+}
+
+const readListed = async (
+  { meta, files, read }: MetadataDirListing,
+  previous: MetadataLogCopy | null,
+): Promise<Omit<MetadataLogCopy, 'unwritable'>> => {
+  const state = files.find(({ name }) => name === QUORUM_STATE)
+  const electionEpoch = Number(/"leaderEpoch":\s*(\d+)/.exec(String(state && (await read(state))))?.[1] ?? 0)
+  const selected = selectMetadataFiles(files)
+  const fingerprint = selected.map(({ name, size }) => `${name}:${size}`).join()
+  const current = { fingerprint, electionEpoch, identity: parseIdentity(meta) }
+  if (previous?.fingerprint === fingerprint) return { ...previous, ...current }
+  const contents: NodeFile[] = []
+  for (const file of selected) {
+    const content = (await read(file)).subarray(0, file.size)
+    if (content.length < file.size) throw new Error(`${file.name} became shorter while kdr read it`)
+    contents.push({ name: file.name, content })
+  }
+  return { ...parseMetadataFiles(contents), ...current }
+}
+
+/**
+ * Does not read the files again if they are still those of `previous`. A running node deletes old files, so it tries
+ * twice. Throws `data-unreachable`.
+ */
+export const readMetadataLog = async (
+  list: () => Promise<MetadataDirListing>,
+  previous: MetadataLogCopy | null,
+  signal: AbortSignal,
+  unwritable: string | null = null,
+): Promise<MetadataLogCopy> => {
+  const read = async () => {
+    signal.throwIfAborted()
+    return { ...(await readListed(await list(), previous)), unwritable }
+  }
+  return read()
+    .catch(read)
+    .catch((cause: unknown) => {
+      signal.throwIfAborted()
+      if (hasCode(cause, 'data-unreachable')) throw cause
+      throw new KdrError(`cannot read ${METADATA_LOG_DIR}: ${errorMessage(cause)}`, { code: 'data-unreachable', cause })
+    })
+}
+
+const toIdentityEntry = (dir: string, { clusterId, nodeId, directoryId }: StorageIdentity): InstallEntry => {
+  const directory = directoryId === null ? '' : `directory.id=${directoryId}\n`
+  return {
+    dir,
+    name: META_PROPERTIES,
+    staging: `${META_PROPERTIES}.tmp`,
+    kept: `${META_PROPERTIES}.kept-`,
+    ownerOf: [`${dir}/${META_PROPERTIES}`],
+    content: Buffer.from(`version=1\ncluster.id=${clusterId}\nnode.id=${nodeId}\n${directory}`),
+  }
+}
+
+/**
+ * `dirs`: the node's directories, that of the log first. The log gets no `quorum-state`: Kafka then takes the epoch of
+ * its last record (QuorumState.initialize). Returns the paths of the older files; null: there were none.
+ */
+export const installMetadataLog = async (
+  install: FileInstaller,
+  [dir = '', ...others]: readonly string[],
+  { files, seal, identity, formatsAll }: MetadataLogInstall,
+): Promise<string | null> => {
+  // First and by itself: a directory with a log and without meta.properties would look damaged after a crash.
+  const keptIdentity =
+    identity &&
+    (await install([
+      ...(formatsAll ? others : []).map((other) => toIdentityEntry(other, { ...identity, directoryId: null })),
+      toIdentityEntry(dir, identity),
+    ]))
+  // After a crash a broker must still start. It ignores this staging name (LocalLog.parseTopicPartitionName).
+  const keptLog = await install([
+    {
+      dir,
+      name: METADATA_LOG_DIR,
+      staging: `${METADATA_LOG_DIR}.new-future`,
+      kept: `${KEPT_FILES_DIR}/replaced-`,
+      ownerOf: [`${dir}/${METADATA_LOG_DIR}`, `${dir}/${META_PROPERTIES}`],
+      content: [...files, encodeSealSegment(seal)],
+    },
+  ])
+  return compact([keptLog, keptIdentity]).join(', ') || null
+}

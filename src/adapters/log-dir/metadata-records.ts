@@ -1,0 +1,250 @@
+// The bytes of a KRaft metadata log: checks and replays the files of a copy, and encodes the records that kdr appends.
+// Layouts: Kafka's metadata/src/main/resources/common/metadata, and VotersRecord of its clients.
+import { errorMessage } from '../../errors.ts'
+import { BATCH_FIELD_OFFSET, type BatchView, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import { decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import type { NodeFile } from '../../model/disks.ts'
+import type { IsrCorrection, MetadataLogCopy, MetadataLogSeal, MetadataVoter } from '../../model/metadata-log.ts'
+import { KIB } from '../../units.ts'
+import { MetadataImage, parseMetadataRecord } from '../kafka/admin/metadata-image.ts'
+import { i16, i32, str, structs, u16, untagged, uuid } from '../kafka/protocol/layout.ts'
+import { WireReader, WireWriter } from '../kafka/protocol/wire.ts'
+
+const SNAPSHOT_PATTERN = /^(\d{20})-(\d{10})\.checkpoint$/
+const SEGMENT_PATTERN = /^\d{20}\.log$/
+
+/** The base offset of a segment, or the end offset of a snapshot. */
+const parseNameOffset = (name: string): number => Number(name.slice(0, 20))
+
+/** The newest snapshot, then the segments that may have later records. */
+export const selectMetadataFiles = <T extends { readonly name: string }>(files: readonly T[]): readonly T[] => {
+  const sorted = files.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const snapshot = sorted.filter(({ name }) => SNAPSHOT_PATTERN.test(name)).slice(-1)
+  const from = parseNameOffset(snapshot[0]?.name ?? '0')
+  const segments = sorted.filter(({ name }) => SEGMENT_PATTERN.test(name))
+  const first = segments.findLastIndex(({ name }) => parseNameOffset(name) <= from)
+  return [...snapshot, ...segments.slice(Math.max(0, first))]
+}
+
+const RECORD_KEY = { config: 4, partitionChange: 5, producerIds: 15 } as const
+const CONTROL_TYPE = { snapshotFooter: 4, voters: 6 } as const
+/** An idle leader writes two batches a second, so these cover half an hour. */
+const MAX_LAST_BATCHES = 4096
+
+const VOTER_FIELDS = untagged({
+  id: i32,
+  directoryId: uuid,
+  endpoints: structs({ name: str, host: str, port: u16 }),
+  minVersion: i16,
+  maxVersion: i16,
+})
+
+const readVoter = (reader: WireReader): MetadataVoter => {
+  const { id, directoryId, endpoints } = VOTER_FIELDS.read(reader)
+  reader.tags() // of the versions
+  reader.tags()
+  return { id, directoryId, hosts: endpoints.map(({ host }) => host) }
+}
+
+/** What the records of a copy add up to. */
+class MetadataReplay {
+  readonly image = new MetadataImage()
+  voters: readonly MetadataVoter[] | null = null
+  nextProducerId = 0n
+  hasBrokers = false
+  lastControlType: number | null = null
+  epoch = 0
+  end = 0
+  /** The first thing that was wrong. */
+  damage: string | null = null
+  lastBatches: BatchView[] = []
+
+  apply(batch: BatchView): void {
+    this.lastControlType = null
+    for (const { key, value } of decodeRecords(batch)) {
+      if (value === null) continue
+      if (batch.control) this.#applyControl(key?.readInt16BE(2) ?? -1, new WireReader(value))
+      else this.#applyData(value)
+    }
+  }
+
+  #applyControl(type: number, reader: WireReader): void {
+    this.lastControlType = type
+    if (type !== CONTROL_TYPE.voters) return
+    if (reader.i16() !== 0) throw new Error('it lists its voters in a version that kdr does not know')
+    this.voters = reader.array(readVoter)
+  }
+
+  #applyData(value: Buffer): void {
+    const record = parseMetadataRecord(value)
+    if (record !== null) {
+      this.image.apply(record)
+      this.hasBrokers ||= record.kind === 'broker'
+      return
+    }
+    const reader = new WireReader(value)
+    reader.uvarint() // frame version
+    if (reader.uvarint() !== RECORD_KEY.producerIds) return
+    reader.uvarint() // version
+    reader.skip(12) // the broker that asked, and its epoch
+    this.nextProducerId = reader.i64()
+  }
+
+  /** Notes an error of `work` as damage of this file. */
+  check(name: string, work: () => void): void {
+    try {
+      work()
+    } catch (error) {
+      this.damage ??= `${name}: ${errorMessage(error)}`
+    }
+  }
+}
+
+const requireChecksum = (batch: BatchView): void => {
+  if (!hasValidBatchCrc(batch.bytes)) throw new Error(`the checksum at offset ${batch.baseOffset} is wrong`)
+}
+
+const replaySnapshot = (replay: MetadataReplay, { name, content }: NodeFile): void => {
+  replay.end = parseNameOffset(name)
+  replay.epoch = Number(SNAPSHOT_PATTERN.exec(name)?.[2])
+  replay.check(name, () => {
+    for (const batch of walkBatches(content)) {
+      requireChecksum(batch)
+      replay.apply(batch)
+    }
+    if (replay.lastControlType !== CONTROL_TYPE.snapshotFooter) throw new Error('its end is missing')
+  })
+}
+
+/** The length of the batches before zeros, or before a batch that was being written. Kafka cuts such a tail off too. */
+const measureBeforeTornTail = (content: Buffer): number => {
+  for (let at = 0; ; ) {
+    const rest = content.subarray(at)
+    if (rest.length < BATCH_FIELD_OFFSET.records) return at
+    const length = BATCH_FIELD_OFFSET.leaderEpoch + rest.readInt32BE(BATCH_FIELD_OFFSET.length)
+    if (length < BATCH_FIELD_OFFSET.records) return rest.some((byte) => byte !== 0) ? content.length : at
+    if (length > rest.length) return at
+    at += length
+  }
+}
+
+/** After damage it still counts the offsets: a copy that reaches further than the chosen one matters. */
+const replaySegment = (replay: MetadataReplay, { name, content }: NodeFile, snapshotEnd: number): void =>
+  replay.check(name, () => {
+    for (const batch of walkBatches(content)) {
+      const [base, last] = [Number(batch.baseOffset), Number(batch.lastOffset)]
+      replay.check(name, () => {
+        requireChecksum(batch)
+        if (last < snapshotEnd) return
+        if (base !== replay.end) throw new Error(`offset ${base} follows offset ${replay.end - 1}`)
+        if (batch.leaderEpoch < replay.epoch) throw new Error(`the epoch goes back at offset ${base}`)
+        if (replay.damage === null) replay.apply(batch)
+      })
+      if (replay.lastBatches.push(batch) > 2 * MAX_LAST_BATCHES) replay.lastBatches.splice(0, MAX_LAST_BATCHES)
+      if (last >= snapshotEnd) Object.assign(replay, { end: last + 1, epoch: batch.leaderEpoch })
+    }
+  })
+
+const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
+
+type ParsedMetadataLog = Omit<MetadataLogCopy, 'fingerprint' | 'identity' | 'electionEpoch' | 'unwritable'>
+
+/** `selected`: what `selectMetadataFiles` has chosen. */
+export const parseMetadataFiles = (selected: readonly NodeFile[]): ParsedMetadataLog => {
+  const replay = new MetadataReplay()
+  const snapshots = selected.filter(({ name }) => SNAPSHOT_PATTERN.test(name))
+  for (const snapshot of snapshots) replaySnapshot(replay, snapshot)
+  const snapshotEnd = replay.end
+  const segments = selected
+    .filter(({ name }) => SEGMENT_PATTERN.test(name))
+    .map(({ name, content }) => ({ name, content: content.subarray(0, measureBeforeTornTail(content)) }))
+    .filter(({ content }) => content.length > 0)
+  for (const segment of segments) replaySegment(replay, segment, snapshotEnd)
+  const { image, voters, nextProducerId, hasBrokers, epoch, end, damage, lastBatches } = replay
+  // A node that died right after it had fetched a snapshot still has segments that end before it.
+  const reachesSnapshot = Number(lastBatches.at(-1)?.lastOffset ?? -1n) + 1 >= snapshotEnd
+  const topics = [...image.topics.values()]
+  const uncleanElection = topics.flatMap(({ name }) => {
+    const value = image.setting(name, UNCLEAN_ELECTION_KEY)
+    return value === null ? [] : [[name, value.trim().toLowerCase() === 'true'] as const]
+  })
+  return {
+    epoch,
+    end,
+    damage,
+    voters,
+    hasBrokers,
+    topics: new Map(topics.map(({ id, name }) => [id, name])),
+    lastBatches: lastBatches.map(
+      ({ baseOffset, leaderEpoch, bytes }) =>
+        `${baseOffset}/${leaderEpoch}/${bytes.readUInt32BE(BATCH_FIELD_OFFSET.crc)}`,
+    ),
+    content: {
+      files: reachesSnapshot ? [...snapshots, ...segments] : snapshots,
+      partitions: topics.flatMap(({ id: topicId, name: topic, partitions }) =>
+        [...partitions].map(([partition, state]) => ({ topic, topicId, partition, ...state })),
+      ),
+      uncleanElection: new Map(uncleanElection),
+      nextProducerId,
+    },
+  }
+}
+
+// The records that kdr appends.
+
+const FRAME_VERSION = 1
+const RESOURCE_TYPE_TOPIC = 2
+/** Far below the 8 MiB that Kafka allows for a batch of this log. */
+const MAX_SEAL_BATCH_BYTES = 512 * KIB
+
+const beginRecord = (key: number, version = 0): WireWriter =>
+  new WireWriter().uvarint(FRAME_VERSION).uvarint(key).uvarint(version)
+
+const encodeIds = (ids: readonly number[]): Buffer =>
+  new WireWriter().array(ids, (writer, id) => writer.i32(id)).finish()
+
+/** Version 2 only where the log has used it: an older Kafka does not know it. */
+const encodeCorrection = ({ topicId, partition, leader, isr, clearsElr }: IsrCorrection): Buffer => {
+  const tags: (readonly [number, Buffer])[] = [
+    [0, encodeIds(isr)],
+    [1, new WireWriter().i32(leader).finish()],
+    ...(clearsElr ? [6, 7].map((tag) => [tag, encodeIds([])] as const) : []),
+  ]
+  const writer = beginRecord(RECORD_KEY.partitionChange, clearsElr ? 2 : 0)
+  writer.i32(partition).uuid(topicId).uvarint(tags.length)
+  for (const [tag, bytes] of tags) writer.uvarint(tag).uvarint(bytes.length).raw(bytes)
+  return writer.finish()
+}
+
+const encodeUncleanOff = (topic: string): Buffer =>
+  beginRecord(RECORD_KEY.config)
+    .i8(RESOURCE_TYPE_TOPIC)
+    .string(topic)
+    .string(UNCLEAN_ELECTION_KEY)
+    .string('false')
+    .tags()
+    .finish()
+
+/** A segment of its own, so that the files of the copy stay as they are. */
+export const encodeSealSegment = (seal: MetadataLogSeal): NodeFile => {
+  const { epoch, offset, at, nextProducerId, corrections, uncleanOff } = seal
+  const values = [
+    // No broker gets this block of producer ids.
+    beginRecord(RECORD_KEY.producerIds).i32(-1).i64(-1n).i64(nextProducerId).tags().finish(),
+    ...uncleanOff.map(encodeUncleanOff),
+    ...corrections.map(encodeCorrection),
+  ]
+  const records = values.map((value, index) => ({
+    offset: BigInt(offset + index),
+    timestamp: at,
+    key: null,
+    value,
+    headers: [],
+  }))
+  const batches = encodeBatches(records, { codec: 0, maxBytes: MAX_SEAL_BATCH_BYTES }).map(({ batch, baseOffset }) => {
+    batch.writeBigInt64BE(baseOffset, BATCH_FIELD_OFFSET.baseOffset)
+    batch.writeInt32BE(epoch, BATCH_FIELD_OFFSET.leaderEpoch)
+    return batch
+  })
+  return { name: `${String(offset).padStart(20, '0')}.log`, content: Buffer.concat(batches) }
+}

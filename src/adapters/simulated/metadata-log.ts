@@ -1,0 +1,61 @@
+// The copies of the KRaft metadata log on simulated nodes, and a quorum that is rebuilt from one of them.
+import { KdrError } from '../../errors.ts'
+import { EMPTY_METADATA_LOG, type MetadataLogCopy, type MetadataLogInstall } from '../../model/metadata-log.ts'
+import type { SimCluster } from './cluster.ts'
+import type { SimNode } from './state.ts'
+
+const LOG_END = 5000
+/** A stopped node lacks the last records. */
+const STOPPED_NODE_LAG = 100
+
+export const readSimMetadataLog = (cluster: SimCluster, node: SimNode): MetadataLogCopy => {
+  const { ensemble, clusterId } = cluster
+  if (node.unmounted || (node.role === 'broker' && cluster.hooks.hidesDisk(node.id)))
+    throw new KdrError(`cannot read the disk of ${node.name}`, { code: 'data-unreachable' })
+  const identity = { clusterId, nodeId: node.id, directoryId: null }
+  if (node.disk === 'blank')
+    return { ...EMPTY_METADATA_LOG, identity: node.role === 'controller' && node.formatted ? identity : null }
+  const { epoch } = ensemble
+  // The log of a quorum that came back empty may be the longest, and have the highest epoch.
+  if (ensemble.emptied && ensemble.nodes.includes(node) && !ensemble.hasOldData(node))
+    return { ...EMPTY_METADATA_LOG, fingerprint: 'new', identity, epoch, end: 2 * LOG_END, electionEpoch: epoch }
+  const end = node.state === 'stopped' ? LOG_END - STOPPED_NODE_LAG : LOG_END
+  const partitions = [...cluster.partitions()].map(({ topic, index, leader, epoch: leaderEpoch, ...replicas }) => ({
+    topic: topic.name,
+    topicId: topic.id,
+    partition: index,
+    leader,
+    leaderEpoch,
+    replicas: replicas.replicas,
+    isr: replicas.isr,
+    elr: replicas.elr,
+    lastKnownElr: replicas.lastKnownElr,
+  }))
+  const files = [{ name: '00000000000000000000.log', content: Buffer.from(`the metadata log of ${node.name}`) }]
+  return {
+    ...EMPTY_METADATA_LOG,
+    fingerprint: String(end),
+    identity,
+    epoch: 1,
+    end,
+    electionEpoch: epoch,
+    hasBrokers: true,
+    topics: new Map(partitions.map(({ topicId, topic }) => [topicId, topic])),
+    content: { files, partitions, uncleanElection: new Map(), nextProducerId: 1000n },
+  }
+}
+
+export const installSimMetadataLog = (cluster: SimCluster, node: SimNode, { seal }: MetadataLogInstall): null => {
+  const { ensemble } = cluster
+  Object.assign(node, { disk: 'intact', formatted: true, claimed: true })
+  ensemble.install(node, seal.epoch)
+  for (const partition of cluster.partitions()) {
+    const { topic, index } = partition
+    if (seal.uncleanOff.includes(topic.name)) topic.configs.set('unclean.leader.election.enable', 'false')
+    const correction = seal.corrections.find((each) => each.topicId === topic.id && each.partition === index)
+    if (correction === undefined) continue
+    const { leader, isr } = correction
+    Object.assign(partition, { leader, isr, elr: [], lastKnownElr: [], epoch: partition.epoch + 1 })
+  }
+  return null
+}

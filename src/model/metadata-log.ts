@@ -1,0 +1,105 @@
+// A node's copy of the KRaft metadata log (`__cluster_metadata-0`), and what kdr puts on a controller to rebuild a quorum
+// from such a copy. Every broker has one: it fetches the log like a controller, only without a vote.
+import type { Instant } from '../units.ts'
+import type { NodeFile } from './disks.ts'
+import type { PartitionRow } from './partitions.ts'
+
+/** `meta.properties` of the directory that has the log. */
+export interface StorageIdentity {
+  readonly clusterId: string
+  readonly nodeId: number
+  /** In a dynamic quorum (KIP-853) the vote belongs to this id; null: Kafka chooses one at its start. */
+  readonly directoryId: string | null
+}
+
+export interface MetadataVoter {
+  readonly id: number
+  /** null: a voter of `controller.quorum.voters`. */
+  readonly directoryId: string | null
+  readonly hosts: readonly string[]
+}
+
+export interface RecordedPartition extends PartitionRow {
+  readonly topicId: string
+}
+
+/** The large part of a copy. */
+export interface MetadataLogContent {
+  /** The newest snapshot and the segments from there on, without a torn last batch. Kafka rebuilds all other files. */
+  readonly files: readonly NodeFile[]
+  readonly partitions: readonly RecordedPartition[]
+  /** unclean.leader.election.enable by topic, where the log sets it. */
+  readonly uncleanElection: ReadonlyMap<string, boolean>
+  readonly nextProducerId: bigint
+}
+
+export interface MetadataLogCopy {
+  /** Changes whenever its files do. */
+  readonly fingerprint: string
+  /** null: the directory is not formatted. */
+  readonly identity: StorageIdentity | null
+  /** The epoch of the last record. */
+  readonly epoch: number
+  /** The offset after the last record; 0: there is none. */
+  readonly end: number
+  /** The last election that the node has heard of (`quorum-state`). It may be far beyond `epoch`. */
+  readonly electionEpoch: number
+  /** Why Kafka could not load it; null: every checksum is right, and no offset is missing. */
+  readonly damage: string | null
+  /** Names by topic id. */
+  readonly topics: ReadonlyMap<string, string>
+  /** Whether a broker has ever registered. */
+  readonly hasBrokers: boolean
+  /** Offset, epoch and checksum of the last batches, oldest first. Copies that share one have followed the same leader. */
+  readonly lastBatches: readonly string[]
+  /** null: the voters are fixed in the configuration. */
+  readonly voters: readonly MetadataVoter[] | null
+  /** Why kdr could not install a log on this node; null: it could. */
+  readonly unwritable: string | null
+  /** null: dropped to save memory. */
+  readonly content: MetadataLogContent | null
+}
+
+export const EMPTY_METADATA_LOG: MetadataLogCopy = {
+  fingerprint: '',
+  identity: null,
+  epoch: 0,
+  end: 0,
+  electionEpoch: 0,
+  damage: null,
+  topics: new Map(),
+  hasBrokers: false,
+  lastBatches: [],
+  voters: null,
+  unwritable: null,
+  content: null,
+}
+
+export interface IsrCorrection {
+  readonly topicId: string
+  readonly partition: number
+  readonly leader: number
+  readonly isr: readonly number[]
+  /** It has eligible leader replicas (KIP-966), which the new ISR replaces. */
+  readonly clearsElr: boolean
+}
+
+/** Records that kdr appends to the copy, in an epoch of their own. No old log can win an election against them. */
+export interface MetadataLogSeal {
+  readonly epoch: number
+  readonly offset: number
+  readonly at: Instant
+  readonly nextProducerId: bigint
+  readonly corrections: readonly IsrCorrection[]
+  /** Topics that get unclean.leader.election.enable=false. */
+  readonly uncleanOff: readonly string[]
+}
+
+export interface MetadataLogInstall {
+  readonly files: readonly NodeFile[]
+  readonly seal: MetadataLogSeal
+  /** A new `meta.properties`; null: it stays as it is. */
+  readonly identity: StorageIdentity | null
+  /** The node's other directories are proven empty, and get a `meta.properties` too. */
+  readonly formatsAll: boolean
+}

@@ -1,0 +1,125 @@
+// Reads and installs a metadata log as files, by a shell and from a tar. Real Kafka: test/long/quorum-rebuild.test.ts.
+import { execFileSync, spawnSync } from 'node:child_process'
+import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { afterAll, describe, expect, it } from 'vitest'
+import { createLocalInstaller, createShellInstaller } from '../../../../src/adapters/log-dir/install-files.ts'
+import {
+  installMetadataLog,
+  listArchivedMetadataDir,
+  listLocalMetadataDir,
+  listMetadataDirByShell,
+  readMetadataLog,
+} from '../../../../src/adapters/log-dir/metadata-log.ts'
+import { encodeSealSegment, selectMetadataFiles } from '../../../../src/adapters/log-dir/metadata-records.ts'
+import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
+import { KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
+import { METADATA_LOG_DIR } from '../../../../src/model/disks.ts'
+
+const root = mkdtempSync(join(tmpdir(), 'kdr metadata-'))
+afterAll(() => rmSync(root, { recursive: true }))
+
+const never = new AbortController().signal
+const shell: DiskShell = async ([program = '', ...args], input) => {
+  const { status, stdout, stderr } = spawnSync(program, args, { input: input ?? '' })
+  return { code: status ?? 1, stdout, stderr: String(stderr) }
+}
+const makeSeal = (epoch: number, offset: number) => ({
+  epoch,
+  offset,
+  at: 1,
+  nextProducerId: BigInt(epoch),
+  corrections: [],
+  uncleanOff: ['orders'],
+})
+const IDENTITY = { clusterId: 'C', nodeId: 101, directoryId: 'D' }
+const INSTALL = {
+  files: [encodeSealSegment(makeSeal(3, 0))],
+  seal: makeSeal(1003, 2),
+  identity: IDENTITY,
+  formatsAll: false,
+}
+const FIRST_SEGMENT = join(METADATA_LOG_DIR, '00000000000000000000.log')
+const LAST_SEGMENT = join(METADATA_LOG_DIR, '00000000000000000002.log')
+
+const listTar = (dir: string) =>
+  listArchivedMetadataDir(
+    readFileSync(join(dir, 'meta.properties'), 'utf8'),
+    Readable.from([execFileSync('tar', ['-cf', '-', '-C', dir, METADATA_LOG_DIR])]),
+  )
+
+describe.each([
+  ['files', createLocalInstaller(), listLocalMetadataDir],
+  ['a shell', createShellInstaller(shell, true), (dir: string) => listMetadataDirByShell(shell, dir)],
+  ['a tar', createLocalInstaller(), listTar],
+])('through %s', (_, installer, list) => {
+  const install = async (): Promise<string> => {
+    const dir = mkdtempSync(join(root, 'data'))
+    expect(await installMetadataLog(installer, [dir], INSTALL)).toBeNull()
+    return dir
+  }
+  const read = (dir: string) => readMetadataLog(() => list(dir), null, never)
+
+  it('reads what it has installed, and keeps the older files', async () => {
+    const dir = await install()
+    writeFileSync(join(dir, METADATA_LOG_DIR, 'quorum-state'), '{"leaderId":-1,"leaderEpoch":2000}')
+    expect(await read(dir)).toMatchObject({
+      identity: IDENTITY,
+      epoch: 1003,
+      end: 4,
+      electionEpoch: 2000,
+      damage: null,
+      content: { nextProducerId: 1003n },
+    })
+    await installMetadataLog(installer, [dir], INSTALL)
+    expect(readdirSync(dir).sort()).toEqual([
+      METADATA_LOG_DIR,
+      KEPT_FILES_DIR,
+      'meta.properties',
+      'meta.properties.kept-1',
+    ])
+  })
+
+  it('leaves out a batch that is still being written', async () => {
+    const dir = await install()
+    const whole = readFileSync(join(dir, LAST_SEGMENT))
+    appendFileSync(join(dir, LAST_SEGMENT), encodeSealSegment(makeSeal(1003, 4)).content.subarray(0, 70))
+    const copy = await read(dir)
+    expect(copy).toMatchObject({ end: 4, damage: null })
+    expect(copy.content?.files.at(-1)?.content).toEqual(whole)
+  })
+
+  it('finds a wrong byte, a missing segment and a snapshot without an end', async () => {
+    const dir = await install()
+    writeFileSync(join(dir, FIRST_SEGMENT), readFileSync(join(dir, FIRST_SEGMENT)).fill(7, 70, 71))
+    expect(await read(dir)).toMatchObject({ end: 4, damage: expect.stringContaining('checksum at offset 0') })
+    rmSync(join(dir, FIRST_SEGMENT))
+    expect((await read(dir)).damage).toContain('offset 2 follows')
+    writeFileSync(
+      join(dir, METADATA_LOG_DIR, '00000000000000000002-0000000003.checkpoint'),
+      INSTALL.files[0]?.content ?? '',
+    )
+    expect((await read(dir)).damage).toContain('its end is missing')
+  })
+})
+
+it('searches one folder below a mount, and takes a missing directory for empty', async () => {
+  const mount = mkdtempSync(join(root, 'mount'))
+  const read = () => readMetadataLog(() => listMetadataDirByShell(shell, join(mount, 'other'), [mount]), null, never)
+  expect(await read()).toMatchObject({ identity: null, end: 0 })
+  await installMetadataLog(createShellInstaller(shell), [join(mount, 'logs')], INSTALL)
+  expect(await read()).toMatchObject({ identity: IDENTITY, end: 4 })
+})
+
+it('needs only the newest snapshot, and the segments from there on', () => {
+  const pad = (offset: number) => String(offset).padStart(20, '0')
+  const [old, newest] = [10, 25].map((offset) => `${pad(offset)}-0000000001.checkpoint`)
+  const names = [old, newest, `${pad(40)}-0000000001.checkpoint.part`, ...[0, 20, 30].map((base) => `${pad(base)}.log`)]
+  expect(selectMetadataFiles(names.map((name = '') => ({ name }))).map(({ name }) => name)).toEqual([
+    newest,
+    `${pad(20)}.log`,
+    `${pad(30)}.log`,
+  ])
+})

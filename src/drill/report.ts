@@ -54,7 +54,7 @@ export interface DrillSetup<Options> {
   /**
    * The expected verdict and outcome, if the fault does not lead to the scenario's own verdict and a verified recovery.
    */
-  readonly expects?: { readonly verdict?: Verdict; readonly outcome?: 'refused' }
+  readonly expects?: { readonly verdict?: Verdict; readonly outcome?: 'refused'; readonly grantsLoss?: true }
 }
 
 interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
@@ -116,7 +116,7 @@ export const buildDrillReport = <Options>(
   const expectedOutcome = expects?.outcome ?? 'recovered'
   const named = listKnownValues(got.brokers.flatMap((id) => findBrokerById(healthy, id)?.member ?? []))
   const right = got.verdict === expected && named.every((node) => broken.includes(node))
-  const accepted = listAcceptedLosses(run)
+  const accepted = expects?.grantsLoss === true ? new Map<string, null>() : listAcceptedLosses(run)
   const records = toEvidence(score.acknowledged, 'acknowledged record')
   const problems = compact([
     !right &&

@@ -33,6 +33,8 @@ export interface FaultPlatform<Target> {
   readonly killQuorum: (role: NodeRole) => Promise<readonly Target[]>
   readonly stopRegistries: () => Promise<readonly Target[]>
   readonly wipeStopped: (targets: readonly Target[]) => Promise<unknown>
+  /** Formats the wiped disks of these controllers with the cluster id, and starts them. */
+  readonly startFormatted: (targets: readonly Target[]) => Promise<unknown>
   readonly startRegistries: (targets: readonly Target[]) => Promise<unknown>
   readonly getKafkaAccess: () => LabKafkaAccess | Promise<LabKafkaAccess>
   /** Faults that this platform composes in a way of its own. */

@@ -2,6 +2,7 @@
 import { rmdirSync } from 'node:fs'
 import { openLocalShell } from '../adapters/log-dir/data-files.ts'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
+import { planJoinFormat } from '../adapters/process/formatting.ts'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
 import {
   hasFolderDisks,
@@ -58,6 +59,8 @@ const FAULTS_NOT_FOR_COMBINED: readonly Fault[] = [
   'wipe-controller',
   'damage-controller-files',
   'wipe-controller-majority',
+  'lose-controllers',
+  'reformat-controllers',
   'lose-isr',
   'isr-apart',
 ]
@@ -132,6 +135,10 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     },
     stopRegistries: async () => applyToAll(listRole('schema-registry'), stop),
     wipeStopped: (nodes) => applyToAll(nodes, wipe),
+    startFormatted: (nodes) =>
+      applyToAll(nodes, async (node) =>
+        startNodeProcess(node, { name: node.name, uid: null }, signal, await planJoinFormat(state, node)),
+      ),
     startRegistries: (nodes) => applyToAll(nodes, start),
     getKafkaAccess: () => ({ bootstrap: listRoleAddresses(state, 'broker') }),
     own: { 'lose-everything': loseEverything },

@@ -209,6 +209,7 @@ export const injectLabFault = async <Target>(
     case 'quorum': {
       const all = await platform.killQuorum(recipe.role)
       if (Number.isFinite(recipe.keptDisks)) await platform.wipeStopped(all.slice(recipe.keptDisks))
+      if (recipe.restarts === true) await platform.startFormatted(all)
       return all
     }
     default:

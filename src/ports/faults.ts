@@ -28,9 +28,9 @@ export type FaultRecipe =
   | { readonly hits: 'one'; readonly role: NodeRole; readonly action: 'kill' | 'wipe' | 'damage' }
   /**
    * Kills all nodes of a quorum, then wipes all disks but the first `keptDisks`: a node that still ran would give its
-   * data to the others.
+   * data to the others. `restarts`: they are then formatted with the old cluster id, and started.
    */
-  | { readonly hits: 'quorum'; readonly role: NodeRole; readonly keptDisks: number }
+  | { readonly hits: 'quorum'; readonly role: NodeRole; readonly keptDisks: number; readonly restarts?: true }
   /** A topic or a consumer group, and no node. */
   | { readonly hits: 'data' }
   /** Several steps, with waits between them. */
@@ -79,6 +79,11 @@ const COMMON_TABLE = {
     'every controller is killed, and every disk except the first is emptied',
   ],
   'lose-zookeeper': [quorum('zookeeper', 0), 'every ZooKeeper node is killed, and every disk is emptied'],
+  'lose-controllers': [quorum('controller', 0), 'every controller is killed, and every disk is emptied'],
+  'reformat-controllers': [
+    { hits: 'quorum', role: 'controller', keptDisks: 0, restarts: true },
+    'every controller loses its disk, and starts again freshly formatted with the same cluster id',
+  ],
   'lose-isr': [SEQUENCE, 'the ISR shrinks to one broker, whose disk is then lost'],
   'isr-apart': [SEQUENCE, 'one broker falls behind, the others are killed, and only the first comes back'],
 } as const

@@ -75,6 +75,8 @@ interface DrillExpectation {
   readonly refusedOn?: readonly PlatformKind[]
   /** The recovery itself may lose acknowledged records: the drill must permit that. */
   readonly loses?: true
+  /** The recovery asks at a `lose-data` gate, which the drill answers itself. It must lose no record all the same. */
+  readonly grantsLoss?: true
   /**
    * What the drill prepares before the fault: schemas to lose and their manifest, or backups, after which the drill
    * continues to write, or backups of its ledger and of a group that reads it.
@@ -115,7 +117,11 @@ export const NO_SCENARIO_SOURCES: ScenarioSources = {
 export interface Scenario {
   /** The name that people type: `kdr recover <id>`. */
   readonly id: string
+  /** A second name. */
+  readonly alias?: string
   readonly title: string
+  /** The title of a run on a cluster without ZooKeeper. */
+  readonly kraftTitle?: string
   /** The diagnosis that this scenario repairs. */
   readonly verdict: Verdict
   readonly symptoms: readonly string[]

@@ -26,8 +26,13 @@ const REBUILD_SCENARIO_IDS = SCENARIOS.filter(({ rebuilds }) => rebuilds === tru
 export const canDrill = ({ drill }: (typeof SCENARIOS)[number]): boolean =>
   drill.usual !== 'fill-disk' || canMountTmpfs()
 
-const expectDrillRecovers = async ({ sandbox, flags }: DrillTarget, id: string, ledger: object): Promise<void> => {
-  const result = await sandbox.kdr(['drill', id, ...flags, '--output', 'json'])
+const expectDrillRecovers = async (
+  { sandbox, flags }: DrillTarget,
+  id: string,
+  ledger: object,
+  ...more: readonly string[]
+): Promise<void> => {
+  const result = await sandbox.kdr(['drill', id, ...flags, ...more, '--output', 'json'])
   expectExit(result, 0)
   expect(JSON.parse(result.out)).toMatchObject({
     scenario: id,
@@ -56,6 +61,15 @@ export const testRebuildDrills = (getTarget: () => DrillTarget): void => {
   it.each(REBUILD_SCENARIO_IDS)(
     '%s: diagnosed and rebuilt, with every record of the backups exactly once',
     (id) => expectDrillRecovers(getTarget(), id, { lostSaved: 0, duplicated: 0, unread: {} }),
+    TEST_TIMEOUT_MS,
+  )
+}
+
+/** For a KRaft cluster with separate controllers. */
+export const testLostControllerDrills = (getTarget: () => DrillTarget): void => {
+  it.each(['lose-controllers', 'wipe-controller-majority', 'reformat-controllers'])(
+    '%s: the quorum is rebuilt under load, without a lost record',
+    (fault) => expectDrillRecovers(getTarget(), 'zookeeper', { lost: 0, unread: {} }, '--fault', fault),
     TEST_TIMEOUT_MS,
   )
 }

@@ -3,16 +3,18 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { listIntentKeys, type NdjsonEvent } from '../real/kdr-run.ts'
+import { expectExit, flattenOutput, grantRecovery, listIntentKeys, type NdjsonEvent } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 import {
   expectNoRecordLost,
   expectPreviewOnly,
   expectRecovery,
   expectRefusal,
+  expectUntouched,
   getLabQuorumRole,
   NODE_IDS,
   runDiagnose,
+  runRecover,
   stopQuorum,
   type TestLab,
   waitForFullIsr,
@@ -155,9 +157,18 @@ const testLostMetadata = (getLab: () => TestLab): void => {
   it('refuses when the metadata is lost, and starts nothing: exit 5', async ({ skip }) => {
     const lab = getLab()
     skip(lab.platform === 'kubernetes', SHARED_DEPLOYMENT)
-    const isZooKeeper = lab.mode === 'zookeeper'
-    await lab.injectFault(isZooKeeper ? 'lose-zookeeper' : 'wipe-controller-majority')
-    expect(await expectRefusal(lab, 'zookeeper')).toContain(isZooKeeper ? 'complete loss' : 'kdr formats nothing')
+    skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
+    await lab.injectFault('lose-zookeeper')
+    expect(await expectRefusal(lab, 'zookeeper')).toContain('complete loss')
+  })
+
+  it('rebuilds no quorum of controllers unless the possible loss is accepted: exit 4', async ({ skip }) => {
+    const lab = getLab()
+    skip(lab.mode !== 'kraft', 'needs KRaft')
+    skip(lab.platform === 'kubernetes', SHARED_DEPLOYMENT)
+    await lab.injectFault('wipe-controller-majority')
+    const result = await expectUntouched(lab, () => runRecover(lab, 'quorum', ...grantRecovery(lab.name)))
+    expect(flattenOutput(expectExit(result, 4))).toContain('--accept-loss all')
   })
 
   it('refuses an ensemble that was started on empty disks: exit 5', async ({ skip }) => {
@@ -176,7 +187,7 @@ const testLostMetadata = (getLab: () => TestLab): void => {
   })
 }
 
-/** Except on Kubernetes, it ends with a cluster that cannot be recovered. */
+/** Except on Kubernetes, it ends with a cluster without a quorum. */
 export const testQuorumRecovery = <Lab extends TestLab>(getLab: () => Lab, options: QuorumOptions<Lab> = {}): void => {
   describe('quorum', { timeout: 900_000 }, () => {
     testStoppedNodes(getLab)

@@ -1,9 +1,9 @@
-// Real controllers that come back empty with the old cluster id, and the repair that kdr advises. Brokers react in two
+// Real controllers that come back empty with the old cluster id, and their rebuild by kdr. Brokers react in two
 // ways: they serve on while the new quorum is in an earlier epoch, and exit when it has reached theirs.
-import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { METADATA_LOG_DIR } from '../../src/model/disks.ts'
+import { isStrayFolder, METADATA_LOG_DIR } from '../../src/model/disks.ts'
 import { createSandbox, type LabClients, openLabClients } from '../real/harness.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
@@ -86,8 +86,7 @@ it('reports that the controllers lost their metadata while the brokers still ser
   expect(await diagnose()).toMatchObject({
     verdict: 'zookeeper',
     because: expect.stringMatching(/^the controllers have lost the metadata of this cluster: broker \d is at offset/),
-    next: [],
-    instead: expect.stringMatching(/^restart no broker/),
+    next: expect.arrayContaining(['recover', 'zookeeper']),
   })
   const before = await readBrokerUids()
   const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '1', ...CLUSTER, ...GRANTS])
@@ -107,20 +106,20 @@ it('reports the same after the new epoch has stopped every broker, and starts no
   expect(await diagnose()).toMatchObject({
     verdict: 'zookeeper',
     because: expect.stringContaining('there is no topic, but the disk of kafka1 has sample-orders'),
-    next: [],
+    next: expect.arrayContaining(['recover', 'zookeeper']),
   })
   const result = await sandbox.kdr(['recover', 'multi-broker', ...CLUSTER, ...GRANTS])
   expectExit(result, 5)
   expect(await readBrokerUids()).toEqual([null, null, null])
 })
 
-it('recovers every record after the repair that it advises', async () => {
-  await stopControllers()
-  for (const name of CONTROLLERS) {
-    rmSync(getMetadataLogPath(name), { recursive: true })
-    cpSync(getMetadataLogPath('kafka1'), getMetadataLogPath(name), { recursive: true })
-  }
-  const result = await sandbox.kdr(['recover', 'zookeeper', ...CLUSTER, ...GRANTS])
+it('recovers every record, also after one broker was started and gave up its copy', async () => {
+  await clients.platform.start({ name: 'kafka1', uid: null }, newDeadline())
+  const hasStrayFolder = () => readdirSync(path.dirname(getMetadataLogPath('kafka1'))).some(isStrayFolder)
+  await waitUntil('kafka1 has set its partitions aside', hasStrayFolder, TIMEOUT_MS)
+  const grants = [...grantRecovery(NAME, 'lose-data'), '--accept-loss', 'all']
+  const result = await sandbox.kdr(['recover', 'quorum', ...CLUSTER, ...grants])
+  expect(result.out + result.err).toMatch(/put the metadata log of kafka[23] .* on ctl1, ctl2, ctl3, kafka1/)
   expect(result.out + result.err).toContain('RECOVERED and verified')
   const ends = await clients.kafka.offsets({ kind: 'high-watermark' }, await clients.rows(), newDeadline())
   expect(

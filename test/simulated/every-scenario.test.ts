@@ -99,7 +99,9 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
       const simulation = worldOf(mode)
       const said = entry.drill.faults[fault] ?? {}
       const expects = said.refusedOn?.includes('simulated') === true ? { ...said, outcome: 'refused' as const } : said
-      const { deps } = await depsFor(entry, simulation, { approver: createDrillApprover(expects.loses === true) })
+      const { deps } = await depsFor(entry, simulation, {
+        approver: createDrillApprover(expects.loses ?? expects.grantsLoss),
+      })
       const keep = (name: string, text: string) => {
         simulation.files.set(name, text)
         return name

@@ -1,9 +1,10 @@
 // Whole runs in the simulation, composed as src/cli composes them: the same scenario, engine, survey
 // and judgement, with virtual time.
+import { sumBy } from '../../src/collections.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { readJournal } from '../../src/engine/journal.ts'
+import { type JournalLine, readJournal } from '../../src/engine/journal.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../src/judgement/findings.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
@@ -63,11 +64,20 @@ export const composeRun = (
 export const makeGrantApprover = (cluster: string, ...allow: ('restart' | 'change' | 'stop')[]) =>
   createGrantApprover({ allow, confirm: cluster, acceptLoss: [] }, cluster)
 
+/** These steps stop or start all nodes that their one intent names. */
+const STEPS_ON_SEVERAL_NODES = ['stop-controllers', 'start-controllers']
+
+const countIntendedEffects = (line: JournalLine): number => {
+  if (line.type !== 'step.intent') return 0
+  return STEPS_ON_SEVERAL_NODES.includes(line.step) ? (line.target as { members: string[] }).members.length : 1
+}
+
 /** Each start and stop must have a durable intent before it. */
 export const findEffectsWithoutIntent = ({ world, store }: Simulation): readonly string[] => {
-  const intents = store
-    .list()
-    .flatMap((run) => readJournal(store.find(run)).lines.filter(({ type }) => type === 'step.intent')).length
+  const intents = sumBy(
+    store.list().flatMap((run) => readJournal(store.find(run)).lines),
+    countIntendedEffects,
+  )
   const effects = world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')).length
   return effects > intents ? [`${effects} effects, but only ${intents} intents`] : []
 }

@@ -277,6 +277,7 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
       'lose-zookeeper',
       'wipe-controller',
       'wipe-controller-majority',
+      'lose-controllers',
     ] as const)
     return { description: `${fault}: ${await simulation.faults.inject(fault, {}, NO_ABORT)}`, repair: noop }
   },

@@ -5,6 +5,7 @@ import { KdrError } from '../../src/errors.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
 import { brokerStartGuards, brokerStopGuards } from '../../src/judgement/guards/start-stop.ts'
 import { checkClusterHealth } from '../../src/judgement/health.ts'
+import { usesKraft } from '../../src/judgement/quorum/identity.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -42,10 +43,11 @@ const expectForgotten = (now: Survey, proof: RegExp): void => {
   expect(diagnosis).toMatchObject({
     verdict: 'zookeeper',
     because: expect.stringMatching(proof),
-    next: [],
-    instead: expect.stringMatching(/^restart no broker/),
+    instead: usesKraft(now) ? null : expect.stringMatching(/^restart no broker/),
   })
-  expect(diagnosis.incidents.flatMap(({ next }) => next)).toEqual([])
+  const next = usesKraft(now) ? ['recover', 'zookeeper'] : []
+  expect(diagnosis.next.slice(0, 2)).toEqual(next)
+  expect(diagnosis.incidents.flatMap((incident) => incident.next.slice(0, 2))).toEqual(next)
   expect(diagnosis.doNot[0]).toMatch(/^do not restart or start any broker/)
   expect(computeClientImpact(now, diagnosis).level).not.toBe('no impact')
   expect(quorumCheck(now)?.result).toBe('FAIL')
@@ -105,7 +107,7 @@ describe('a quorum that forgot', () => {
       ['single-broker', singleBrokerRunbook, ['kafka1']],
       ['multi-broker', multiBrokerRunbook, ['kafka1', 'kafka2']],
       ['multi-broker', multiBrokerRunbook, ['kafka1', 'kafka2', 'kafka3']],
-      ['zookeeper', quorumRunbook, ['kafka1']],
+      ...(mode === 'zookeeper' ? ([['zookeeper', quorumRunbook, ['kafka1']]] as const) : []),
     ] as const)('refuses %s, and touches no broker (%#)', async (_, scenario, dead) => {
       const simulation = await forgot(mode)
       getDisasters(simulation).cutPower(dead)

@@ -29,7 +29,6 @@ const CASES: readonly Case[] = [
   ['kraft', ['kill-controller']],
   ['kraft', ['stop-controllers']],
   ['kraft', ['wipe-controller'], 'refused'],
-  ['kraft', ['wipe-controller-majority'], 'refused'],
 ]
 
 describeKills(

@@ -296,15 +296,4 @@ describe('controllers', () => {
     expect(touched(simulation)).toEqual(['start ctl3'])
     expect(listViolations(simulation)).toEqual([])
   })
-
-  it('a majority of which lost its disk: nothing is formatted, and it is handed over', async () => {
-    const simulation = await broken('kraft', 'wipe-controller-majority')
-    const result = await startRun(composeRun(simulation, scenario).deps)
-    expect(result).toMatchObject({
-      exit: 'refused',
-      why: expect.stringContaining('kdr formats nothing'),
-      hint: expect.stringContaining('LONGEST log'),
-    })
-    expect(doneBy(simulation)).toEqual([])
-  })
 })

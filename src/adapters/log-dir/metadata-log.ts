@@ -17,7 +17,7 @@ import type { DiskShell } from './shell.ts'
 const META_PROPERTIES = 'meta.properties'
 const QUORUM_STATE = 'quorum-state'
 
-interface ListedFile {
+interface MetadataFileSize {
   readonly name: string
   readonly size: number
 }
@@ -26,9 +26,9 @@ interface MetadataDirListing {
   /** The text of meta.properties; null: there is none. */
   readonly meta: string | null
   /** The files in the folder of the log. */
-  readonly files: readonly ListedFile[]
+  readonly files: readonly MetadataFileSize[]
   /** At least the listed bytes. */
-  readonly read: (file: ListedFile) => Promise<Buffer>
+  readonly read: (file: MetadataFileSize) => Promise<Buffer>
 }
 
 export const listLocalMetadataDir = async (dir: string): Promise<MetadataDirListing> => {
@@ -73,7 +73,7 @@ export const listMetadataDirByShell = async (
   const lines = (await runScript(LIST_SCRIPT, expected, ...searched)).toString('utf8').split('\n')
   const linesWith = (mark: string) => lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1))
   const [dir = expected] = linesWith('@')
-  const read = async ({ name, size }: ListedFile): Promise<Buffer> => {
+  const read = async ({ name, size }: MetadataFileSize): Promise<Buffer> => {
     const parts: Buffer[] = []
     for (let at = 0; at * MIB < size; at += READ_CHUNK_MIB)
       parts.push(await runScript(READ_SCRIPT, `${dir}/${METADATA_LOG_DIR}/${name}`, String(at), String(READ_CHUNK_MIB)))

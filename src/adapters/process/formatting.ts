@@ -72,6 +72,13 @@ export const planStartFormat = async (state: ProcessState, node: ProcessNode): P
   return argv === null ? null : { argv, dirs: paths, guarded: node.roles.includes('controller') || !folders }
 }
 
+/** For a lab's fault: formats a controller's empty disk with the cluster id, as container images do at their start. */
+export const planJoinFormat = async (state: ProcessState, node: ProcessNode): Promise<StorageFormat | null> => {
+  const properties = await readNodeProperties(node)
+  const argv = await buildJoinFormatArgv(state, node, properties)
+  return argv && { argv, dirs: resolveLogDirs(properties, node).paths, guarded: true }
+}
+
 // The first start of a new cluster: KRaft directories get one new cluster id, and ZooKeeper servers get their ids.
 
 /** The same format command for another cluster id. */

@@ -93,6 +93,10 @@ const injectQuorumFault = (
     node.formatted = false
     node.claimed = set === undefined
   }
+  if (recipe.hits === 'quorum' && recipe.restarts === true) {
+    cluster.ensemble.keepsId = true
+    for (const node of all) startSimNode(cluster, Object.assign(node, { formatted: true }))
+  }
   cluster.notifyWatchers()
   return hit
 }

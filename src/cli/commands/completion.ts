@@ -60,7 +60,7 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
 
 /** The faults of the scenario that the line names, else all. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
-  const scenario = ALL_SCENARIOS.find(({ id }) => words.includes(id))
+  const scenario = ALL_SCENARIOS.find(({ id, alias = id }) => words.includes(id) || words.includes(alias))
   return toCompletionWords(
     scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults),
   )
@@ -83,7 +83,10 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     effects: () => toCompletionWords(EFFECTS.slice(3)),
-    scenarios: () => ALL_SCENARIOS.map(({ id, title }) => ({ word: id, description: title })),
+    scenarios: () =>
+      ALL_SCENARIOS.flatMap(({ id, alias, title }) =>
+        compact([id, alias]).map((word) => ({ word, description: title })),
+      ),
   }
   return async (lookup, words) => {
     try {

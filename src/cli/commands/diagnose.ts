@@ -2,6 +2,7 @@
 // as JSON (docs/json.md). Repeats with --watch.
 import { type ExitName, errorMessage } from '../../errors.ts'
 import { type ClientImpact, computeClientImpact, listNotChecked } from '../../judgement/diagnosis/diagnose.ts'
+import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { valueOr } from '../../model/known.ts'
 import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -46,8 +47,17 @@ interface DiagnosisView {
   readonly impact: ClientImpact
 }
 
+/** Screens of a KRaft cluster do not speak of ZooKeeper. The JSON keeps the released word. */
+const renameOnKraft = (word: string, name: string, { survey }: DiagnosisView): string =>
+  word === 'zookeeper' && usesKraft(survey) ? name : word
+
 const formatNextCommand = (next: readonly string[], view: DiagnosisView): string =>
-  formatKdrCommand(addClusterArgs(next, view))
+  formatKdrCommand(
+    addClusterArgs(
+      next.map((word, at) => (at === 1 ? renameOnKraft(word, 'quorum', view) : word)),
+      view,
+    ),
+  )
 
 /** The reason stands once on the screen: in the verdict, or else in the impact. */
 const formatClusterLabel = ({ cluster, survey: { target, clusterId }, diagnosis, impact }: DiagnosisView): string => {
@@ -61,19 +71,16 @@ const formatImpact = ({ survey: { partitions }, diagnosis, impact }: DiagnosisVi
     ? 'not known'
     : impact.text
 
-const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>): string =>
-  `${verdict}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
+const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>, view: DiagnosisView): string =>
+  `${renameOnKraft(verdict, 'controllers', view)}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
 
-const formatEvidenceList = (
-  { diagnosis }: DiagnosisView,
-  side: 'for' | 'against',
-  columns: number,
-): readonly string[] => {
+const formatEvidenceList = (view: DiagnosisView, side: 'for' | 'against', columns: number): readonly string[] => {
+  const { diagnosis } = view
   const items = diagnosis.evidence
     .filter((item) => side in item)
     .map((item) => {
       const verdict = Object.values(item)[0] as string
-      return `${verdict === diagnosis.verdict ? '' : `${verdict}: `}${item.what} [${item.source}]`
+      return `${verdict === diagnosis.verdict ? '' : `${renameOnKraft(verdict, 'controllers', view)}: `}${item.what} [${item.source}]`
     })
   return formatBulletList(side === 'for' ? 'For:' : 'Against:', items, columns)
 }
@@ -85,7 +92,7 @@ const formatIncidents = (view: DiagnosisView, columns: number): readonly string[
   return [
     'Several things are broken. Repair them in this order:',
     ...incidents.flatMap((incident, at) => [
-      ...wrapText(`${at + 1}. ${formatVerdict(incident)}: ${incident.because}`, columns, '  ', '     '),
+      ...wrapText(`${at + 1}. ${formatVerdict(incident, view)}: ${incident.because}`, columns, '  ', '     '),
       // Commands are never wrapped, so that they can be copied.
       ...(incident.next.length === 0 ? [] : [`     ${formatNextCommand(incident.next, view)}`]),
       ...(incident.instead === null ? [] : wrapText(incident.instead, columns, '     ')),
@@ -102,7 +109,7 @@ const formatHeader = (view: DiagnosisView, style: TextStyle, columns: number): r
   const { diagnosis } = view
   const rows = [
     `Cluster: ${formatClusterLabel(view)}`,
-    `Verdict: ${getVerdictColour(diagnosis.verdict, style)(formatVerdict(diagnosis))}`,
+    `Verdict: ${getVerdictColour(diagnosis.verdict, style)(formatVerdict(diagnosis, view))}`,
   ]
   return [
     ...rows.flatMap((line) => wrapText(line, columns, '', '         ')),
@@ -151,7 +158,7 @@ const computeDiagnosisKey = ({ diagnosis: { verdict, brokers, incidents } }: Dia
 const formatDiagnosisLogLine = (view: DiagnosisView): string => {
   const { diagnosis, survey } = view
   const next = diagnosis.next.length === 0 ? '' : `; next: ${formatNextCommand(diagnosis.next, view)}`
-  return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis)}: ${diagnosis.because}${next}`
+  return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis, view)}: ${diagnosis.because}${next}`
 }
 
 const toDiagnosisJson = (view: DiagnosisView): unknown => {

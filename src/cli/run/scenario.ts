@@ -21,7 +21,7 @@ import type { World } from '../wiring/world-type.ts'
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
 export const resolveScenario = (id: string | undefined): Scenario => {
   const ids = ALL_SCENARIOS.map((scenario) => scenario.id)
-  const scenario = ALL_SCENARIOS.find((scenario) => scenario.id === id)
+  const scenario = ALL_SCENARIOS.find((each) => id !== undefined && [each.id, each.alias].includes(id))
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,
@@ -107,6 +107,10 @@ export const openScenarioReport = async ({ terminal }: Invocation, { subject, re
   return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
 }
 
+/** A run on a KRaft cluster does not speak of ZooKeeper. */
+export const withClusterTitle = (entry: Scenario, { ports }: Pick<World, 'ports'>): Scenario =>
+  ports.coordination === null ? { ...entry, title: entry.kraftTitle ?? entry.title } : entry
+
 /** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
 export const withScenarioRunbook = async <T>(
   invocation: Invocation,
@@ -122,7 +126,7 @@ export const withScenarioRunbook = async <T>(
     return use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore })).finally(close)
   }
   const backup = options.rebuild?.backup ?? null
-  if (backup === null) return use(await loadRunbook(entry))
+  if (backup === null) return use(await loadRunbook(withClusterTitle(entry, world)))
   const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
   const archives = createLazyArchiveSource(invocation, backup.store)
   try {

@@ -19,7 +19,12 @@ import { plural } from '../../units.ts'
 import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
 import { evidenceAgainst, evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
-import { REBUILD_ON_NEW_DISKS_ADVICE, usesKraft } from '../quorum/identity.ts'
+import {
+  FOREIGN_KRAFT_ADVICE,
+  formatQuorumCommand,
+  REBUILD_ON_NEW_DISKS_ADVICE,
+  usesKraft,
+} from '../quorum/identity.ts'
 import { getZooKeeperView, isMisadvertised } from '../survey-views.ts'
 import {
   buildDiagnosisFacts,
@@ -43,10 +48,6 @@ const listWarnings = ({ doNot }: DiagnosisTableRule, answer: RuleResult): readon
 const ZOOKEEPER_LOST_ADVICE =
   'restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, ' +
   `a copy of one (kdr recover zookeeper --snapshot <copy>). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
-/** kdr cannot put a copy on controllers: if most of their disks are lost, so is the metadata. */
-const KRAFT_LOST_ADVICE =
-  'attach and mount the disks of the controllers before you change any broker. ' +
-  `If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 /** The advice for one rule that holds. */
 const buildAdvice = (
@@ -55,7 +56,8 @@ const buildAdvice = (
   survey: Survey,
   { scenariosWithBrokerFlag }: DiagnosisTable,
 ): DiagnosisAdvice => {
-  if (answer.final === true) return { next: [], instead: usesKraft(survey) ? KRAFT_LOST_ADVICE : ZOOKEEPER_LOST_ADVICE }
+  if (answer.final === true)
+    return { next: [], instead: usesKraft(survey) ? FOREIGN_KRAFT_ADVICE : ZOOKEEPER_LOST_ADVICE }
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
   if (answer.advice !== undefined)
     return {
@@ -209,12 +211,12 @@ const isBlocking = ({ layer, verdict, next }: Incident): boolean =>
   layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
 
 /** The recovery of a lost quorum also starts its brokers, so they need no second command. */
-const deferToQuorumRecovery = (incidents: readonly Incident[]): readonly Incident[] => {
+const deferToQuorumRecovery = (incidents: readonly Incident[], survey: Survey): readonly Incident[] => {
   const quorum = incidents.find(({ layer, verdict }) => layer === 'quorum' && verdict !== 'at-risk')
   if (quorum === undefined) return incidents
   const instead = isBlocking(quorum)
     ? 'start no broker before the quorum has its metadata again'
-    : `kdr ${quorum.next.slice(0, 2).join(' ')} also starts these brokers`
+    : `${formatQuorumCommand(usesKraft(survey) ? 'kraft' : 'zookeeper')} also starts these brokers`
   // A complete loss builds the quorum again too, so it waits for no repair by hand.
   const waits = ({ layer, verdict, next }: Incident): boolean =>
     layer === 'brokers' && next.length > 0 && !(verdict === 'complete-loss' && isBlocking(quorum))
@@ -231,7 +233,10 @@ const buildProblemDiagnosis = (
   table: DiagnosisTable,
 ): Diagnosis => {
   const together = pickRulePerLayer(evaluated, match)
-  const incidents = deferToQuorumRecovery(together.map((each) => toIncident(each, survey, table)))
+  const incidents = deferToQuorumRecovery(
+    together.map((each) => toIncident(each, survey, table)),
+    survey,
+  )
   // The layer on which the others depend comes first, even if another rule matched first.
   const first = incidents.find(({ next }) => next.length > 0)
   const own = toIncident(match, survey, table)

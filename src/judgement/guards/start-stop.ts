@@ -9,9 +9,11 @@ import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.
 import { hasQuorum } from '../brokers/status.ts'
 import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncatedNames, listNames } from '../findings.ts'
 import {
+  explainForgetfulQuorum,
   findClusterMismatch,
   findMetadataLossProof,
   findUnfollowedQuorum,
+  formatQuorumCommand,
   getMetadataLossAdvice,
 } from '../quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
@@ -35,9 +37,8 @@ import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from '
 // G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is
 // lost. A combined node of that quorum still starts, because it brings the quorum back.
 
-const RECOVER_QUORUM_COMMAND = 'kdr recover zookeeper'
 const OTHER_VOTER_ADVICE =
-  `bring another node of the quorum back first: ${RECOVER_QUORUM_COMMAND}; ` +
+  `bring another node of the quorum back first: ${formatQuorumCommand('kraft')}; ` +
   'if there is none, restart this one by hand'
 const RETRY_ADVICE =
   'try again in a few seconds, when a controller has been elected; kdr diagnose shows what the quorum lacks'
@@ -65,7 +66,7 @@ const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal 
   const { kind, quorum } = now.coordination.value
   const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
   return quorum.known
-    ? buildRefusal('G5', `the ${what} is lost: bring it back first`, protects, RECOVER_QUORUM_COMMAND)
+    ? buildRefusal('G5', `the ${what} is lost: bring it back first`, protects, formatQuorumCommand(kind))
     : buildUnknownRefusal('G5', `kdr cannot tell whether there is a ${what}: ${quorum.why}`, protects, RETRY_ADVICE)
 }
 
@@ -219,6 +220,11 @@ export const listCoStartedPods = (now: Survey, name: string): readonly string[] 
     .map((other) => other.name)
 }
 
+const LOST_DISKS_ADVICE = {
+  zookeeper: 'kdr diagnose shows what to do',
+  kraft: 'format the new ones with kafka-storage, start none of them, and run kdr recover quorum',
+}
+
 /**
  * Prevents a majority of empty disks: they would elect each other (ZooKeeper: db.autocreate, ZOOKEEPER-3781; KRaft:
  * apache/kafka#12597).
@@ -237,8 +243,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
     const instead =
       doubtful.length > 1
         ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
-        : `attach and mount the disks of ${joinTruncatedNames(empties)}; ` +
-          'if they are lost, kdr diagnose shows what to do'
+        : `attach and mount the disks of ${joinTruncatedNames(empties)}; if they are lost, ${LOST_DISKS_ADVICE[kind]}`
     // The next survey may show that a running node has data.
     const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
     return buildRefusal('G2', because, listNames(nodes), instead, {
@@ -253,7 +258,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
       'G2',
       because,
       listNames(nodes),
-      'start the controllers that have their data first: kdr recover zookeeper',
+      'start the controllers that have their data first: kdr recover quorum',
     )
   }
   const left = nodes.filter(
@@ -366,7 +371,7 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   if (!own.serves) return null
   const others = nodes.filter((node) => node.name !== name)
   const out = others.filter(({ serves }) => serves !== true)
-  if (out.length > 0) return refuseSecondStop(out, nodes)
+  if (out.length > 0) return refuseSecondStop(out, status.value)
   if (others.length >= majority) return null
   const remaining = `${others.length} of ${nodes.length} nodes`
   const because = `without ${name}, ${remaining} would be left, and a majority is ${majority}`
@@ -378,7 +383,7 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   )
 }
 
-const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode[]): GuardRefusal =>
+const refuseSecondStop = (out: readonly QuorumNode[], { members: nodes, kind }: QuorumStatus): GuardRefusal =>
   out.every(({ serves }) => serves === null)
     ? buildUnknownRefusal(
         'G5',
@@ -389,7 +394,7 @@ const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode
         'G5',
         `${joinTruncatedNames(out)} does not serve: kdr never stops a second node`,
         listNames(nodes),
-        'bring it back first: kdr recover zookeeper',
+        `bring it back first: ${formatQuorumCommand(kind)}`,
       )
 
 /** CLUSTER: the quorum is still the one to which the brokers' disks belong. */
@@ -421,3 +426,37 @@ export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<
   { name: 'G5', check: checkQuorumNodeStop },
   { name: 'G1', check: checkCombinedNodeMinIsr },
 ]
+
+// A KRaft quorum that is rebuilt from a copy of its metadata log.
+
+/** G5: kdr never stops or overwrites controllers that have a quorum and may know this cluster. */
+export const intactQuorumGuard = <T>(): Guard<T> => ({
+  name: 'G5',
+  check: (now) => {
+    const status = getQuorumStatus(now)
+    if (!status.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${status.why}`, [])
+    const { held, members: nodes, majority } = status.value
+    const mayHaveLog = nodes.filter(({ disk }) => disk !== 'blank').length >= majority
+    if (held === false || explainForgetfulQuorum(now) !== null || (held === null && !mayHaveLog)) return null
+    return held === null
+      ? buildUnknownRefusal('G5', 'kdr cannot tell whether the quorum is lost', listNames(nodes))
+      : buildRefusal('G5', 'the controllers have a quorum, and may know this cluster', listNames(nodes), 'kdr diagnose')
+  },
+})
+
+/** G2: the controllers start together only if each has a log. */
+export const rebuiltDisksGuard = <T>(): Guard<T> => ({
+  name: 'G2',
+  check: (now) => {
+    const status = getQuorumStatus(now)
+    if (!status.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${status.why}`, [])
+    const left = status.value.members.filter(
+      ({ disk, state }) => disk === 'blank' || (disk === 'unknown' && state === 'stopped'),
+    )
+    if (left.length === 0) return null
+    const because = `${joinTruncatedNames(left)} may not have the copy of the metadata log`
+    return left.every(({ disk }) => disk === 'unknown')
+      ? buildUnknownRefusal('G2', because, listNames(left))
+      : buildRefusal('G2', because, listNames(left), 'start a new run: kdr recover quorum')
+  },
+})

@@ -1,10 +1,23 @@
 // Whether the quorum is still the one of this cluster: it has its metadata and its cluster id, and which nodes belong
 // to it.
+import { compact } from '../../collections.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  filterNodesByRole,
+  isNodeDown,
+  isScaleDownLeftover,
+  parsePodOrdinal,
+} from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
-import { countConfiguredVoters, isFollowingLeader, type KraftView, type ZooKeeperView } from '../../model/quorum.ts'
+import {
+  countConfiguredVoters,
+  countMajority,
+  isFollowingLeader,
+  type KraftView,
+  type ZooKeeperView,
+} from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
@@ -35,21 +48,25 @@ const listDetachedBrokers = (now: Survey): readonly number[] => {
  */
 const TRUNCATION_PATTERN = /requested truncation to offset \d+, which is below the current high watermark/
 
-const findTopicTrace = ({ name, volumes, signals }: ClusterNode): string | null => {
-  const folder = volumes.flatMap(({ partitionFolders = [] }) => partitionFolders)[0]
-  if (folder !== undefined) return `the disk of ${name} has ${folder}`
-  return signals.known && signals.value.some(({ line }) => TRUNCATION_PATTERN.test(line))
+const describeTruncationExit = ({ name, signals }: ClusterNode): string | null =>
+  signals.known && signals.value.some(({ line }) => TRUNCATION_PATTERN.test(line))
     ? `${name} exited because its metadata log is longer`
     : null
+
+const findTopicTrace = (node: ClusterNode): string | null => {
+  const folder = node.volumes.flatMap(({ partitionFolders = [] }) => partitionFolders)[0]
+  return folder === undefined ? describeTruncationExit(node) : `the disk of ${node.name} has ${folder}`
 }
+
+const hasNoTopic = ({ partitions }: Survey): boolean =>
+  partitions.known && partitions.value.topics.every(({ name }) => isProbeTopic(name))
 
 /**
  * What shows that a cluster without topics had some. A stopped broker may have a topic that was deleted since, so it
  * counts only while none serves.
  */
 const findLostTopicsSign = (now: Survey): string | null => {
-  const { partitions } = now
-  if (!partitions.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name))) return null
+  if (!hasNoTopic(now)) return null
   const isServed = listServingBrokers(now).length > 0
   const brokers = filterNodesByRole(now.members, 'broker').filter(
     ({ state }) => !isServed || isKnownAs(state, 'running'),
@@ -60,11 +77,13 @@ const findLostTopicsSign = (now: Survey): string | null => {
 
 /**
  * Serving brokers remove the folders of a deleted topic a moment after Metadata drops it. Only a folder that they have
- * set aside is proof.
+ * set aside is proof, or the last line of a stopped one: combined nodes that came back empty serve beside it.
  */
 const findLostTopicsProof = (now: Survey): string | null => {
   const trace = findLostTopicsSign(now)
-  return listServingBrokers(now).length === 0 || isStrayFolder(trace ?? '') ? trace : null
+  if (listServingBrokers(now).length === 0 || isStrayFolder(trace ?? '')) return trace
+  const [exit] = compact(filterNodesByRole(now.members, 'broker').filter(isNodeDown).map(describeTruncationExit))
+  return exit !== undefined && hasNoTopic(now) ? `there is no topic, but ${exit}` : null
 }
 
 /** Why the cluster is not known to be healthy, although its quorum has a leader; null: nothing speaks against it. */
@@ -106,20 +125,15 @@ export const NO_BROKER_RESTART_WARNINGS = [
 ] as const
 
 const KRAFT_METADATA_ADVICE =
-  'restart no broker. Stop every controller at once: when their epoch reaches the old one, the brokers exit. ' +
-  `Copy ${METADATA_LOG_DIR} of every broker to a safe place, ` +
-  'and back up the cluster if brokers still serve (kdr backup create). ' +
-  'Attach the old disks of the controllers, ' +
-  `or else replace ${METADATA_LOG_DIR} of each controller with the longest copy. ` +
-  'Then run kdr recover zookeeper. If the brokers have started again since, ' +
-  'their copies are empty too: keep the partition folders (also *-stray), and restore a backup'
+  `restart no broker. Run kdr recover quorum now: it rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}. ` +
+  'When the epoch of the empty controllers reaches the old one, the brokers exit'
 const ZOOKEEPER_METADATA_ADVICE =
   'restart no broker. Back up the cluster if brokers still serve (kdr backup create). Stop every ZooKeeper server. ' +
   'Attach their old disks and run kdr recover zookeeper, ' +
   'or else move version-2 aside on each and run kdr recover zookeeper --snapshot <copy>. ' +
   'If there is no copy, keep the disks of the brokers, and restore a backup into a new cluster'
 
-/** The repair by hand. */
+/** With ZooKeeper, a repair by hand. */
 export const getMetadataLossAdvice = (now: Survey): string =>
   getKraftView(now) === null ? ZOOKEEPER_METADATA_ADVICE : KRAFT_METADATA_ADVICE
 
@@ -137,11 +151,14 @@ const FOREIGN_ZOOKEEPER_ADVICE =
   `${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node, ` +
   'run kdr recover zookeeper --snapshot <copy>: it stops and empties the nodes that have no data of this cluster. ' +
   `If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
-const FOREIGN_KRAFT_ADVICE =
-  `${NO_EDIT_WARNING}. Attach and mount the disks of the controllers. ` +
-  `If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+export const FOREIGN_KRAFT_ADVICE =
+  `${NO_EDIT_WARNING}. Give each node its own disk. If those of the controllers are lost, give them empty ones ` +
+  `and run kdr recover quorum: every broker has a copy of ${METADATA_LOG_DIR}`
 
 export const usesKraft = (now: Survey): boolean => getKraftView(now) !== null
+
+export const formatQuorumCommand = (kind: 'kraft' | 'zookeeper'): string =>
+  `kdr recover ${kind === 'kraft' ? 'quorum' : 'zookeeper'}`
 
 /** What to do if the quorum or a disk belongs to another cluster. */
 export const getClusterMismatchAdvice = (now: Survey): string => {
@@ -157,6 +174,28 @@ const listDiskClusterIds = ({ members: nodes }: Survey): readonly { readonly nam
       clusterId.known && clusterId.value !== null ? [{ name, id: clusterId.value }] : [],
     ),
   )
+
+/** The cluster id that all readable disks of brokers have, else the one that brokers report; null: there is no such id. */
+export const findBrokersClusterId = (now: Survey): string | null => {
+  const brokers = new Set(filterNodesByRole(now.members, 'broker').map(({ name }) => name))
+  const [id, other] = new Set(listDiskClusterIds(now).flatMap((disk) => (brokers.has(disk.name) ? [disk.id] : [])))
+  return other === undefined ? (id ?? valueOr(now.clusterId, null)) : null
+}
+
+/** Most controllers were formatted with another cluster id than the brokers have; null: they were not. */
+const findReformattedControllers = (now: Survey): string | null => {
+  const own = findBrokersClusterId(now)
+  const controllers = filterNodesByRole(now.members, 'controller')
+  const others = listDiskClusterIds(now).filter(({ id }) => own !== null && id !== own)
+  const names = controllers.filter(({ name }) => others.some((disk) => disk.name === name)).map(({ name }) => name)
+  return names.length > controllers.length - countMajority(controllers.length) && names.length > 0
+    ? `${joinTruncated(names)} was formatted for cluster ${others[0]?.id}, but this cluster is ${own}`
+    : null
+}
+
+/** Why the KRaft controllers must be rebuilt, although their disks are not empty; null: nothing shows that. */
+export const explainForgetfulQuorum = (now: Survey): string | null =>
+  usesKraft(now) ? (findMetadataLossProof(now) ?? findReformattedControllers(now)) : null
 
 /** Why the disks do not all belong to this cluster; null: no disk contradicts. */
 export const findForeignDisk = (now: Survey, own: string): string | null => {

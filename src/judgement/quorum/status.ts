@@ -24,6 +24,7 @@ import {
   unknownCheck,
 } from '../findings.ts'
 import {
+  explainForgetfulQuorum,
   type ForeignEnsemble,
   findClusterMismatch,
   findForeignEnsemble,
@@ -263,16 +264,22 @@ const describeDisks = (nodes: readonly QuorumNode[]): string => {
   return text.join(', ')
 }
 
+/** Too few KRaft controllers are left that may have the log; null: enough are. */
+const explainLostMajority = ({ kind, held, members: nodes, majority }: QuorumStatus): string | null =>
+  kind === 'kraft' &&
+  held !== true &&
+  nodes.filter(({ disk }) => disk !== 'blank').length < majority &&
+  nodes.some(({ disk }) => disk === 'blank')
+    ? `the controller quorum is lost; ${describeDisks(nodes)}`
+    : null
+
 const classifyLostQuorum = ({
   kind,
   members: nodes,
   majority,
 }: QuorumStatus): Omit<QuorumFailure, 'kind' | 'broken'> => {
   const blank = nodes.filter(({ disk }) => disk === 'blank')
-  if (kind === 'kraft') {
-    const enough = nodes.length - blank.length >= majority
-    return { case: enough ? 'kraft' : 'kraft-lost', because: `the controller quorum is lost; ${describeDisks(nodes)}` }
-  }
+  if (kind === 'kraft') return { case: 'kraft', because: `the controller quorum is lost; ${describeDisks(nodes)}` }
   if (blank.length === nodes.length)
     return { case: '4c', because: 'the ZooKeeper quorum is lost, and no node has its data' }
   return {
@@ -334,6 +341,9 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
     }
   const foreign = copy ? findForeignEnsemble(now) : null
   if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
+  const rebuild = explainForgetfulQuorum(now) ?? explainLostMajority(quorum)
+  if (rebuild !== null)
+    return { target: { kind: 'kraft', case: 'kraft-lost', because: rebuild, broken: quorum.members } }
   const mismatch = findClusterMismatch(now, null)
   if (mismatch !== null) return { blocked: `${mismatch}: kdr changes nothing`, hint: getClusterMismatchAdvice(now) }
   if (quorum.held === null) {

@@ -190,6 +190,7 @@ const createDockerPlatform = (
       return all
     },
     wipeStopped,
+    startFormatted: (containers) => Promise.all(containers.map(start)),
     startRegistries: async (registries) => {
       for (const registry of registries) await start(registry)
     },

@@ -14,6 +14,7 @@ import {
   requireRoleNodes,
   requireSupportedFault,
   toFaultCandidate,
+  waitForFaultEffect,
 } from '../fault-targets.ts'
 import { injectLabFault, injectNamedFault, shrinkSchemasToOneReplica } from '../inject-fault.ts'
 import { requireDisposableNamespace } from './disposable.ts'
@@ -105,6 +106,18 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
       return registries
     },
     wipeStopped,
+    startFormatted: async (nodes) => {
+      // A pod that is created while its old claim is still being deleted would wait for that claim forever.
+      const hasClaim = ({ name, volumes }: ClusterNode) =>
+        nodes.some((node) => node.name === name) && volumes.some(({ backing }) => backing?.phase === 'Terminating')
+      await waitForFaultEffect(
+        'the deletion of the claims',
+        async () => !(await cluster.listNodes()).some(hasClaim),
+        signal,
+      )
+      for (const { kind, name, replicas } of nodes.map(requireNodeStatefulSet))
+        await scaleLabWorkload(cluster, { kind, name }, replicas)
+    },
     startRegistries: async (registries) => {
       for (const [name, replicas] of getDeploymentReplicas(registries))
         await scaleLabWorkload(cluster, { kind: 'Deployment', name }, replicas)

@@ -201,7 +201,7 @@ const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly D
   })
 
 const RESTORE_QUORUM_FIRST =
-  'bring the other controllers back first: kdr recover zookeeper. If most of them are damaged, ' +
+  'bring the other controllers back first: kdr recover quorum. If most of them are damaged, ' +
   `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run kdr diagnose`
 
 /** A log line stands for the first row whose signature it has. */

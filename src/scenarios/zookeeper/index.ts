@@ -14,6 +14,7 @@ import {
 import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../../judgement/findings.ts'
 import { findVanishedTopics } from '../../judgement/quorum/forgotten-topics.ts'
 import {
+  explainForgetfulQuorum,
   findMetadataDoubt,
   findMetadataLossProof,
   findUnfollowedQuorum,
@@ -21,9 +22,11 @@ import {
   listScaledAwayVoters,
   listServingBrokers,
   NO_BROKER_RESTART_WARNINGS,
+  usesKraft,
 } from '../../judgement/quorum/identity.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
 import { describeLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
+import { METADATA_LOG_DIR } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, listKnownValues } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
@@ -36,6 +39,8 @@ const getCurrentClusterId = (survey: Survey): Known<string | null> => {
   const ofZooKeeper = getZooKeeperView(survey)?.clusterId
   return ofZooKeeper?.known === true ? ofZooKeeper : survey.clusterId
 }
+
+const BROKER_COPY_NOTE = `kdr rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}, which every broker has`
 
 const QUORUM_WARNINGS = [
   'do not stop or restart brokers: they still serve from their caches, but cannot start without the quorum',
@@ -103,8 +108,10 @@ const metadataLostRule: DiagnosisRule = {
   doNot: NO_BROKER_RESTART_WARNINGS,
   evaluate: ({ survey }) => {
     const lossProof = findMetadataLossProof(survey)
-    if (lossProof !== null)
+    if (lossProof !== null && !usesKraft(survey))
       return { ...ruleMatches('zookeeper', lossProof, survey.coordination.by), advice: getMetadataLossAdvice(survey) }
+    const forgetful = explainForgetfulQuorum(survey)
+    if (forgetful !== null) return ruleMatches('zookeeper', `${forgetful}; ${BROKER_COPY_NOTE}`, survey.coordination.by)
     const unproven = findUnfollowedQuorum(survey)
     return unproven === null
       ? RULE_NOT_APPLICABLE
@@ -174,6 +181,8 @@ const quorumLostRule: DiagnosisRule = {
           (node) =>
             node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
         )
+      if (blank && view.kind === 'kraft')
+        return ruleMatches('zookeeper', `the ${what} is lost with every disk; ${BROKER_COPY_NOTE}`, view.quorum.by)
       const data = describeQuorumData(blank, intact)
       return {
         ...ruleMatches(
@@ -271,7 +280,9 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
 
 export const zookeeperScenario: Scenario = {
   id: 'zookeeper',
+  alias: 'quorum',
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',
+  kraftTitle: 'KRaft controller quorum failure',
   verdict: 'zookeeper',
   symptoms: [
     'ZooKeeper servers, or KRaft controllers, are down or do not serve',
@@ -296,7 +307,9 @@ export const zookeeperScenario: Scenario = {
       'damage-controller-files': { verdict: 'at-risk' },
       'wipe-controller': { verdict: 'at-risk', refusedOn: ['process', 'simulated'] },
       'wipe-zookeeper-majority': {},
-      'wipe-controller-majority': { outcome: 'refused' },
+      'wipe-controller-majority': { grantsLoss: true },
+      'lose-controllers': { grantsLoss: true },
+      'reformat-controllers': { grantsLoss: true },
       'lose-zookeeper': { outcome: 'refused' },
     },
     usual: 'stop-zookeeper',

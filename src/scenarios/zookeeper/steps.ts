@@ -19,13 +19,14 @@ import {
 import { compareLeaderEpochs, recordLeaderEpochs } from '../../steps/quorum/epochs.ts'
 import { captureQuorumEvidence, copyRunningSurvivorData, copySurvivorData } from '../../steps/quorum/evidence.ts'
 import {
-  handOverLostQuorum,
+  handOverLostEnsemble,
   identifyFailedQuorum,
   listEmptyQuorumNodes,
   listFailedNodesWithData,
   type QuorumStepInputs,
   sortNodesForStart,
 } from '../../steps/quorum/failed-quorum.ts'
+import { rebuildKraftQuorum } from '../../steps/quorum/rebuild-quorum.ts'
 import { repairQuorumNode, waitForQuorum } from '../../steps/quorum/repair-node.ts'
 import { inspectStoppedDisks, scaleDownStatefulSets } from '../../steps/quorum/scale-down.ts'
 import {
@@ -120,6 +121,7 @@ const repairQuorum = (
   epochs: Record<'record' | 'compare', Step>,
   snapshot: ZkSnapshotFiles | null,
   plan: SnapshotDecision,
+  rebuild: readonly RunbookPart[],
 ) => {
   const survivor = copySurvivorData(from)
   const running = copyRunningSurvivorData(survivor)
@@ -170,7 +172,7 @@ const repairQuorum = (
       {
         id: '4c',
         when: 'no ZooKeeper node has its data, and there is no copy',
-        parts: [handOverLostQuorum('hand-over-zookeeper', from)],
+        parts: [handOverLostEnsemble(from)],
       },
       {
         id: 'kraft',
@@ -179,8 +181,8 @@ const repairQuorum = (
       },
       {
         id: 'kraft-lost',
-        when: 'a majority of the KRaft controllers has lost its disk',
-        parts: [handOverLostQuorum('hand-over-controllers', from)],
+        when: 'a majority of the KRaft controllers has lost its disk, or came back empty',
+        parts: rebuild,
       },
     ],
   })
@@ -206,13 +208,14 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
   const compared = compareLeaderEpochs(kept)
   // The data of a single surviving node is known to be complete only after the comparison.
   const plan = compareSnapshotWithDisks('compare-stopped', snapshot, from)
-  const repairing = repairQuorum(from, { record: kept.step, compare: compared.step }, snapshot, plan)
+  const rebuild = rebuildKraftQuorum(from)
+  const repairing = repairQuorum(from, { record: kept.step, compare: compared.step }, snapshot, plan, rebuild.parts)
   const again = disks.record('compare-replicas')
   const revived = reviveDeadBrokers(outage, priorProblems, disks)
   const doubt = () =>
     quorum.value().case === '4b'
       ? describeStaleLeaderRisk(compared.valueOrNull()?.inDoubt ?? ['every partition'])
-      : null
+      : rebuild.doubt()
   const proof = {
     through: brokers,
     before: () => null,

@@ -5,6 +5,7 @@ import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { type Diagnosis, findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -57,6 +58,8 @@ const resolveFailedBroker = (
   // A broker without a node cannot be started. It does not stop the recovery of another one.
   const runnable = notUp.filter(({ id }) => !isBrokerWithoutNode(now, id))
   const down = runnable.length > 0 ? runnable : notUp
+  if (diagnosis.verdict === 'zookeeper' && usesKraft(now))
+    return { blocked: `controllers: ${diagnosis.because}`, hint: 'kdr diagnose' }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: 'kdr diagnose' }
   if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)

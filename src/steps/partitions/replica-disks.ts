@@ -29,6 +29,7 @@ import {
   type RecordLossBaseline,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
+import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
@@ -154,6 +155,12 @@ export const selectDisksToList = (now: Survey, restarting: readonly number[], al
       for (const id of row.replicas) if (restarting.includes(id)) selected.add(id)
   }
   return ids.filter((id) => selected.has(id))
+}
+
+/** The empty table of a quorum that has lost the metadata is no baseline. */
+const dropForgottenTable = (now: Survey): Survey => {
+  const proof = valueOr(now.partitions, null)?.size === 0 ? findMetadataLossProof(now) : null
+  return proof === null ? now : { ...now, partitions: unknown(proof, now.partitions.by) }
 }
 
 /** Changes whenever the node starts. */
@@ -309,7 +316,7 @@ export const createReplicaDisks = (
   }
 
   const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
-    const now = await surveyWithPartitions(world)
+    const now = dropForgottenTable(await surveyWithPartitions(world))
     const restarting = failed().map(({ broker }) => broker)
     // A broker that has started again may already have led, and made others delete records: its disk no longer shows
     // the time before.

@@ -1,13 +1,20 @@
 // Decides once, from a survey, which quorum a recovery is about and which case it is. Later steps get that decision.
 import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
-import { REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
-import { classifyQuorumFailure, formatQuorumName, type QuorumRecoveryCase } from '../../judgement/quorum/status.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { findBrokersClusterId, REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
+import {
+  classifyQuorumFailure,
+  formatQuorumName,
+  getQuorumStatus,
+  type QuorumRecoveryCase,
+} from '../../judgement/quorum/status.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { retryWhileUnknown } from '../polling.ts'
+import { listForgetfulControllers } from './metadata-copies.ts'
 
 interface BrokenQuorumNode {
   readonly name: string
@@ -53,11 +60,28 @@ const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<
       case: which,
       because,
       broken: broken.map(({ name, disk, combined }) => ({ name, disk, combined: combined === true })),
-      clusterId: foreign ?? valueOr(now.clusterId, null),
+      clusterId: foreign ?? (which === 'kraft-lost' ? findBrokersClusterId(now) : valueOr(now.clusterId, null)),
       foreign: foreign !== undefined,
       brokers: now.brokers.value.map(({ id }) => id),
     },
   }
+}
+
+/**
+ * A stopped controller that was only formatted, or belonged to an empty quorum, looks intact. Only its log shows that it
+ * must not start.
+ */
+const checkControllerLogs = async (
+  world: ReadWorld,
+  now: Survey,
+  quorum: FailedQuorum,
+): Promise<StepResolution<FailedQuorum>> => {
+  const forgetful = quorum.case === 'kraft' ? await listForgetfulControllers(world, now) : []
+  const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
+  const intact = members.filter(({ name, disk }) => disk === 'intact' && !forgetful.includes(name))
+  if (forgetful.length === 0 || intact.length >= majority) return { target: quorum }
+  const because = `the controller quorum is lost; ${joinTruncated(forgetful)} has no metadata of this cluster`
+  return { target: { ...quorum, case: 'kraft-lost', because, clusterId: findBrokersClusterId(now) } }
 }
 
 /** The aspects that show the state of the quorum. Brokers without a quorum answer all other requests late. */
@@ -84,14 +108,18 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
     why:
       'Without a quorum, brokers answer from a frozen cache. ' +
       'The remaining data decides which nodes may start, and in which order.',
-    budget: { expected: seconds(5), deadline: minutes(1) },
-    resolve: (world) => retryWhileUnknown(world, (now) => resolveFailedQuorum(now, hasSnapshot)),
+    budget: { expected: seconds(5), deadline: minutes(11) },
+    resolve: (world) =>
+      retryWhileUnknown(world, (now) => {
+        const found = resolveFailedQuorum(now, hasSnapshot)
+        return 'target' in found ? checkControllerLogs(world, now, found.target) : found
+      }),
     migrate: upgradeJournalledQuorum,
     preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),
     summary: (quorum) => `${formatQuorumName(quorum)}: ${quorum.because}`,
   })
 
-// When the data of the quorum is lost for good, no node can start. This step says who takes over, with what, and what
+// When the data of ZooKeeper is lost for good, no node can start. This step says who takes over, with what, and what
 // not to do until then.
 
 const COMPLETE_LOSS_HINT = `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
@@ -109,26 +137,14 @@ const ZOOKEEPER_HAND_OVER = {
     `${SNAPSHOT_HINT}; ${COMPLETE_LOSS_HINT}`,
 }
 
-const KRAFT_HAND_OVER = {
-  blocked:
-    'a majority of the controllers has lost its disks. If they were formatted again, ' +
-    'they would elect each other and forget every topic (apache/kafka#12597), so kdr formats nothing',
-  hint:
-    'restore the disks of a majority. On a dynamic quorum (KIP-853) you can also force a standalone quorum on the ' +
-    `controller with the LONGEST log; this cannot be undone, and kdr does not do it; ${COMPLETE_LOSS_HINT}`,
-}
-
-export const handOverLostQuorum = (
-  id: 'hand-over-zookeeper' | 'hand-over-controllers',
-  { from }: QuorumStepInputs,
-): Step =>
+export const handOverLostEnsemble = ({ from }: QuorumStepInputs): Step =>
   inspect<{ readonly blocked: string }>({
-    id,
+    id: 'hand-over-zookeeper',
     title: 'Hand over: the data of the quorum is gone',
     why: 'Nodes that start on empty disks now would elect each other, and the brokers would follow them.',
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
-      const { blocked, hint } = id === 'hand-over-zookeeper' ? ZOOKEEPER_HAND_OVER : KRAFT_HAND_OVER
+      const { blocked, hint } = ZOOKEEPER_HAND_OVER
       return { blocked: `${from.value().because}: ${blocked}`, hint }
     },
     preview: ({ blocked }) => blocked,

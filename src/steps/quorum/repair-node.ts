@@ -1,6 +1,6 @@
 // Brings back one node of the quorum: reconnect, stop, start, wait. These steps do not touch brokers.
-// kdr refuses to stop or start a node that has another incarnation by then. It never formats the disk of a controller:
-// it says when that is safe, and how to do it.
+// kdr refuses to stop or start a node that has another incarnation by then. It does not format the disk of a single
+// controller: it says when that is safe, and how to do it.
 import { compact } from '../../collections.ts'
 import { inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
@@ -34,6 +34,7 @@ import {
   unknownNodeState,
 } from '../nodes.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { listForgetfulControllers } from './metadata-copies.ts'
 import { findVoters } from './votes.ts'
 
 export type QuorumNodeInputs = QuorumStepInputs & { readonly member: string }
@@ -210,6 +211,15 @@ export const startQuorumNode = (
       const resolution = await resolveFromQuorumSurvey(world, (now) =>
         resolveNodeStart(now, inputs, world.platform.commands),
       )
+      if ('target' in resolution && resolution.target.disk === 'unknown' && inputs.from.value().case === 'kraft') {
+        // On Kubernetes the first controller that runs shows what the volume claims have.
+        const forgetful = await listForgetfulControllers(world, await world.survey(QUORUM_ASPECTS))
+        if (forgetful.length > 0)
+          return {
+            blocked: `${joinTruncated(forgetful)} has no metadata of this cluster, and ${inputs.member} may have none either`,
+            hint: 'start a new run, which compares every copy of the metadata log: kdr recover quorum',
+          }
+      }
       if ('target' in resolution && inputs.from.value().broken.some(({ combined }) => combined)) {
         const now = await world.survey()
         brokers = listBrokersOnNodes(now, [inputs.member, ...resolution.target.besides])

@@ -111,7 +111,7 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
     if (view === null) return buildUnknownRefusal('G5', 'the voters could not be read', [member])
     const silent = view.voters.filter((voter) => voter.id !== id && view.isActive(voter) !== true)
     const names = silent.map((voter) => voter.id).join(', ')
-    const instead = 'bring that voter back first: kdr recover zookeeper'
+    const instead = 'bring that voter back first: kdr recover quorum'
     if (silent.some((voter) => view.isActive(voter) !== null))
       return buildRefusal('G5', `voter ${names} does not take part, so kdr must not move a vote now`, [member], instead)
     if (silent.length > 0)

@@ -606,7 +606,7 @@ describe('the first-match table', () => {
     }
   })
 
-  it('speaks of no ZooKeeper where there are controllers', () => {
+  it('advises the rebuild, and no complete loss, where every controller has lost its disk', () => {
     const lost = ['ctl1', 'ctl2', 'ctl3'].reduce(
       (now, name) => changeVolume(now, name, { state: asKnown('blank') }),
       changeQuorum(makeHealthySurvey('kraft'), {
@@ -615,10 +615,10 @@ describe('the first-match table', () => {
         leaderId: UNKNOWN_VALUE,
       }),
     )
-    const { because, instead } = diagnoseCluster(lost)
-    expect(because).toContain('all its data is gone')
-    expect(instead).toMatch(/disks of the controllers/)
-    expect(instead).not.toMatch(/zookeeper/i)
+    const { because, next, instead } = diagnoseCluster(lost)
+    expect(because).toContain('the best copy of __cluster_metadata-0')
+    expect(next.slice(0, 2)).toEqual(['recover', 'zookeeper'])
+    expect(instead).toBeNull()
   })
 
   it('names evidence with its source', () => {

@@ -22,7 +22,7 @@ import { formatTable, printLines, printWrapped, type TextStyle, wrapText } from 
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { listPastRtoSeconds } from '../../run/history.ts'
 import { createBaselineCapture } from '../../run/saved-survey.ts'
-import { buildScenarioOptions, resolveScenario } from '../../run/scenario.ts'
+import { buildScenarioOptions, resolveScenario, withClusterTitle } from '../../run/scenario.ts'
 import { buildRehearsalDeps, openRunSession, RUN_PACE, type RunSession } from '../../run/session.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
@@ -128,14 +128,20 @@ const runDrillOn = async (
   fault: Fault,
 ): Promise<ExitName> => {
   const { terminal } = invocation
-  const prepares = entry.drill.faults[fault]?.prepares
+  const { prepares, grantsLoss } = entry.drill.faults[fault] ?? {}
   const backups =
     prepares === undefined || prepares === 'schemas' ? null : await openDrillBackups(invocation, drillCluster)
-  const scenario = await loadRunbook(entry, {
+  const scenario = await loadRunbook(withClusterTitle(entry, drillCluster.world), {
     ...NO_SCENARIO_SOURCES,
     ...(backups && { archives: backups.source, openStore: backups.openStore }),
   })
-  const deps = await buildDrillDeps(invocation, drillCluster, session, scenario, prepares === 'backups')
+  const deps = await buildDrillDeps(
+    invocation,
+    drillCluster,
+    session,
+    scenario,
+    prepares === 'backups' || grantsLoss === true,
+  )
   const onPhase = (line: string) => printDrillProgress(invocation, session, line)
   const protect = backups && invocation.options.protect ? createProtectedDrill(deps, backups, onPhase) : null
   const report = await runDrill({
@@ -284,7 +290,7 @@ const buildDrillDeps = async (
   drillCluster: DrillCluster,
   session: RunSession,
   scenario: RunDeps<RecoveryOptions>['scenario'],
-  /** Only records are lost that the drill itself wrote after its last backup. */
+  /** Only records are lost that the drill itself wrote after its last backup, or none at all. */
   losesItsOwn: boolean,
 ): Promise<RunDeps<RecoveryOptions>> => {
   const { world, write } = drillCluster

@@ -2,11 +2,12 @@
 import { resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
+import { compact } from '../../../collections.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { replayZooKeeperFiles } from '../../../model/zookeeper-data.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
-import type { RecoveryOptions, ScenarioFlag } from '../../../scenarios/scenario.ts'
+import type { RecoveryOptions, Scenario, ScenarioFlag } from '../../../scenarios/scenario.ts'
 import {
   APPROVAL_FLAGS,
   CLUSTER_FLAGS,
@@ -45,6 +46,9 @@ const parseGoneFlag = (value: string): readonly (number | string)[] =>
 const formatFlagHelp = (flag: ScenarioFlag): string =>
   ALL_SCENARIOS.flatMap(({ id, flags }) => (flags[flag] === undefined ? [] : [`${id}: ${flags[flag]}`])).join('. ')
 
+const formatScenarioHelp = ({ id, alias, title }: Scenario): readonly string[] =>
+  compact([`  ${id.padEnd(17)}${title}`, alias && `  ${alias.padEnd(17)}the same as ${id}`])
+
 export const spec = defineCommand({
   arguments: { name: 'topic: the name of the topic' },
   flags: {
@@ -61,7 +65,7 @@ export const spec = defineCommand({
     ...APPROVAL_FLAGS,
     ...CLUSTER_FLAGS,
   },
-  moreHelp: () => ['', 'Scenarios:', ...ALL_SCENARIOS.map(({ id, title }) => `  ${id.padEnd(17)}${title}`)].join('\n'),
+  moreHelp: () => ['', 'Scenarios:', ...ALL_SCENARIOS.flatMap(formatScenarioHelp)].join('\n'),
   examples: [
     'kdr recover single-broker --cluster prod --dry-run',
     'kdr recover single-broker --cluster prod --broker 2',

@@ -45,7 +45,10 @@ it('calls a new cluster without topics healthy, and says what that leaves open',
 
 it('takes partitions that combined nodes have set aside as proof', () => {
   const now = withFolder(empty('combined'), 'orders-0.0f5c-stray')
-  expect(diagnoseCluster(now)).toMatchObject({ verdict: 'zookeeper', next: [] })
+  expect(diagnoseCluster(now)).toMatchObject({
+    verdict: 'zookeeper',
+    next: expect.arrayContaining(['recover', 'zookeeper']),
+  })
   expect(isRefused(now)).toBe(true)
 })
 

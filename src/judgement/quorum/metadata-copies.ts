@@ -1,0 +1,203 @@
+// Chooses the copy of the metadata log from which a KRaft quorum is rebuilt. Among the copies of one history, the one
+// with the highest epoch and offset has every committed record of the others, as in an election. But controllers that
+// came back empty begin a second history under the same cluster id, so the topics on the brokers' disks decide first.
+import { compact, unique } from '../../collections.ts'
+import type { StepResolution } from '../../engine/step.ts'
+import { isStrayFolder, METADATA_LOG_DIR, parseFolderTopic, type ReplicaOnDisk } from '../../model/disks.ts'
+import { isKnownAs, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
+import type { MetadataLogContent, MetadataLogCopy } from '../../model/metadata-log.ts'
+import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import { formatPartition, isProbeTopic } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { joinTruncated, joinTruncatedNames } from '../findings.ts'
+import { findBrokersClusterId, REBUILD_ON_NEW_DISKS_ADVICE } from './identity.ts'
+
+/** What kdr has read on one controller or broker. */
+export interface NodeMetadata {
+  readonly node: ClusterNode
+  readonly copy: Known<MetadataLogCopy>
+  /** Empty for a controller that is no broker. */
+  readonly replicas: Known<readonly ReplicaOnDisk[]>
+}
+
+export interface NodeCopy {
+  readonly node: ClusterNode
+  readonly copy: MetadataLogCopy
+}
+
+export interface ChosenCopy extends NodeCopy {
+  readonly clusterId: string
+  /** Undamaged copies of this cluster's history, the best first. */
+  readonly own: readonly NodeCopy[]
+  /** Brokers that could not follow the rebuilt quorum with their own copy. */
+  readonly diverged: readonly ClusterNode[]
+}
+
+export const isController = ({ roles }: ClusterNode): boolean => roles.includes('controller')
+
+export const listReadCopies = (all: readonly NodeMetadata[]): readonly NodeCopy[] =>
+  all.flatMap(({ node, copy }) => (copy.known ? [{ node, copy: copy.value }] : []))
+
+const isOwnReplica = ({ topic, missing }: ReplicaOnDisk): boolean =>
+  missing !== true && `${topic}-0` !== METADATA_LOG_DIR && !isProbeTopic(topic)
+
+const listReplicas = (all: readonly NodeMetadata[]) =>
+  all.flatMap(({ node, replicas }) =>
+    valueOr(replicas, [])
+      .filter(isOwnReplica)
+      .map((replica) => ({ node, replica })),
+  )
+
+const listBrokerFolders = ({ members }: Survey): readonly string[] =>
+  filterNodesByRole(members, 'broker').flatMap(({ volumes }) =>
+    volumes.flatMap(({ partitionFolders = [] }) => partitionFolders),
+  )
+
+/**
+ * A controller whose disk looks used, but is only formatted or has the log of an empty quorum: it knows none of the
+ * topics on the brokers' disks.
+ */
+export const hasForgottenCluster = (now: Survey, { identity, damage, topics, end }: MetadataLogCopy): boolean => {
+  if (identity === null || damage !== null) return false
+  const onDisks = new Set(listBrokerFolders(now).map(parseFolderTopic))
+  return end === 0 || (onDisks.size > 0 && ![...topics.values()].some((name) => onDisks.has(name)))
+}
+
+const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => b.epoch - a.epoch || b.end - a.end
+
+/** Copies of another history. A broker that has followed an empty quorum may still have its own first records. */
+const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy[], clusterId: string) => {
+  const replicas = listReplicas(all).map(({ replica }) => replica)
+  const written = replicas.filter(({ end }) => end > 0)
+  const topicIds = unique(compact((written.length > 0 ? written : replicas).map(({ topicId }) => topicId)))
+  const knowsCluster = ({ topics, hasBrokers }: MetadataLogCopy): boolean =>
+    topicIds.length > 0 ? topicIds.some((id) => topics.has(id)) : hasBrokers
+  const strangers = used.filter(
+    ({ copy }) =>
+      (copy.identity !== null && copy.identity.clusterId !== clusterId) ||
+      (copy.damage === null && !knowsCluster(copy)),
+  )
+  const batches = new Set(strangers.flatMap(({ copy }) => copy.lastBatches))
+  return used.filter((each) => strangers.includes(each) || batches.has(each.copy.lastBatches.at(-1) ?? ''))
+}
+
+/** A broker that may still serve has applied its copy: the rebuilt log must not be shorter. */
+const mayServe = (now: Survey, { name, state }: ClusterNode): boolean =>
+  state.known
+    ? state.value === 'running' || state.value === 'paused'
+    : valueOr(now.brokers, []).some(({ member, reachable }) => isKnownAs(member, name) && isKnownTrue(reachable))
+
+const findUnreadNode = (now: Survey, all: readonly NodeMetadata[]): StepResolution<never> | null => {
+  for (const { node, copy, replicas } of all) {
+    const [why] = [copy, replicas].flatMap((each) => (each.known ? [] : [each.why]))
+    if (why !== undefined && (isController(node) || mayServe(now, node)))
+      return {
+        blocked: `the disk of ${node.name} may have the newest metadata, and kdr cannot read it: ${why}`,
+        hint: 'kdr doctor shows what kdr cannot reach',
+      }
+  }
+  return null
+}
+
+const describeUnusable = ({ node, copy }: NodeCopy): string =>
+  `${node.name} (${copy.damage ?? 'it does not know the topics on the disks'})`
+
+const STRAY_ADVICE =
+  'stop the brokers, and rename each folder NAME-0.ID-stray to NAME-0 in place of an empty one; then run this again'
+
+/** The best copy, or why there is none that kdr may use. */
+export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): StepResolution<ChosenCopy> => {
+  const unread = findUnreadNode(now, all)
+  if (unread !== null) return unread
+  const copies = listReadCopies(all)
+  const clusterId = findBrokersClusterId(now)
+  if (clusterId === null)
+    return { blocked: "the brokers' disks do not name one cluster id", hint: 'kdr diagnose -v shows each disk' }
+  const used = copies.filter(({ copy }) => copy.end > 0)
+  const other = used.filter(({ copy }) => (copy.identity?.clusterId ?? clusterId) !== clusterId && copy.hasBrokers)
+  if (other.length > 0)
+    return {
+      blocked: `the disk of ${joinTruncatedNames(other.map(({ node }) => node))} has the metadata of another cluster`,
+      hint: 'attach its own disk, or an empty one; then run this again',
+    }
+  const foreign = findForeignCopies(all, used, clusterId)
+  const own = used.filter((each) => !foreign.includes(each) && each.copy.damage === null).sort(compareCopies)
+  const [best] = own
+  const isForgotten = best?.copy.topics.size === 0 && listBrokerFolders(now).some(isStrayFolder)
+  if (best === undefined || isForgotten)
+    return {
+      blocked:
+        'no node has a usable copy of the metadata log' +
+        (used.length === 0 ? '' : `: ${joinTruncated(used.map(describeUnusable), 3)}`),
+      hint: `attach an old disk of a controller or a broker. If there is none, ${REBUILD_ON_NEW_DISKS_ADVICE}`,
+    }
+  const diverged = used
+    .filter((each) => !isController(each.node) && (foreign.includes(each) || compareCopies(each, best) < 0))
+    .map(({ node }) => node)
+  return { target: { ...best, clusterId, own, diverged } }
+}
+
+/**
+ * What the brokers' disks have that the chosen copy does not know; null: nothing. Brokers would set such partitions
+ * aside, and an older ISR could elect a replica that lacks records.
+ */
+export const checkCopyAgainstDisks = (
+  now: Survey,
+  all: readonly NodeMetadata[],
+  { node: source, copy }: NodeCopy,
+  { partitions }: MetadataLogContent,
+): StepResolution<never> | null => {
+  const rows = new Map(partitions.map((row) => [formatPartition(row), row]))
+  const replicas = listReplicas(all).map((each) => {
+    const row = rows.get(formatPartition(each.replica))
+    return { ...each, row: row?.topicId === (each.replica.topicId ?? row?.topicId) ? row : undefined }
+  })
+  const describe = (found: typeof replicas) =>
+    joinTruncated(
+      found.map(({ node, replica }) => `${formatPartition(replica)} on ${node.name}`),
+      3,
+    )
+  const older = `the best copy, of ${source.name}, is older than the brokers' disks`
+  const unknown = replicas.filter(({ replica, row }) => row === undefined && replica.end > 0)
+  if (unknown.length > 0)
+    return {
+      blocked: `${older}: it does not know ${describe(unknown)}`,
+      hint: 'attach the disk of a node with a later copy. If those topics were deleted, move their folders away',
+    }
+  const later = replicas.filter(({ replica, row }) => row !== undefined && (replica.epoch ?? -1) > row.leaderEpoch)
+  if (later.length > 0)
+    return {
+      blocked: `${older}: it lacks the last leader of ${describe(later)}`,
+      hint: `attach the disk of a node with a later copy. If there is none, ${REBUILD_ON_NEW_DISKS_ADVICE}`,
+    }
+  const live = new Set(replicas.flatMap(({ replica, row }) => (row === undefined ? [] : [formatPartition(replica)])))
+  const names = new Set(copy.topics.values())
+  const stray = listBrokerFolders(now).filter(
+    (folder) =>
+      isStrayFolder(folder) &&
+      names.has(parseFolderTopic(folder) ?? '') &&
+      !live.has(folder.replace(/\.\w+-stray$/, '')),
+  )
+  return stray.length === 0
+    ? null
+    : {
+        blocked: `the brokers have set the only records of a partition aside: ${joinTruncated(stray, 3)}`,
+        hint: STRAY_ADVICE,
+      }
+}
+
+/** One line for each node, as evidence. */
+export const formatCopyTable = (all: readonly NodeMetadata[], chosen: ChosenCopy | null): string => {
+  const judge = ({ name }: ClusterNode, { end, damage }: MetadataLogCopy): string => {
+    if (name === chosen?.node.name) return 'chosen'
+    if (damage !== null) return `damaged: ${damage}`
+    if (end === 0) return 'empty'
+    return chosen?.own.some(({ node }) => node.name === name) === true ? 'usable' : 'not of this cluster'
+  }
+  const lines = all.map(({ node, copy }) =>
+    copy.known
+      ? [node.name, copy.value.epoch, copy.value.end, copy.value.electionEpoch, judge(node, copy.value)]
+      : [node.name, '-', '-', '-', `not read: ${copy.why}`],
+  )
+  return `# node\tepoch\tend offset\tlast election\tverdict\n${lines.map((line) => `${line.join('\t')}\n`).join('')}`
+}

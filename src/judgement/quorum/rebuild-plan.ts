@@ -1,0 +1,246 @@
+// Plans the rebuild of a KRaft quorum from the chosen copy of its metadata log: which nodes get the copy, under which
+// identity, what kdr appends to it, and what it may lack.
+import { compact, unique } from '../../collections.ts'
+import type { StepResolution } from '../../engine/step.ts'
+import { METADATA_LOG_DIR, type ReplicaOnDisk } from '../../model/disks.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
+import type {
+  IsrCorrection,
+  MetadataLogContent,
+  MetadataLogInstall,
+  MetadataLogSeal,
+  MetadataVoter,
+  RecordedPartition,
+} from '../../model/metadata-log.ts'
+import { type ClusterNode, findCommonSetting } from '../../model/node.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { countMajority } from '../../model/quorum.ts'
+import type { Survey } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../findings.ts'
+import { type ChosenCopy, isController, listReadCopies, type NodeCopy, type NodeMetadata } from './metadata-copies.ts'
+
+/** The lost controllers may have held elections that no other node has heard of. */
+const EPOCH_MARGIN = 1000
+/** They may also have handed out producer ids, 1,000 at a time. Two producers with one id lose records as duplicates. */
+const PRODUCER_ID_MARGIN = 1_000_000n
+
+export interface QuorumRebuildPlan {
+  /** In the order of installation. The source is last, so that its copy stays until the others have it. */
+  readonly nodes: readonly (Pick<MetadataLogInstall, 'identity' | 'formatsAll'> & { readonly name: string })[]
+  readonly seal: Omit<MetadataLogSeal, 'at'>
+  /** What the copy may lack; empty: every majority had one of the controllers whose logs kdr has read. */
+  readonly risks: readonly string[]
+  /** Why more records may be lost than the logs of the partitions show; null: there is no such reason. */
+  readonly doubt: string | null
+}
+
+/** `1@host:9093,2@…`, from any node: brokers name the voters too. */
+const listConfiguredVoters = (all: readonly NodeMetadata[]): readonly MetadataVoter[] => {
+  const [setting = ''] = compact(
+    all.map(({ node: { configured } }) => configured?.known === true && configured.value['controller.quorum.voters']),
+  )
+  return [...setting.matchAll(/(\d+)@([^,]*):\d+/g)].map(([, id, host = '']) => ({
+    id: Number(id),
+    directoryId: null,
+    hosts: [host],
+  }))
+}
+
+/** A pod without a disk shows no id, but the voters name its host. */
+const findNodeId = ({ node, copy }: NodeCopy, voters: readonly MetadataVoter[]): number | null =>
+  valueOr(node.id, null) ??
+  copy.identity?.nodeId ??
+  voters.find(({ hosts }) => hosts.some((host) => host.split('.')[0] === node.name))?.id ??
+  null
+
+/** A voter of a dynamic quorum gets the directory id of its lost disk, so the voters in the log stay as they are. */
+const planIdentity = (target: NodeCopy, clusterId: string, voters: readonly MetadataVoter[]) => {
+  const { node, copy } = target
+  const nodeId = findNodeId(target, voters)
+  const directoryId = voters.find(({ id }) => id === nodeId)?.directoryId ?? copy.identity?.directoryId ?? null
+  const isRight = copy.identity?.clusterId === clusterId && copy.identity.directoryId === directoryId
+  return {
+    name: node.name,
+    identity: isRight || nodeId === null ? null : { clusterId, nodeId, directoryId },
+    formatsAll: node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
+  }
+}
+
+/** Why this node cannot get the copy; null: it can. */
+export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<never> | null => {
+  const [unseen] = node.volumes.flatMap(({ state }) => (state.known ? [] : [state.why]))
+  if (unseen !== undefined && copy.identity === null)
+    return {
+      blocked: `the disk of ${node.name} is not proven lost: ${unseen}`,
+      hint: 'mount it. If it is lost, format the new one with kafka-storage, do not start the node, and run this again',
+    }
+  return copy.unwritable === null
+    ? null
+    : {
+        blocked: `kdr cannot put the metadata log on ${node.name}: ${copy.unwritable}`,
+        hint: `give it a volume that kdr reaches, or stop the controllers and copy ${METADATA_LOG_DIR} to them by hand`,
+      }
+}
+
+/** Voters that kdr can neither stop nor give the copy. They could come back with a log of their own. */
+const findAbsentVoters = (controllers: readonly NodeCopy[], voters: readonly MetadataVoter[]) => {
+  const ids = controllers.map((each) => findNodeId(each, voters))
+  const unmatched = voters.filter(({ id }) => !ids.includes(id))
+  // The image of a node without an id formats its disk, which is enough only for fixed voters.
+  const isCovered =
+    unmatched.every(({ directoryId }) => directoryId === null) &&
+    unmatched.length <= ids.filter((id) => id === null).length
+  return isCovered ? [] : unmatched
+}
+
+interface BrokerDisk {
+  readonly node: ClusterNode
+  /** Its logs do not grow until the quorum is back. */
+  readonly isStill: boolean
+  readonly replicas: ReadonlyMap<string, ReplicaOnDisk>
+}
+
+type IsrVerdict = { readonly isr: readonly number[] } | 'fits' | 'lost' | 'outside'
+
+/**
+ * The copy may list a replica as in sync whose disk has lost its records. Kafka would elect it, and a combined node must
+ * start before kdr can ask any controller. `outside`: only a replica outside the ISR has the records.
+ */
+const judgeIsr = (row: RecordedPartition, disks: ReadonlyMap<number, BrokerDisk>): IsrVerdict => {
+  const name = formatPartition(row)
+  const find = (id: number): ReplicaOnDisk | undefined => {
+    const replica = disks.get(id)?.replicas.get(name)
+    return (replica?.topicId ?? row.topicId) === row.topicId ? replica : undefined
+  }
+  const getEnd = (id: number): number => (find(id)?.missing === true ? -1 : (find(id)?.end ?? -1))
+  const committed = Math.max(0, ...row.replicas.map((id) => find(id)?.highWatermark ?? 0))
+  const isLacking = (id: number): boolean => disks.get(id)?.isStill === true && getEnd(id) < committed
+  const listed = unique([...row.isr, ...(row.elr ?? []), ...(row.lastKnownElr ?? [])])
+  const lacking = listed.filter(isLacking)
+  if (lacking.length === 0) return 'fits'
+  const eligible = [row.isr, row.elr ?? [], row.lastKnownElr ?? []]
+  const isr = eligible.map((ids) => ids.filter((id) => !isLacking(id))).find((ids) => ids.length > 0)
+  if (isr !== undefined) return { isr }
+  // The guards of a broker's start decide later.
+  if (!lacking.some((id) => disks.get(id)?.node.roles.includes('controller'))) return 'fits'
+  if (row.replicas.some((id) => !disks.has(id))) return 'outside'
+  const furthest = Math.max(...row.replicas.map(getEnd))
+  if (furthest < 0) return 'lost'
+  const longest = listed.filter((id) => getEnd(id) === furthest)
+  return longest.length > 0 ? { isr: longest } : 'outside'
+}
+
+const indexDisks = (
+  all: readonly NodeMetadata[],
+  targets: readonly NodeCopy[],
+  voters: readonly MetadataVoter[],
+): ReadonlyMap<number, BrokerDisk> =>
+  new Map(
+    all.flatMap(({ node, copy, replicas }) => {
+      const id = copy.known ? findNodeId({ node, copy: copy.value }, voters) : valueOr(node.id, null)
+      if (id === null || !replicas.known || !node.roles.includes('broker')) return []
+      const isStill = isKnownAs(node.state, 'stopped') || targets.some((target) => target.node === node)
+      return [[id, { node, isStill, replicas: new Map(replicas.value.map((one) => [formatPartition(one), one])) }]]
+    }),
+  )
+
+const planIsrs = (now: Survey, content: MetadataLogContent, disks: ReadonlyMap<number, BrokerDisk>) => {
+  const corrections: IsrCorrection[] = []
+  const named = { lost: [] as string[], outside: [] as string[] }
+  const exposed = new Set<string>()
+  for (const row of content.partitions) {
+    const verdict = judgeIsr(row, disks)
+    if (verdict === 'lost' || verdict === 'outside') named[verdict].push(formatPartition(row))
+    const { isr } = typeof verdict === 'string' ? row : verdict
+    if (typeof verdict !== 'string') {
+      const { topicId, partition, elr, lastKnownElr } = row
+      const leader = isr.includes(row.leader) ? row.leader : (isr[0] ?? -1)
+      corrections.push({ topicId, partition, leader, isr, clearsElr: [elr, lastKnownElr].some((ids) => ids?.length) })
+    }
+    if (row.replicas.some((id) => !isr.includes(id) && disks.get(id)?.node.roles.includes('controller')))
+      exposed.add(row.topic)
+  }
+  const isOffByDefault = isKnownAs(
+    findCommonSetting(now.members, 'controller', 'unclean.leader.election.enable', 'false'),
+    'false',
+  )
+  const uncleanOff = [...exposed].filter((topic) => content.uncleanElection.get(topic) ?? !isOffByDefault)
+  return { corrections, uncleanOff, ...named }
+}
+
+const LAST_CHANGES_RISK =
+  'the copy may lack the last changes that only the lost controllers had: topics, settings, ACLs, users, ISRs'
+
+const listReleasedVolumes = (controllers: readonly NodeCopy[]): readonly string[] =>
+  controllers.flatMap(({ node }) =>
+    compact(node.volumes.map(({ backing }) => backing?.phase === 'Released' && backing.volume)),
+  )
+
+/** `all`: every controller has been read. */
+export const planQuorumRebuild = (
+  now: Survey,
+  all: readonly NodeMetadata[],
+  chosen: ChosenCopy,
+  content: MetadataLogContent,
+): StepResolution<QuorumRebuildPlan> => {
+  const copies = listReadCopies(all)
+  const controllers = copies.filter(({ node }) => isController(node))
+  const targets = [...controllers, ...copies.filter(({ node }) => chosen.diverged.includes(node))]
+  const [obstacle] = compact(targets.map(findInstallObstacle))
+  if (obstacle !== undefined) return obstacle
+  const voters = chosen.copy.voters ?? listConfiguredVoters(all)
+  const absent = findAbsentVoters(controllers, voters)
+  if (absent.length > 0)
+    return {
+      blocked: `kdr sees no node for voter ${joinTruncatedIds(absent)}, which could come back with a log of its own`,
+      hint: 'add its node to the platform in the configuration; if its machine is lost, set up a new one first',
+    }
+  const { corrections, uncleanOff, lost, outside } = planIsrs(now, content, indexDisks(all, targets, voters))
+  if (outside.length > 0)
+    return {
+      blocked:
+        `every replica in sync of ${joinTruncated(outside, 3)} has lost its records, and another one may have some. ` +
+        'A combined node would lead without them, and the other replica would delete them',
+      hint: 'stop the nodes, copy the folder of that partition to a node of its ISR, and run this again',
+    }
+  const votes = voters.length > 0 ? voters.length : controllers.length
+  const witnesses = chosen.own.filter(
+    (each) =>
+      isController(each.node) && (voters.length === 0 || voters.some(({ id }) => id === findNodeId(each, voters))),
+  )
+  const unread = all.filter(({ copy, replicas }) => !copy.known || !replicas.known).map(({ node }) => node)
+  const released = listReleasedVolumes(controllers)
+  const isComplete = witnesses.length > votes - countMajority(votes)
+  const doubts = compact([
+    lost.length > 0 && `no disk has the records of ${joinTruncated(lost)}: it comes back empty`,
+    !isComplete && unread.length > 0 && `kdr could not read ${joinTruncatedNames(unread)}, which may have a later copy`,
+  ])
+  return {
+    target: {
+      nodes: targets
+        .toSorted((a, b) => Number(a.node === chosen.node) - Number(b.node === chosen.node))
+        .map((target) => planIdentity(target, chosen.clusterId, voters)),
+      seal: {
+        epoch: Math.max(...copies.flatMap(({ copy }) => [copy.epoch, copy.electionEpoch])) + EPOCH_MARGIN,
+        offset: chosen.copy.end,
+        nextProducerId: content.nextProducerId + PRODUCER_ID_MARGIN,
+        corrections,
+        uncleanOff,
+      },
+      risks: compact([
+        !isComplete && LAST_CHANGES_RISK,
+        !isComplete && released.length > 0 && `volume ${joinTruncated(released)} is Released and may have a later copy`,
+        ...doubts,
+      ]),
+      doubt: doubts[0] ?? null,
+    },
+  }
+}
+
+/** What the appended records change, apart from the epoch. */
+export const describeSeal = ({ corrections, uncleanOff }: QuorumRebuildPlan['seal']): readonly string[] =>
+  compact([
+    corrections.length > 0 && `replicas that lack records leave the ISR of ${plural(corrections.length, 'partition')}`,
+    uncleanOff.length > 0 && `unclean leader election is switched off for ${joinTruncated(uncleanOff)}, and stays off`,
+  ])

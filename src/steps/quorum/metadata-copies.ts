@@ -1,0 +1,259 @@
+// Reads the copies of the KRaft metadata log on all controllers and brokers, and plans the rebuild from them: once while
+// the nodes still run, so that an obstacle shows before anything stops, and again when no controller writes any more.
+import { compact } from '../../collections.ts'
+import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { errorMessage } from '../../errors.ts'
+import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
+import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import {
+  type ChosenCopy,
+  checkCopyAgainstDisks,
+  chooseMetadataCopy,
+  formatCopyTable,
+  hasForgottenCluster,
+  isController,
+  listReadCopies,
+  type NodeMetadata,
+} from '../../judgement/quorum/metadata-copies.ts'
+import { findInstallObstacle, planQuorumRebuild, type QuorumRebuildPlan } from '../../judgement/quorum/rebuild-plan.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/metadata-log.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import type { Survey } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { isProjected, projectPart } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
+import { getNodeState, getNodeStatefulSet } from '../nodes.ts'
+import { callWithin } from '../polling.ts'
+
+const READ_TIMEOUT_MS = minutes(10)
+/** Each copy is in memory while kdr checks it, and may have hundreds of megabytes. */
+const PARALLEL_READS = 3
+
+/** Controllers and brokers. */
+export const listKraftNodes = (now: Survey): readonly ClusterNode[] => {
+  const left = listScaledAwayVoters(now)
+  return valueOr(now.members, []).filter(
+    (node) => (isController(node) || node.roles.includes('broker')) && !left.has(node.name),
+  )
+}
+
+const hasNoDisk = ({ volumes }: ClusterNode): boolean =>
+  volumes.length > 0 && volumes.every(({ state }) => valueOr(state, null) === 'gone')
+
+/** Only a pod of kdr can read its volume claims. */
+const needsMount = (node: ClusterNode): boolean =>
+  getNodeStatefulSet(node) !== null && getNodeState(node) === 'stopped' && !hasNoDisk(node)
+
+const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal: AbortSignal) => Promise<T>) =>
+  callWithin(world.clock, READ_TIMEOUT_MS, read).then(
+    (value): Known<T> => known(value, `the disk of ${name}`),
+    (error: unknown) => unknown<T>(errorMessage(error), `the disk of ${name}`),
+  )
+
+/** Names of the controllers that are proven to have nothing of this cluster, although their disks are not blank. */
+export const listForgetfulControllers = async (world: ReadWorld, now: Survey): Promise<readonly string[]> => {
+  const controllers = isProjected(now) ? [] : listKraftNodes(now).filter(isController)
+  const check = async (node: ClusterNode) => {
+    const copy = await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal))
+    return copy.known && hasForgottenCluster(now, copy.value) && node.name
+  }
+  return compact(await mapConcurrently(controllers, PARALLEL_READS, check))
+}
+
+export interface PreparedRebuild {
+  readonly chosen: ChosenCopy
+  readonly content: MetadataLogContent
+  readonly plan: QuorumRebuildPlan
+}
+
+/** `unmounted`: kdr can tell nothing before it has mounted the volume claims of these nodes. */
+type RebuildPreparation = {
+  readonly all: readonly NodeMetadata[]
+  readonly unmounted: readonly string[]
+  readonly result: StepResolution<PreparedRebuild>
+}
+
+/** Remembers what this process has read, and reads only files that have changed since. */
+export const createCopyReader = () => {
+  const summaries = new Map<string, MetadataLogCopy>()
+  /** With their content, because only a step that may start a pod can read them again. */
+  const mounted = new Map<string, Known<MetadataLogCopy>>()
+  let loaded: { readonly name: string; readonly copy: MetadataLogCopy } | null = null
+
+  const readCopy = async (world: ReadWorld, node: ClusterNode): Promise<Known<MetadataLogCopy>> => {
+    const { name } = node
+    if (hasNoDisk(node)) return known(EMPTY_METADATA_LOG, `the disk of ${name}`)
+    const copy =
+      (needsMount(node) ? mounted.get(name) : undefined) ??
+      (await readOrUnknown(world, node, (signal) =>
+        world.platform.metadataLog(name, summaries.get(name) ?? null, signal),
+      ))
+    if (!copy.known) return copy
+    const summary = { ...copy.value, content: null }
+    summaries.set(name, summary)
+    return { ...copy, value: summary }
+  }
+
+  const readAll = (world: ReadWorld, now: Survey): Promise<readonly NodeMetadata[]> => {
+    const nodes = listKraftNodes(now)
+    let done = 0
+    return mapConcurrently(nodes, PARALLEL_READS, async (node) => {
+      world.reportProgress({ detail: `reading ${node.name}`, measure: { done, total: nodes.length, unit: 'disks' } })
+      const copy = await readCopy(world, node)
+      const replicas =
+        node.roles.includes('broker') && !hasNoDisk(node)
+          ? await readOrUnknown(world, node, (signal) => world.platform.replicas(node.name, signal))
+          : known([], copy.by)
+      done += 1
+      return { node, copy, replicas }
+    })
+  }
+
+  /** The copy with its content. */
+  const load = async (world: ReadWorld, { node, copy }: ChosenCopy): Promise<Known<MetadataLogCopy>> => {
+    if (loaded?.name === node.name && loaded.copy.fingerprint === copy.fingerprint) return known(loaded.copy, 'memory')
+    const whole =
+      (needsMount(node) ? mounted.get(node.name) : undefined) ??
+      (await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal)))
+    loaded = whole.known ? { name: node.name, copy: whole.value } : null
+    return whole
+  }
+
+  const plan = async (world: ReadWorld, now: Survey, all: readonly NodeMetadata[]) => {
+    const choice = chooseMetadataCopy(now, all)
+    if (!('target' in choice)) return choice
+    const whole = await load(world, choice.target)
+    const { content = null, damage = null } = valueOr(whole, null) ?? {}
+    if (!whole.known || content === null || damage !== null)
+      return {
+        unknown: `kdr could not read the copy of ${choice.target.node.name} again: ${whole.known ? damage : whole.why}`,
+      }
+    const chosen = { ...choice.target, copy: whole.value }
+    const planned = checkCopyAgainstDisks(now, all, chosen, content) ?? planQuorumRebuild(now, all, chosen, content)
+    return 'target' in planned ? { target: { chosen, content, plan: planned.target } } : planned
+  }
+
+  return {
+    mounted,
+    prepare: async (world: ReadWorld, now: Survey): Promise<RebuildPreparation> => {
+      const all = await readAll(world, now)
+      const unmounted = all.flatMap(({ node, copy }) =>
+        !copy.known && needsMount(node) && !mounted.has(node.name) ? [node.name] : [],
+      )
+      return { all, unmounted, result: await plan(world, now, all) }
+    },
+  }
+}
+
+export type CopyReader = ReturnType<typeof createCopyReader>
+
+export const describeChosenCopy = ({ node, copy }: ChosenCopy): string =>
+  `the metadata log of ${node.name} (epoch ${copy.epoch}, offset ${copy.end})`
+
+export interface CopyComparison {
+  /** The controllers, and brokers that cannot keep their own copy. */
+  readonly members: readonly string[]
+  readonly summary: string
+  /** See `QuorumRebuildPlan`. */
+  readonly doubt: string | null
+}
+
+/** Every controller must be stopped for certain, and stay so. */
+const findUnstoppableController = (controllers: readonly ClusterNode[]): StepResolution<never> | null => {
+  const unseen = controllers.filter((node) => getNodeState(node) === null)
+  if (unseen.length > 0)
+    return {
+      blocked: `kdr cannot reach ${joinTruncatedNames(unseen)}, which could come back as a second quorum`,
+      hint: 'bring its machine back. If that is lost, set up a new one with an empty disk; then run this again',
+    }
+  const revived = controllers.filter((node) => node.revives === 'always' && getNodeStatefulSet(node) === null)
+  return revived.length === 0
+    ? null
+    : {
+        blocked: `the platform starts ${joinTruncatedNames(revived)} again after every stop, so kdr cannot replace its log`,
+        hint: 'pause its operator, and run the controllers in a StatefulSet with the same volume claims; then run this again',
+      }
+}
+
+const findMissingPermission = async (world: ReadWorld): Promise<StepResolution<never> | null> => {
+  const all = await callWithin(world.clock, minutes(1), (signal) => world.platform.permissions('restore', signal))
+  const denied = all.filter(({ allowed }) => valueOr(allowed, true) === false)
+  return denied.length === 0
+    ? null
+    : {
+        blocked: `a rebuild of the quorum needs to ${joinTruncated(denied.map(({ verb, resource }) => `${verb} ${resource}`))}`,
+        hint: 'kdr doctor prints the Role that is missing',
+      }
+}
+
+export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparison> =>
+  decide<CopyComparison>({
+    id: 'compare-metadata-logs',
+    title: 'Compare the copies of the metadata log',
+    why: 'Every controller and every broker has a copy. kdr takes the one with the highest epoch and offset.',
+    budget: { expected: seconds(10), deadline: minutes(30) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      const controllers = listKraftNodes(now).filter(isController)
+      const obstacle = findUnstoppableController(controllers) ?? (await findMissingPermission(world))
+      if (obstacle !== null) return obstacle
+      const { all, unmounted, result } = await reader.prepare(world, now)
+      const prepared = 'target' in result ? result.target : null
+      const table = world.saveEvidence('metadata-logs-before.tsv', formatCopyTable(all, prepared?.chosen ?? null))
+      if (prepared !== null) {
+        const { chosen, plan } = prepared
+        const summary = `${plural(chosen.own.length, 'usable copy', 'usable copies')} (${table}); the best is ${describeChosenCopy(chosen)}`
+        return { target: { members: listNames(plan.nodes).toSorted(), summary, doubt: plan.doubt } }
+      }
+      if (unmounted.length === 0) return result as StepResolution<never>
+      const [unwritable] = compact(
+        listReadCopies(all).map((each) => isController(each.node) && findInstallObstacle(each)),
+      )
+      const summary = `kdr chooses a copy when it has mounted the volume claims of ${joinTruncated(unmounted)}`
+      const doubt = 'kdr has compared the copies of the metadata log before this run was resumed'
+      return unwritable ?? { target: { members: listNames(controllers), summary, doubt } }
+    },
+    summary: ({ summary }) => summary,
+  })
+
+/** A probe, so that a resumed run reads again: the results exist only in this process. */
+export const mountMetadataCopies = ({ mounted }: CopyReader): Step =>
+  act<{ readonly members: readonly string[] }>({
+    id: 'look-at-metadata-logs',
+    title: 'Read the metadata log on volume claims that no pod uses',
+    why: 'A stopped controller or broker may have the newest copy.',
+    effect: 'probe',
+    aspects: ['members', 'brokers', 'coordination'],
+    budget: { expected: seconds(30), deadline: minutes(30) },
+    guards: [],
+    resolve: async (world) => {
+      const members = listNames(listKraftNodes(await world.survey()).filter(needsMount))
+      return members.length === 0
+        ? { nothing: 'kdr can read every disk without a pod of its own' }
+        : { target: { members } }
+    },
+    preview: previewInspection,
+    // A disk that cannot be read does not stop the others: the choice of the copy decides whether it matters.
+    act: async (world, { members }, signal) => {
+      const { mountMetadataLog } = world.change.platform
+      const nodes = listKraftNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
+      const inspections = nodes.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
+      await inspectVolumeClaims(world, inspections, signal, () => {})
+      await mapConcurrently(nodes, PARALLEL_READS, async (node) => {
+        const { name } = node
+        world.reportProgress({ detail: `reading ${name}` })
+        const read = (limit: AbortSignal) =>
+          mountMetadataLog?.({ name, uid: null }, limit) ?? world.platform.metadataLog(name, null, limit)
+        mounted.set(name, await readOrUnknown(world, node, read))
+      })
+    },
+    expect: (now) => projectPart(now, 'coordination', (view) => view),
+    done: (_, { members }) =>
+      members.every((name) => mounted.has(name))
+        ? { state: 'done', detail: `kdr has looked at the disks of ${joinTruncated(members)}` }
+        : { state: 'not-started', detail: `kdr has not read the disks of ${joinTruncated(members)}` },
+  })

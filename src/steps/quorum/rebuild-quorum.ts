@@ -1,0 +1,377 @@
+// Rebuilds a KRaft quorum whose majority has lost the metadata log:
+// 1. Compare all copies of the log, and offer a backup while brokers still serve.
+// 2. Stop every controller. From then on no copy changes.
+// 3. Choose the best copy again, keep it as evidence, and put it on every controller with a later epoch.
+// 4. Start the controllers together. Brokers that still run follow the new leader as after any election.
+// A run that ends half-way leaves copies with that later epoch, and the next one chooses one of those.
+import { compact, unique } from '../../collections.ts'
+import { act, type Decision, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { onCode } from '../../errors.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
+import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
+import { intactQuorumGuard, rebuiltDisksGuard } from '../../judgement/guards/start-stop.ts'
+import { explainForgetfulQuorum } from '../../judgement/quorum/identity.ts'
+import { formatCopyTable, isController } from '../../judgement/quorum/metadata-copies.ts'
+import { describeSeal } from '../../judgement/quorum/rebuild-plan.ts'
+import { getKraftView, listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import {
+  asProjected,
+  isProjected,
+  PROJECTED_SOURCE,
+  projectBrokerDown,
+  projectQuorumNodeUp,
+} from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+import { getNodeStatefulSet, isAutoRestarting, observeNode, withNodeStopped, withVolumesChanged } from '../nodes.ts'
+import { QUORUM_ASPECTS, type QuorumStepInputs } from './failed-quorum.ts'
+import {
+  type CopyComparison,
+  type CopyReader,
+  compareMetadataCopies,
+  createCopyReader,
+  describeChosenCopy,
+  listForgetfulControllers,
+  listKraftNodes,
+  mountMetadataCopies,
+  type PreparedRebuild,
+} from './metadata-copies.ts'
+import { SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
+
+interface NodesTarget {
+  readonly members: readonly string[]
+}
+
+const QUORUM_IS_BACK = { nothing: 'the controllers have a quorum with the metadata of this cluster' }
+
+const isQuorumBack = (now: Survey): boolean => {
+  const view = getKraftView(now)
+  return (
+    view !== null && isKnownTrue(view.quorum) && view.detached === undefined && explainForgetfulQuorum(now) === null
+  )
+}
+
+/** null: no broker answers, so there is nothing that a backup could read. */
+const findBackupCommand = ({ brokers, target }: Survey): string | null =>
+  valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
+    ? `kdr backup create --cluster ${shellQuote(target.cluster)}`
+    : null
+
+const offerBackup = (command: string | null): readonly string[] =>
+  command === null ? [] : [`to back up first, run this in another terminal before you answer: ${command}`]
+
+const suggestBackup = (): Step =>
+  inspect<{ readonly command: string }>({
+    id: 'offer-backup',
+    title: 'Offer a backup while brokers still serve',
+    why: 'Brokers serve from memory. A backup now has every record, whatever happens to the metadata.',
+    budget: { expected: seconds(1), deadline: minutes(1) },
+    resolve: async (world) => {
+      const command = findBackupCommand(await world.survey(['brokers']))
+      return command === null ? { nothing: 'no broker serves' } : { target: { command } }
+    },
+    summary: ({ command }) => `you can back up now, in another terminal: ${command}`,
+  })
+
+// Stops the nodes that get the copy.
+
+interface StopTarget extends NodesTarget {
+  /** StatefulSets that would start them again. All their nodes are among `members`. */
+  readonly sets: readonly string[]
+  /** Brokers on these nodes. */
+  readonly brokers: readonly number[]
+  readonly backup: string | null
+}
+
+const findScaledSets = (now: Survey, names: readonly string[]) => {
+  const sets = compact(names.map((name) => getNodeStatefulSet(findNodeByName(now, name))))
+  return [...new Map(sets.filter(({ replicas }) => replicas > 0).map((set) => [set.name, set])).values()]
+}
+
+const listNotStopped = (now: Survey, names: readonly string[]): readonly string[] =>
+  names.filter((name) => observeNode(now, name)?.state !== 'stopped')
+
+/** A node that the platform restarts again and again may have another incarnation by the time kdr stops it. */
+const MAX_STOP_ROUNDS = 3
+
+/** The leader stops last: an election in an empty quorum could reach the epoch of the brokers, which would then exit. */
+const stopNodes = async (world: WriteWorld, { members }: StopTarget, signal: AbortSignal): Promise<void> => {
+  const { platform } = world.change
+  const first = await world.survey(QUORUM_ASPECTS)
+  const leaderId = valueOr(getKraftView(first)?.leaderId ?? asProjected(null), null)
+  const followers = members.filter(
+    (name) => leaderId === null || !isKnownAs(findNodeByName(first, name)?.id ?? asProjected(-1), leaderId),
+  )
+  for (const set of findScaledSets(first, members)) await platform.workloads?.scale(set, 0, signal)
+  for (const names of [followers, ...Array.from({ length: MAX_STOP_ROUNDS }, () => members)]) {
+    const now = await world.survey(['members'])
+    const stop = (name: string) =>
+      platform
+        .stop({ name, uid: observeNode(now, name)?.uid ?? null }, SHORT_GRACE_STOP_OPTIONS, signal)
+        .catch(onCode(undefined, 'member-changed'))
+    await Promise.all(listNotStopped(now, names).map(stop))
+  }
+}
+
+const projectStopped = (now: Survey, { members, brokers }: StopTarget): Survey => {
+  const stopped = members.reduce((after, name) => withNodeStopped(after, name), brokers.reduce(projectBrokerDown, now))
+  const view = getKraftView(stopped)
+  return view === null ? stopped : { ...stopped, coordination: asProjected({ ...view, quorum: asProjected(false) }) }
+}
+
+const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
+  act<StopTarget>({
+    id: 'stop-controllers',
+    title: 'Stop the controllers',
+    why: 'No controller may write or vote while kdr replaces the metadata log.',
+    effect: 'stop',
+    aspects: QUORUM_ASPECTS,
+    budget: { expected: seconds(20), deadline: minutes(10) },
+    guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), intactQuorumGuard()],
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (isQuorumBack(now)) return QUORUM_IS_BACK
+      const planned = compared.value().members
+      const sets = listNames(findScaledSets(now, planned))
+      const alongside = listKraftNodes(now).filter((node) => sets.includes(getNodeStatefulSet(node)?.name ?? ''))
+      const members = unique([...listNotStopped(now, planned), ...listNames(alongside)]).sort()
+      if (members.length === 0) return { nothing: 'no controller runs' }
+      return { target: { members, sets, brokers: listBrokersOnNodes(now, members), backup: findBackupCommand(now) } }
+    },
+    preview: ({ members, sets, brokers, backup }, commands) => ({
+      sentence: `stop ${joinTruncated(members)}`,
+      changes:
+        brokers.length === 0
+          ? ['the brokers keep running']
+          : [
+              `partitions that broker ${joinTruncated(brokers)} leads are down until the quorum is back`,
+              ...offerBackup(backup),
+            ],
+      commands:
+        sets.length > 0
+          ? sets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+          : members.map((name) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace)),
+    }),
+    act: stopNodes,
+    expect: projectStopped,
+    done: (now, { members }) => {
+      if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
+      const left = [...listNames(findScaledSets(now, members)), ...listNotStopped(now, members)]
+      return left.length === 0
+        ? { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
+        : { state: 'not-started', detail: `${joinTruncated(left)} still runs` }
+    },
+  })
+
+// Puts the copy on them.
+
+interface InstallTarget extends NodesTarget {
+  readonly source: string
+  readonly changes: readonly string[]
+  /** Empty: the copy has every committed record. */
+  readonly risks: readonly string[]
+  readonly backup: string | null
+}
+
+/** A node that runs would go on with its old log. */
+const nodesStoppedGuard: Guard<NodesTarget> = {
+  name: 'G5',
+  check: (now, { members }) => {
+    const left = listNotStopped(now, members)
+    if (left.length === 0) return null
+    const because = `${joinTruncated(left)} may still run, and would go on with its old metadata log`
+    return left.every((name) => observeNode(now, name) === null)
+      ? buildUnknownRefusal('G5', because, left)
+      : buildRefusal('G5', because, left, 'start a new run, which stops it: kdr recover quorum')
+  },
+}
+
+const toInstallTarget = ({ chosen, plan }: PreparedRebuild, backup: string | null): InstallTarget => ({
+  members: listNames(plan.nodes).toSorted(),
+  source: describeChosenCopy(chosen),
+  changes: [
+    `the quorum goes on at epoch ${plan.seal.epoch}, so no old controller can lead it`,
+    ...describeSeal(plan.seal),
+    ...(plan.risks.length === 0 ? ['the copy has every change that the old quorum committed'] : []),
+  ],
+  risks: plan.risks,
+  backup,
+})
+
+/** A dry run starts no pod, so it cannot read every copy. */
+const toUnreadTarget = ({ members }: CopyComparison, backup: string | null): InstallTarget => ({
+  members,
+  source: 'the best copy of the metadata log',
+  changes: [],
+  risks: ['the copy may lack the last changes that only the lost controllers had'],
+  backup,
+})
+
+async function* streamBytes(content: Buffer): AsyncGenerator<Uint8Array> {
+  yield content
+}
+
+const installOnNodes = async (world: WriteWorld, { chosen, content, plan }: PreparedRebuild, signal: AbortSignal) => {
+  const { files } = content
+  for (const file of files)
+    await world.saveFile(
+      `metadata-log-${chosen.node.name.replaceAll('/', '-')}-${file.name}`,
+      streamBytes(file.content),
+    )
+  const seal = { ...plan.seal, at: world.clock.now() }
+  for (const [done, { name, ...identity }] of plan.nodes.entries()) {
+    world.reportProgress({ detail: `writing to ${name}`, measure: { done, total: plan.nodes.length, unit: 'disks' } })
+    await world.change.platform.installMetadataLog({ name, uid: null }, { files, seal, ...identity }, signal)
+  }
+}
+
+const projectInstalled = (now: Survey, { members }: NodesTarget): Survey => {
+  const intact = members.reduce(
+    (after, name) =>
+      withVolumesChanged(after, name, (volume) => ({
+        ...volume,
+        state: asProjected('intact'),
+        metadata: true,
+        clusterId: now.clusterId,
+      })),
+    now,
+  )
+  const view = getKraftView(intact)
+  if (view === null) return intact
+  const { forgot: _, detached: __, ...rest } = view
+  return {
+    ...intact,
+    coordination: asProjected(rest),
+    // The table of a quorum that has forgotten the cluster says nothing about the rebuilt one.
+    partitions:
+      valueOr(now.partitions, null)?.size === 0
+        ? unknown('the quorum is not back yet', PROJECTED_SOURCE)
+        : now.partitions,
+  }
+}
+
+/** It plans again each time, also after a resume: an old plan could replace a log that has grown since. */
+const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>) => {
+  let prepared: (PreparedRebuild & { readonly table: string }) | null = null
+  let isInstalled = false
+  const step = act<InstallTarget>({
+    id: 'install-metadata-log',
+    title: 'Put the best copy of the metadata log on every controller',
+    why: 'Controllers without the log would elect each other and forget every topic (apache/kafka#12597).',
+    effect: 'change',
+    raiseEffect: ({ risks }) => (risks.length > 0 ? 'lose-data' : 'change'),
+    losses: () => ({ partitions: [], allPartitions: true, statement: [], challenge: 'rebuild' }),
+    aspects: QUORUM_ASPECTS,
+    budget: { expected: seconds(15), deadline: minutes(30) },
+    guards: [noToolManagesStatefulSetGuard(), intactQuorumGuard(), nodesStoppedGuard],
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (isQuorumBack(now)) return QUORUM_IS_BACK
+      const { all, unmounted, result } = await reader.prepare(world, now)
+      const backup = findBackupCommand(now)
+      if (unmounted.length > 0 && isProjected(now)) return { target: toUnreadTarget(compared.value(), backup) }
+      if (!('target' in result)) return result
+      prepared = { ...result.target, table: formatCopyTable(all, result.target.chosen) }
+      return { target: toInstallTarget(prepared, backup) }
+    },
+    preview: ({ members, source, changes, risks, backup }) => ({
+      sentence: `put ${source} on ${joinTruncated(members)}`,
+      changes: [
+        `nothing is deleted: an old log moves to ${KEPT_FILES_DIR} on the same disk`,
+        'the run keeps the copy as evidence. It has password hashes and secret settings: keep it safe',
+        ...changes,
+        ...risks,
+        ...offerBackup(backup),
+      ],
+    }),
+    act: async (world, _, signal) => {
+      if (prepared === null) throw new Error('no copy of the metadata log was chosen')
+      world.saveEvidence('metadata-logs.tsv', prepared.table)
+      await installOnNodes(world, prepared, signal)
+      isInstalled = true
+    },
+    expect: projectInstalled,
+    done: (_, { members, source }) =>
+      isInstalled
+        ? { state: 'done', detail: `${source} is on ${joinTruncated(members)}` }
+        : { state: 'not-started', detail: 'not every controller is known to have the copy' },
+  })
+  const doubt = () => (prepared === null ? (compared.valueOrNull()?.doubt ?? null) : prepared.plan.doubt)
+  return { step, doubt }
+}
+
+// Starts them.
+
+const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgress => {
+  const observed = members.map((name) => observeNode(now, name))
+  if (observed.includes(null)) return { state: 'unknown', detail: 'not every controller could be read' }
+  const down = compact(observed).filter(({ state, node }) => state === 'stopped' && !isAutoRestarting(node))
+  if (down.length > 0) {
+    const detail = `${joinTruncated(down.map(({ node }) => node.name))} does not run: its log says why`
+    return { state: 'not-started', detail, fatalReason: detail }
+  }
+  return isKnownTrue(getKraftView(now)?.quorum ?? asProjected(false))
+    ? { state: 'done', detail: 'the controllers have elected a leader' }
+    : { state: 'under-way', detail: 'no majority has a leader yet' }
+}
+
+const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
+  let brokers: readonly number[] = []
+  return act<NodesTarget>({
+    id: 'start-controllers',
+    title: 'Start the controllers and wait until they have a leader',
+    why: 'They all have the same log, so any of them may lead.',
+    effect: 'restart',
+    recheckOnResume: true,
+    aspects: QUORUM_ASPECTS,
+    budget: { expected: seconds(30), deadline: minutes(10) },
+    guards: [noToolManagesStatefulSetGuard(), rebuiltDisksGuard()],
+    resolve: async (world) => {
+      const now = await world.survey()
+      const stopped = listKraftNodes(now).filter((node) => isController(node) && isKnownAs(node.state, 'stopped'))
+      const members = listNames(stopped).toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+      if (members.length === 0) return { nothing: 'every controller runs' }
+      const empty = isQuorumBack(now) ? [] : await listForgetfulControllers(world, now)
+      if (empty.length > 0)
+        return {
+          blocked: `${joinTruncated(empty)} does not have the copy`,
+          hint: 'start a new run: kdr recover quorum',
+        }
+      brokers = listBrokersOnNodes(now, members)
+      return { target: { members } }
+    },
+    preview: ({ members }, commands) => ({
+      sentence: `start ${joinTruncated(members)}`,
+      changes: ['the controllers elect a leader, and running brokers follow it'],
+      commands: members.map((name) => commands.start(name)),
+    }),
+    act: async (world, { members }, signal) => {
+      disks.expire(brokers)
+      // A StatefulSet may have started the node together with an earlier one.
+      for (const name of members)
+        await world.change.platform.start({ name, uid: null }, signal).catch(onCode(undefined, 'member-changed'))
+    },
+    expect: (now, { members }) => members.reduce(projectQuorumNodeUp, now),
+    done: checkControllersBack,
+  })
+}
+
+/** `doubt`: why the loss of records may be larger than the logs show. */
+export const rebuildKraftQuorum = (inputs: QuorumStepInputs) => {
+  const reader = createCopyReader()
+  const compared = compareMetadataCopies(reader)
+  const { step: install, doubt } = installBestCopy(reader, compared)
+  const parts = [
+    compared.step,
+    suggestBackup(),
+    stopForRebuild(compared),
+    mountMetadataCopies(reader),
+    install,
+    startRebuiltControllers(inputs),
+  ]
+  return { parts, doubt }
+}

@@ -1,0 +1,117 @@
+// KRaft controllers that have lost the metadata log are rebuilt from the best copy of it.
+import { describe, expect, it } from 'vitest'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import { startRun } from '../../src/engine/runner.ts'
+import { unknown } from '../../src/model/known.ts'
+import type { Fault } from '../../src/ports/faults.ts'
+import { seconds } from '../../src/units.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
+import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
+import { describeKills } from './kill-and-resume.ts'
+import type { Simulation } from './simulation.ts'
+
+const never = new AbortController().signal
+const GRANTED = { scenario: quorumRunbook, approver: createDrillApprover(true) }
+const FAULTS = ['wipe-controller-majority', 'lose-controllers', 'reformat-controllers'] as const
+
+const broken = async (fault: Fault): Promise<Simulation> => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  await simulation.faults.inject(fault, {}, never)
+  await simulation.clock.sleep(seconds(10))
+  return simulation
+}
+
+const listTouched = ({ world }: Simulation): readonly string[] =>
+  world.effects.flatMap(({ by, what, target }) =>
+    by === 'kdr' && ['stop', 'start', 'place'].includes(what) ? [`${what} ${target}`] : [],
+  )
+
+describe.each(FAULTS)('after %s', (fault) => {
+  it('rebuilds the quorum unattended from the copy of a broker, and touches no broker', async () => {
+    const simulation = await broken(fault)
+    const grants = { allow: ['restart', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] } as const
+    const { deps, events } = composeRun(simulation, { ...GRANTED, approver: createGrantApprover(grants, 'simulated') })
+    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
+    expect(listTouched(simulation).join()).not.toContain('kafka')
+    const gate = events
+      .flatMap((event) => (event.type === 'gate.asked' ? [event.gate] : []))
+      .find(({ effect }) => effect === 'lose-data')
+    expect(gate?.text.join('\n')).toMatch(/metadata log of kafka1 .*may lack the last changes.*kdr backup create/s)
+    expect(JSON.stringify(events)).toContain('metadata-log-kafka1-00000000000000000000.log')
+    expect(listViolations(simulation)).toEqual([])
+  })
+
+  it('touches nothing unless the possible loss is accepted', async () => {
+    const simulation = await broken(fault)
+    const approver = makeGrantApprover('simulated', 'restart', 'change', 'stop')
+    const result = await startRun(composeRun(simulation, { ...GRANTED, approver }).deps).catch((error: Error) => ({
+      why: error.message,
+    }))
+    expect(result.why).toContain('--accept-loss all')
+    expect(listTouched(simulation)).toEqual([])
+  })
+})
+
+describe('controllers that came back empty', () => {
+  it('are stopped with their leader last', async () => {
+    const simulation = await broken('reformat-controllers')
+    await startRun(composeRun(simulation, GRANTED).deps)
+    expect(
+      listTouched(simulation)
+        .filter((effect) => effect.startsWith('stop'))
+        .at(-1),
+    ).toBe('stop ctl3')
+  })
+
+  it.each([
+    ['they were stopped since, and look intact', ['ctl1', 'ctl2', 'ctl3']],
+    ['every broker has died', ['kafka1', 'kafka2', 'kafka3']],
+  ])('are rebuilt if %s', async (_, dead) => {
+    const simulation = await broken('reformat-controllers')
+    await simulation.clock.sleep(seconds(30))
+    getDisasters(simulation).cutPower(dead)
+    const result = await startRun(composeRun(simulation, GRANTED).deps)
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(listViolations(simulation)).toEqual([])
+  })
+})
+
+it('refuses while a controller is only unreachable', async () => {
+  const simulation = await broken('wipe-controller-majority')
+  const { platform } = simulation.ports
+  const silent = unknown<never>('no route to host', 'ssh')
+  const members = async (signal: AbortSignal) =>
+    (await platform.members(signal)).map((node) =>
+      node.name === 'ctl1' ? { ...node, state: silent, uid: silent, volumes: [] } : node,
+    )
+  const ports = { ...simulation.ports, platform: { ...platform, members } }
+  expect(await startRun(composeRun({ ...simulation, ports }, GRANTED).deps)).toMatchObject({
+    exit: 'refused',
+    why: expect.stringContaining('kdr cannot reach ctl1, which could come back as a second quorum'),
+  })
+  expect(listTouched(simulation)).toEqual([])
+})
+
+it('lets no wiped combined node lead', async () => {
+  const simulation = openSimulation({ mode: 'kraft', combined: 3 })
+  for (const { topic, index } of simulation.world.partitions())
+    await simulation.write.kafka.append(
+      { topic: topic.name, partition: index },
+      [{ key: null, value: Buffer.from('a') }],
+      never,
+    )
+  for (const broker of [2, 3]) await simulation.faults.inject('wipe-broker', { broker }, never)
+  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  expect(result.outcome, result.why).toBe('recovered')
+  expect(listViolations(simulation)).toEqual([])
+})
+
+describeKills(
+  (['reformat-controllers'] as const).map((fault) => ({
+    name: `the rebuild after ${fault}`,
+    given: GRANTED,
+    broken: () => broken(fault),
+    same: (_, { kdr, ...state }) => ({ ...state, kdr: kdr.toSorted() }),
+  })),
+)

@@ -1,0 +1,146 @@
+// Which copy of the metadata log a quorum is rebuilt from, what kdr appends to it, and when it refuses.
+import { describe, expect, it } from 'vitest'
+import {
+  checkCopyAgainstDisks,
+  chooseMetadataCopy,
+  type NodeMetadata,
+} from '../../../../src/judgement/quorum/metadata-copies.ts'
+import { planQuorumRebuild } from '../../../../src/judgement/quorum/rebuild-plan.ts'
+import { buildMissingReplica, type ReplicaOnDisk } from '../../../../src/model/disks.ts'
+import { EMPTY_METADATA_LOG, type MetadataLogCopy } from '../../../../src/model/metadata-log.ts'
+import type { ClusterNode, NodeRole } from '../../../../src/model/node.ts'
+import { asKnown, makeHealthySurvey, makeNode, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+
+const ROW = {
+  topic: 'orders',
+  topicId: 'A',
+  partition: 0,
+  leader: 2,
+  leaderEpoch: 4,
+  replicas: [1, 2, 3],
+  isr: [1, 2, 3],
+}
+const CONTENT = {
+  files: [],
+  partitions: [{ ...ROW, elr: [], lastKnownElr: [] }],
+  uncleanElection: new Map([['orders', true]]),
+  nextProducerId: 5000n,
+}
+const { missing: _, ...NO_RECORDS } = buildMissingReplica('orders', 0, 90)
+const REPLICA: ReplicaOnDisk = { ...NO_RECORDS, topicId: 'A', end: 100, epoch: 4 }
+
+const makeCopy = (epoch: number, end: number, more: Partial<MetadataLogCopy> = {}): MetadataLogCopy => ({
+  ...EMPTY_METADATA_LOG,
+  identity: { clusterId: 'C', nodeId: 0, directoryId: 'new' },
+  epoch,
+  end,
+  hasBrokers: true,
+  topics: new Map([['A', 'orders']]),
+  lastBatches: [`${end}/${epoch}`],
+  ...more,
+})
+const makeForgetful = (epoch: number, end: number) => makeCopy(epoch, end, { topics: new Map(), hasBrokers: false })
+
+const on = (
+  name: string,
+  roles: readonly NodeRole[],
+  copy: MetadataLogCopy | null,
+  more: Partial<NodeMetadata> = {},
+): NodeMetadata => {
+  const base = makeNode(name, roles, Number(name.replace(/\D/g, '')))
+  const node: ClusterNode = { ...base, volumes: base.volumes.map((volume) => ({ ...volume, clusterId: asKnown('C') })) }
+  const replicas = asKnown(roles.includes('broker') && copy?.end !== 0 ? [REPLICA] : [])
+  return { node, copy: copy === null ? UNKNOWN_VALUE : asKnown(copy), replicas, ...more }
+}
+const controllers = (...copies: readonly MetadataLogCopy[]) =>
+  copies.map((copy, at) => on(`ctl10${at + 1}`, ['controller'], copy))
+const brokers = (...copies: readonly (MetadataLogCopy | null)[]) =>
+  copies.map((copy, at) => on(`kafka${at + 1}`, ['broker'], copy))
+const LOST = controllers(EMPTY_METADATA_LOG, EMPTY_METADATA_LOG, EMPTY_METADATA_LOG)
+
+const rebuild = (all: readonly NodeMetadata[]) => {
+  const now = { ...makeHealthySurvey(), members: asKnown(all.map(({ node }) => node)) }
+  const choice = chooseMetadataCopy(now, all)
+  if (!('target' in choice)) return choice
+  const plan =
+    checkCopyAgainstDisks(now, all, choice.target, CONTENT) ?? planQuorumRebuild(now, all, choice.target, CONTENT)
+  if (!('target' in plan)) return plan
+  return { source: choice.target.node.name, names: plan.target.nodes.map(({ name }) => name), ...plan.target }
+}
+
+describe('the best copy', () => {
+  it('has the highest epoch, then the highest offset; the new epoch is above every election', () => {
+    const survivor = makeCopy(6, 900, { electionEpoch: 70_000 })
+    const all = [
+      ...controllers(survivor, EMPTY_METADATA_LOG, EMPTY_METADATA_LOG),
+      ...brokers(makeCopy(7, 800), makeCopy(7, 801)),
+    ]
+    expect(rebuild(all)).toMatchObject({
+      source: 'kafka2',
+      seal: { epoch: 71_000, offset: 801, nextProducerId: 1_005_000n, corrections: [] },
+      risks: [expect.stringContaining('may lack the last changes')],
+    })
+  })
+
+  it('is not the later log of an empty quorum, nor that of a broker that has followed it', () => {
+    const empty = makeForgetful(9, 5000)
+    const all = [...controllers(empty, empty, empty), ...brokers(makeCopy(9, 5000), makeCopy(7, 800))]
+    expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['ctl101', 'ctl102', 'ctl103', 'kafka1'] })
+  })
+
+  it('is not a damaged one, whose broker must not stay ahead of the quorum', () => {
+    const all = [...LOST, ...brokers(makeCopy(7, 801, { damage: 'checksum' }), makeCopy(7, 800))]
+    expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: expect.arrayContaining(['kafka1']) })
+  })
+
+  it('lacks nothing if kdr has read a controller of every majority, and its node gets the copy last', () => {
+    const all = [
+      ...controllers(makeCopy(7, 900), makeCopy(7, 800), EMPTY_METADATA_LOG, EMPTY_METADATA_LOG),
+      ...brokers(makeCopy(7, 800)),
+    ]
+    expect(rebuild(all)).toMatchObject({ risks: [], names: ['ctl102', 'ctl103', 'ctl104', 'ctl101'] })
+  })
+
+  it('leaves a doubt if a stopped broker cannot be read', () => {
+    const dead = on('kafka2', ['broker'], null)
+    const all = [
+      ...LOST,
+      ...brokers(makeCopy(7, 800)),
+      { ...dead, node: { ...dead.node, state: asKnown('stopped' as const) } },
+    ]
+    expect(rebuild(all)).toMatchObject({ doubt: expect.stringContaining('could not read kafka2') })
+  })
+})
+
+describe('a rebuild is refused', () => {
+  const withReplica = (change: Partial<ReplicaOnDisk>) => [
+    ...LOST,
+    ...brokers(makeCopy(7, 800)),
+    on('kafka2', ['broker'], EMPTY_METADATA_LOG, { replicas: asKnown([{ ...REPLICA, ...change }]) }),
+  ]
+  const voters = [101, 102, 103, 104].map((id) => ({ id, directoryId: `old${id}`, hosts: [] }))
+  const other = makeCopy(3, 50, { identity: { clusterId: 'other', nodeId: 101, directoryId: null } })
+
+  it.each([
+    ['kafka2 may have the newest metadata', [...LOST, ...brokers(makeCopy(7, 800), null)]],
+    ['no node has a usable copy', [...LOST, ...brokers(makeForgetful(7, 800))]],
+    ['it does not know payments-0 on kafka2', withReplica({ topic: 'payments', topicId: 'B' })],
+    ['it does not know orders-0 on kafka2', withReplica({ topicId: 'B' })],
+    ['it lacks the last leader of orders-0 on kafka2', withReplica({ epoch: 5 })],
+    ['no node for voter 104', [...LOST, ...brokers(makeCopy(7, 800, { voters }))]],
+    ['the metadata of another cluster', [...controllers(other), ...brokers(makeCopy(7, 800))]],
+    [
+      'on ctl101: no claim',
+      [...controllers({ ...EMPTY_METADATA_LOG, unwritable: 'no claim' }), ...brokers(makeCopy(7, 800))],
+    ],
+  ])('with "%s"', (reason, all) => {
+    expect(rebuild(all)).toMatchObject({ blocked: expect.stringContaining(reason) })
+  })
+})
+
+it('takes wiped combined nodes out of the ISR, and switches unclean election off', () => {
+  const copies = [makeCopy(7, 800), EMPTY_METADATA_LOG, EMPTY_METADATA_LOG]
+  expect(rebuild(copies.map((copy, at) => on(`kafka${at + 1}`, ['broker', 'controller'], copy)))).toMatchObject({
+    seal: { corrections: [{ topicId: 'A', partition: 0, leader: 1, isr: [1] }], uncleanOff: ['orders'] },
+  })
+})

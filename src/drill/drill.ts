@@ -7,7 +7,7 @@ import { startRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { type Diagnosis, listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
 import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -177,7 +177,7 @@ const pollDiagnosis = (
   isFinal: (diagnosis: Diagnosis) => boolean,
 ) => {
   const read = async () => {
-    const survey = await observe(STANDARD_ASPECTS, null, signal)
+    const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
     return { survey, diagnosis: diagnose(survey) }
   }
   return poll(ports.clock, read, {

@@ -164,7 +164,13 @@ const createPartialSurvey = (
 }
 
 /** They explain why a broker is not back yet. */
-const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set(['log-dirs', 'lagging'])
+const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set([
+  'log-dirs',
+  'lagging',
+  'stalls',
+  'all-signals',
+  'reassigning',
+])
 
 /**
  * Waits until the step has worked, and journals its result. `since`: the time of a read step's resolution or of a write

@@ -8,6 +8,7 @@ import {
   readFileSync,
   realpathSync,
   rmSync,
+  writeFileSync,
   writeSync,
 } from 'node:fs'
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
@@ -19,6 +20,7 @@ import { isInsideFolder } from '../adapters/system/platforms.ts'
 import { runProgramOrThrow } from '../adapters/system/programs.ts'
 import { sumBy } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
+import { BATCH_FIELD_OFFSET } from '../model/batches/batch.ts'
 import { METADATA_LOG_DIR } from '../model/disks.ts'
 import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
 import { MIB } from '../units.ts'
@@ -175,4 +177,35 @@ export const fillLabDisks = async (
 ): Promise<void> => {
   for (const folder of folders) fillFileSystem(folder)
   await waitForFaultEffect(`the end of ${name} on its full disk`, hasEnded, signal)
+}
+
+/** Ways to damage a segment. It has uncompressed batches, each with one record of 100 bytes or more. */
+const SEGMENT_DAMAGE = {
+  /** The last bytes of the last record: its checksum no longer fits. */
+  value: (segment: Buffer) => segment.write('rust', segment.length - 8),
+  /** The second batch claims the offset of the first. No checksum covers that. */
+  offset: (segment: Buffer) =>
+    segment.writeBigInt64BE(0n, BATCH_FIELD_OFFSET.leaderEpoch + segment.readInt32BE(BATCH_FIELD_OFFSET.length)),
+  magic: (segment: Buffer) => segment.writeInt8(9, BATCH_FIELD_OFFSET.magic),
+}
+export type SegmentDamage = keyof typeof SEGMENT_DAMAGE
+
+/** Damages the first segment of a partition in place, also under a running broker. Returns what undoes that. */
+export const damageLabSegment = (dirs: readonly string[], partition: string, damage: SegmentDamage): (() => void) => {
+  const file = dirs.map((dir) => join(dir, partition, `${'0'.repeat(20)}.log`)).find((path) => existsSync(path))
+  if (file === undefined)
+    throw new KdrError(`${dirs.join(', ')} has no segment of ${partition}`, { code: 'not-broken' })
+  const intact = readFileSync(file)
+  const damaged = Buffer.from(intact)
+  SEGMENT_DAMAGE[damage](damaged)
+  writeFileSync(file, damaged, { flag: 'r+' })
+  return () => writeFileSync(file, intact, { flag: 'r+' })
+}
+
+/** Gives the cleaner a checkpoint with an offset that is no number. Returns what undoes that. */
+export const damageCleanerCheckpoint = ([dir = '']: readonly string[]): (() => void) => {
+  const file = join(dir, 'cleaner-offset-checkpoint')
+  const intact = readFileSync(file)
+  writeFileSync(file, '0\n1\norders 0 rust\n')
+  return () => writeFileSync(file, intact)
 }

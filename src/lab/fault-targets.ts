@@ -37,6 +37,8 @@ export interface FaultPlatform<Target> {
   readonly startFormatted: (targets: readonly Target[]) => Promise<unknown>
   readonly startRegistries: (targets: readonly Target[]) => Promise<unknown>
   readonly getKafkaAccess: () => LabKafkaAccess | Promise<LabKafkaAccess>
+  /** The log directories of a broker, as folders of this machine. Omitted: they are elsewhere. */
+  readonly listDataDirs?: (target: Target) => Promise<readonly string[]>
   /** Faults that this platform composes in a way of its own. */
   readonly own: Partial<Record<Fault, (broker: number | undefined) => Promise<readonly Target[]>>>
 }

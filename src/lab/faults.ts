@@ -141,6 +141,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
       ),
     startRegistries: (nodes) => applyToAll(nodes, start),
     getKafkaAccess: () => ({ bootstrap: listRoleAddresses(state, 'broker') }),
+    listDataDirs: listNodeDataDirs,
     own: { 'lose-everything': loseEverything },
   }
 }

@@ -1,19 +1,35 @@
 // Composes the faults of the fault table from a platform's primitives, those in several steps included: loss of the
-// ISR, and damage to `_schemas`.
+// ISR, damage to `_schemas`, and stuck partitions.
 import { connect } from 'node:net'
 import { alterResourceConfigs } from '../adapters/kafka/admin/configs.ts'
 import { alterReassignments } from '../adapters/kafka/admin/controller.ts'
-import { deleteCanaryTopic } from '../adapters/kafka/admin/topics.ts'
+import { createCanaryTopic, deleteCanaryTopic } from '../adapters/kafka/admin/topics.ts'
 import { ClusterClient } from '../adapters/kafka/connection/cluster.ts'
+import { initProducerId } from '../adapters/kafka/data/raw-produce.ts'
+import { encodePlainBatch, findLeaderEndpoint } from '../adapters/kafka/data/records.ts'
+import { Produce } from '../adapters/kafka/messages/records.ts'
 import { openKafka } from '../adapters/kafka/open-kafka.ts'
+import { encodeRequestBody } from '../adapters/kafka/protocol/message.ts'
 import { pollUntilTrue, systemClock } from '../adapters/system/clock.ts'
 import { KdrError } from '../errors.ts'
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c } from '../model/batches/batch.ts'
+import { patchForProduce } from '../model/batches/rewrite.ts'
 import { isGroupRunning } from '../model/contents.ts'
 import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
-import { type Fault, type FaultVictim, getFaultRecipe, type NodeFaultAction } from '../ports/faults.ts'
+import { formatPartition } from '../model/partitions.ts'
+import {
+  type Fault,
+  type FaultVictim,
+  getFaultRecipe,
+  isPartitionFault,
+  type NodeFaultAction,
+  type PartitionFault,
+} from '../ports/faults.ts'
+import type { TopicPartition } from '../ports/kafka.ts'
 import { isStillBeingDeleted } from '../ports/kafka-backup.ts'
 import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
+import { damageCleanerCheckpoint, damageLabSegment, type SegmentDamage } from './disk-faults.ts'
 import {
   chooseFaultTargets,
   FAULT_TIMEOUT_MS,
@@ -23,6 +39,7 @@ import {
   nothingToBreakError,
   pickLastRunning,
   requireFaultEffect,
+  waitForFaultEffect,
 } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
 
@@ -151,11 +168,122 @@ export const shrinkSchemasToOneReplica = (
     })
   })
 
+type LabKafka = ReturnType<typeof openKafka>
+
+const withLabKafka = <T>({ bootstrap, dial = dialDirectly }: LabKafkaAccess, use: (kafka: LabKafka) => Promise<T>) => {
+  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
+  return use(kafka).finally(() => kafka.close())
+}
+
+/** Kafka 3.6 and later ask the coordinator before they take the records of a transaction (KIP-890). */
+const VERIFY_TRANSACTIONS_KEY = 'transaction.partition.verification.enable'
+
+/** Writes the first batch of a transaction that no coordinator has heard of. */
+const writeOrphanTransaction = async (cluster: ClusterClient, at: TopicPartition, signal: AbortSignal) => {
+  const batch = encodePlainBatch([{ key: null, value: Buffer.from('never committed') }], systemClock.now())
+  patchForProduce(batch, await initProducerId(cluster, 'unassigned', signal), 0)
+  batch.writeInt16BE(BATCH_ATTRIBUTE.transactional, BATCH_FIELD_OFFSET.attributes)
+  batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
+  // The first byte of kdr's own request says that it has no transactional id.
+  const encode: typeof Produce.encode = (writer, request) =>
+    writer.string('kdr-lab').raw(encodeRequestBody(Produce, request).subarray(1))
+  const isStored = async () => {
+    const request = { rows: [{ ...at, batch }], timeout: seconds(5) }
+    const endpoint = await findLeaderEndpoint(cluster, at, signal)
+    return (await cluster.request(endpoint, 'write', { ...Produce, encode }, request, signal)).rows[0]?.error === 0
+  }
+  const verify = (value: string | null) =>
+    alterResourceConfigs(cluster, { type: 'broker', name: '' }, { [VERIFY_TRANSACTIONS_KEY]: value }, signal)
+  await verify('false')
+  try {
+    await waitForFaultEffect('the write of the transaction', isStored, signal)
+  } finally {
+    await verify(null)
+  }
+}
+
+/** An idle cleaner looks for work every 15 s (log.cleaner.backoff.ms). */
+const CLEANER_WAKE_MS: Millis = seconds(20)
+
+/** Returns the brokers that were hit: the named one, and a leader whose copy stays damaged. */
+const injectPartitionFault = async <Target>(
+  platform: FaultPlatform<Target>,
+  kafka: LabKafka,
+  fault: PartitionFault,
+  broker: number | undefined,
+): Promise<readonly Target[]> => {
+  const { cluster, signal } = platform
+  const chosen = chooseFaultTargets(cluster, await platform.listBrokers(), { count: 3, broker, from: ['running'] })
+  const [victim, leader, other] = chosen as readonly [
+    FaultCandidate<Target>,
+    FaultCandidate<Target>,
+    FaultCandidate<Target>,
+  ]
+  const access = await platform.getKafkaAccess()
+  const topic = `sample-${fault}-${systemClock.randomHex(2)}`
+  const at = { topic, partition: 0 }
+  const isAboutCleaner = fault === 'damage-compacted-copy' || fault === 'kill-cleaner'
+  const replicas = (isAboutCleaner ? [victim, leader, other] : [leader, other, victim]).map(({ id }) => id)
+  // The second partition stays intact: it shows when the follower has fetched. A cleaner reads only closed segments.
+  await withLabCluster(access, (client) =>
+    createCanaryTopic(client, topic, [replicas, replicas], isAboutCleaner ? { 'segment.ms': '1' } : {}, signal),
+  )
+  const write = async (batches: number, bytes: number) => {
+    for (let count = 0; count < batches; count += 1) {
+      await kafka.append(at, [{ key: Buffer.from('key'), value: Buffer.alloc(bytes, 'kdr') }], signal)
+      await systemClock.sleep(5, signal)
+    }
+  }
+  const listDirs = async ({ target }: FaultCandidate<Target>) => (await platform.listDataDirs?.(target)) ?? []
+  const damage = async (of: FaultCandidate<Target>, how: SegmentDamage) =>
+    damageLabSegment(await listDirs(of), formatPartition(at), how)
+  const waitForVictim = (isInSync: boolean) => {
+    const read = async () =>
+      (await kafka.partialMetadata([topic], signal)).rows.find(({ partition }) => partition === 1)
+    const what = `the ${isInSync ? 'return' : 'stop'} of broker ${victim.id}`
+    return waitForFaultEffect(what, async () => (await read())?.isr.includes(victim.id) === isInSync, signal)
+  }
+  if (fault === 'hang-transaction') {
+    await withLabCluster(access, (client) => writeOrphanTransaction(client, at, signal))
+    await write(5, 100)
+    return [leader.target]
+  }
+  if (isAboutCleaner) {
+    await write(5, 100)
+    const undo =
+      fault === 'kill-cleaner' ? damageCleanerCheckpoint(await listDirs(victim)) : await damage(victim, 'magic')
+    await kafka.alterConfigs({ type: 'topic', name: topic }, { 'cleanup.policy': 'compact' }, signal)
+    await systemClock.sleep(CLEANER_WAKE_MS, signal)
+    // The cause goes away, and the thread stays dead.
+    if (fault === 'kill-cleaner') undo()
+    return [victim.target]
+  }
+  if (fault === 'leave-throttle') {
+    const [list, rate] = ['follower.replication.throttled.replicas', 'follower.replication.throttled.rate']
+    await kafka.alterConfigs({ type: 'topic', name: topic }, { [list]: `0:${victim.id}` }, signal)
+    await kafka.alterConfigs({ type: 'broker', name: String(victim.id) }, { [rate]: '2000' }, signal)
+  }
+  await applyAction(platform, 'stop', victim.target)
+  await waitForVictim(false)
+  await (fault === 'leave-throttle' ? write(20, 600_000) : write(5, 100))
+  const undo = fault === 'leave-throttle' ? null : await damage(leader, fault === 'fail-follower' ? 'offset' : 'value')
+  await applyAction(platform, 'start', victim.target)
+  await waitForVictim(true)
+  await systemClock.sleep(ISR_SETTLE_MS, signal)
+  // As if the bytes had changed on their way. The fetcher does not try again.
+  if (fault === 'fail-follower') undo?.()
+  return fault === 'damage-leader-copy' ? [leader.target, victim.target] : [victim.target]
+}
+
 const injectSequence = async <Target>(
   platform: FaultPlatform<Target>,
   fault: Fault,
   broker: number | undefined,
 ): Promise<readonly Target[]> => {
+  if (isPartitionFault(fault))
+    return withLabKafka(await platform.getKafkaAccess(), (kafka) =>
+      injectPartitionFault(platform, kafka, fault, broker),
+    )
   switch (fault) {
     case 'lose-isr':
     case 'isr-apart':
@@ -217,8 +345,6 @@ export const injectLabFault = async <Target>(
   }
 }
 
-type LabKafka = ReturnType<typeof openKafka>
-
 const resetGroupOffsets = async (kafka: LabKafka, name: string | undefined, signal: AbortSignal): Promise<string> => {
   const groups = await kafka.groupOffsets(name === undefined ? null : [name], signal)
   const found = groups.find((group) => group.offsets.length > 0 && !isGroupRunning(group))
@@ -265,11 +391,9 @@ export const injectNamedFault = async <Target extends { readonly name: string }>
 ): Promise<readonly string[]> => {
   if (getFaultRecipe(fault).hits !== 'data')
     return (await injectLabFault(platform, fault, broker)).map(({ name }) => name)
-  const { bootstrap, dial = dialDirectly } = await platform.getKafkaAccess()
-  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
-  const hit =
+  const hit = (kafka: LabKafka) =>
     fault === 'reset-offsets'
       ? resetGroupOffsets(kafka, group, platform.signal)
       : deleteLabTopic(kafka, topic, fault === 'recreate-topic', platform.signal)
-  return [await hit.finally(() => kafka.close())]
+  return [await withLabKafka(await platform.getKafkaAccess(), hit)]
 }

@@ -59,3 +59,27 @@ export const KAFKA_TOOL_ENV_PREFIX = [
   'KAFKA_OPTS',
   'KAFKA_HEAP_OPTS=-Xmx256M',
 ] as const
+
+/** The command that changes settings; null removes one. */
+export const formatAlterConfigCommand = (
+  commands: { kafka(tool: string, args: readonly string[]): string },
+  { type, name }: { readonly type: 'broker' | 'topic' | 'group' | 'client-metrics'; readonly name: string },
+  changes: Readonly<Record<string, string | null>>,
+): string => {
+  const set = Object.entries(changes).flatMap(([key, value]) =>
+    value === null ? [] : [`${key}=${value.includes(',') ? `[${value}]` : value}`],
+  )
+  const unset = Object.entries(changes).flatMap(([key, value]) => (value === null ? [key] : []))
+  const how = [
+    ...(set.length > 0 ? ['--add-config', set.join(',')] : []),
+    ...(unset.length > 0 ? ['--delete-config', unset.join(',')] : []),
+  ]
+  return commands.kafka('kafka-configs', [
+    '--alter',
+    '--entity-type',
+    type.endsWith('s') ? type : `${type}s`,
+    '--entity-name',
+    name,
+    ...how,
+  ])
+}

@@ -116,6 +116,20 @@ export interface LogSignal {
   readonly line: string
 }
 
+/** What the log of a running broker says about one of its replicas, or about its log cleaner. */
+export interface ReplicaLogEvent {
+  readonly kind: 'invalid-fetch' | 'fetch-error' | 'fetcher-failed' | 'uncleanable' | 'cleaner-died'
+  /** `orders-3`; null: the event is about all partitions. */
+  readonly partition: string | null
+  /** The broker that the fetcher read from, and the offset that it asked for; null: the event names none. */
+  readonly leader: number | null
+  readonly offset: number | null
+  /** The root cause: the last exception of its stack trace. */
+  readonly error: string | null
+  /** The cleaner had died before, and was started again. */
+  readonly repeated: boolean
+}
+
 /**
  * Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable,
  * PersistentVolumeClaim, ScaledDown, NodeLost, NoNetwork, …
@@ -175,6 +189,8 @@ export interface ClusterNode {
   /** Another tool that manages the node; null: none. */
   readonly owner: Known<ManagingTool | null>
   readonly signals: Known<readonly LogSignal[]>
+  /** Of a broker that serves. Omitted: its log was not read. */
+  readonly replicaEvents?: readonly ReplicaLogEvent[]
 }
 
 /** Empty also if the nodes could not be read. */

@@ -237,6 +237,12 @@ export const getEffectiveMinIsr = (
 /** `orders-3`, as in Kafka's own tools and log directories. */
 export const formatPartition = (row: { topic: string; partition: number }): string => `${row.topic}-${row.partition}`
 
+/** The reverse of `formatPartition`. */
+export const parsePartition = (name: string): PartitionMapKey => {
+  const dash = name.lastIndexOf('-')
+  return { topic: name.slice(0, dash), partition: Number(name.slice(dash + 1)) }
+}
+
 export const isUnderReplicated = ({ replicas, isr }: PartitionRow): boolean => replicas.some((id) => !isr.includes(id))
 
 /** kdr's probes create and delete such topics all the time. */

@@ -103,6 +103,12 @@ export interface LaggingReplica {
   readonly broker: number
   /** Records up to the high watermark that it still has to copy; null: not known. */
   readonly behind: number | null
+  /** Its log end offset; null: not known. */
+  readonly end: number | null
+  /** With `stalls`: the bytes per second that a throttle allows it. Omitted: kdr saw none. */
+  readonly throttledTo?: number
+  /** With `stalls`: what is wrong with the records that it has to fetch next. Omitted: kdr saw nothing. */
+  readonly leaderDamage?: string
 }
 
 /** A broker or a topic with a replication throttle (KIP-73). */
@@ -190,6 +196,8 @@ export type SurveyAspect =
   | 'connect'
   | 'logs'
   | 'lagging'
+  /** With `lagging` and `members`: the causes of a lag that the survey before has also seen, or of any in the first. */
+  | 'stalls'
   | 'throttles'
   | 'transactions'
   | 'registry'
@@ -225,6 +233,15 @@ export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
 /** The cluster is a service that does not show its quorum. kdr judges it by the rest. */
 export const isQuorumHidden = (survey: Pick<Survey, 'coordination' | 'capabilities'>): boolean =>
   !survey.coordination.known && findLack(survey, 'quorum') !== null
+
+/** A diagnosis also looks for the causes that no step needs for its guards. */
+export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
+  ...STANDARD_ASPECTS,
+  'transactions',
+  'lagging',
+  'stalls',
+  'all-signals',
+]
 
 /** Empty also if the brokers could not be read. */
 export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] =>
@@ -287,7 +304,7 @@ export type DependencyLayer = (typeof DEPENDENCY_LAYERS)[number]
 export interface DiagnosisAdvice {
   /** Arguments after `kdr`; empty: there is no command. */
   readonly next: readonly string[]
-  /** What to do by hand if kdr has no command; null: it has one. */
+  /** What to do by hand; null: only the command is known. */
   readonly instead: string | null
 }
 

@@ -104,6 +104,15 @@ const DATA_TABLE = {
   'recreate-topic': [{ hits: 'data' }, 'a topic is deleted, and a client creates it again with one partition'],
   'reset-offsets': [{ hits: 'data' }, 'the offsets of a consumer group are reset to the end of its topics'],
 } as const
+/** Each creates a topic of its own. Afterwards every broker serves. */
+const PARTITION_TABLE = {
+  'leave-throttle': [SEQUENCE, 'a throttle that was left behind keeps one replica from catching up'],
+  'damage-leader-copy': [SEQUENCE, 'a batch of a leader is damaged, and one follower cannot get past it'],
+  'fail-follower': [SEQUENCE, 'the fetcher of one follower marks a partition as failed'],
+  'hang-transaction': [SEQUENCE, 'a transaction stays open, and no coordinator knows it'],
+  'damage-compacted-copy': [SEQUENCE, 'the log cleaner of one broker gives up a damaged partition'],
+  'kill-cleaner': [SEQUENCE, 'the log cleaner of one broker dies of a passing error, and stays dead'],
+} as const
 /** Only for brokers that can get a separate disk, which is then really full. */
 const DISK_TABLE = {
   'fill-disk': [brokers('fill'), 'the disk of one broker is full, and the broker dies of it'],
@@ -123,6 +132,7 @@ const FAULT_TABLE = {
   ...TOTAL_LOSS_TABLE,
   ...REGISTRY_TABLE,
   ...DATA_TABLE,
+  ...PARTITION_TABLE,
   ...DISK_TABLE,
   ...STATEFULSET_TABLE,
   ...CONTAINER_TABLE,
@@ -136,6 +146,9 @@ const listFaultNames = <Name extends Fault>(table: Readonly<Record<Name, unknown
 export const COMMON_FAULTS = listFaultNames(COMMON_TABLE)
 export const REGISTRY_FAULTS = listFaultNames(REGISTRY_TABLE)
 export const DATA_FAULTS = listFaultNames(DATA_TABLE)
+export const PARTITION_FAULTS = listFaultNames(PARTITION_TABLE)
+export type PartitionFault = keyof typeof PARTITION_TABLE
+export const isPartitionFault = (fault: Fault): fault is PartitionFault => fault in PARTITION_TABLE
 export const DISK_FAULTS = listFaultNames(DISK_TABLE)
 export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
 export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
@@ -146,15 +159,21 @@ export const FAULT_DESCRIPTIONS = Object.fromEntries(
 
 /**
  * The first process of a pod ignores SIGSTOP from inside, and a StatefulSet restarts a killed pod before the next
- * action.
+ * action. Of the faults of partitions, only one needs neither a stopped broker nor its files.
  */
-const FAULTS_IMPOSSIBLE_IN_PODS: readonly Fault[] = ['hang-broker', 'lose-isr', 'isr-apart']
+const FAULTS_IMPOSSIBLE_IN_PODS: readonly Fault[] = [
+  'hang-broker',
+  'lose-isr',
+  'isr-apart',
+  ...PARTITION_FAULTS.filter((fault) => fault !== 'hang-transaction'),
+]
 
 const LAB_FAULTS = [
   ...COMMON_FAULTS,
   ...listFaultNames(TOTAL_LOSS_TABLE),
   ...REGISTRY_FAULTS,
   ...DATA_FAULTS,
+  ...PARTITION_FAULTS,
   ...DISK_FAULTS,
 ]
 

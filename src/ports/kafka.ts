@@ -279,6 +279,11 @@ export interface KafkaWriter {
     moves: readonly (TopicPartition & { readonly replicas: readonly number[] | null })[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<string, string>>
+  /**
+   * WriteTxnMarkers (KIP-664): the leader ends the producer's open transaction on this partition, and asks no
+   * coordinator. Throws Kafka's error by name.
+   */
+  abortTransaction(at: TopicPartition, producer: ProducerState, signal: AbortSignal): Promise<void>
   /** Removes the vote of a controller's disk (KIP-853). Throws Kafka's error by name. */
   removeVoter?(voter: { readonly id: number; readonly directoryId: string }, signal: AbortSignal): Promise<void>
   /** Gives a vote to a controller that has caught up (KIP-853). Throws Kafka's error by name. */

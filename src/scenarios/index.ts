@@ -3,6 +3,7 @@ import { completeLossScenario } from './complete-loss/index.ts'
 import { diskFullScenario } from './disk-full/index.ts'
 import { multiBrokerScenario } from './multi-broker/index.ts'
 import { offsetsScenario } from './offsets/index.ts'
+import { partitionsScenario } from './partitions/index.ts'
 import type { Scenario } from './scenario.ts'
 import { schemaRegistryScenario } from './schema-registry/index.ts'
 import { singleBrokerScenario } from './single-broker/index.ts'
@@ -16,6 +17,7 @@ export const SCENARIOS: readonly Scenario[] = [
   multiBrokerScenario,
   diskFullScenario,
   singleBrokerScenario,
+  partitionsScenario,
   schemaRegistryScenario,
 ]
 

@@ -6,6 +6,7 @@ import { type ClusterNode, isNodeDown, type LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
+import { parseReplicaEvents } from './stalls.ts'
 
 type LogSignalKind = LogSignal['kind']
 
@@ -64,6 +65,7 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])
 /** First lines of a new process: lines before them come from an earlier incarnation. */
 const PROCESS_START_PATTERN =
   /Registered `?kafka:type=kafka\.Log4jController`? MBean|Registered signal handlers for |^===> User$|\bstarting \(kafka\.server\.KafkaServer\)|Starting quorum peer/
+const INVALID_FETCH_PATTERN = /\[ReplicaFetcher [^\]]*\] (?:Found invalid messages during fetch|Error) for partition /
 const RECOVERY_DONE_PATTERN = /Loaded \d+ logs in \d+ ?ms/
 const STACK_FRAME_PATTERN = /^\s+(?:at |\.\.\. \d+ more)/
 /** The lines after a fatal line name its cause, the root cause last. */
@@ -103,6 +105,7 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
   let signals: LogSignal[] = []
   let afterFatal = false
   let heading: string | undefined
+  let afterFetch = false
   for (const full of lines) {
     // A line may quote a file of zeros.
     const line = joinHeading(heading, truncateLine(full).replaceAll('\0', ''))
@@ -112,7 +115,10 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
     if (STACK_FRAME_PATTERN.test(line)) continue
     const kind: LogSignalKind | null = classifyLine(line) ?? (afterFatal && CAUSE_PATTERN.test(line) ? 'fatal' : null)
     afterFatal = kind === 'fatal'
-    if (kind === null) continue
+    // The damage is in the leader's copy, not on this disk.
+    const isOfLeader = afterFetch && kind === 'corrupt-data'
+    afterFetch = INVALID_FETCH_PATTERN.test(line)
+    if (kind === null || isOfLeader || (afterFetch && kind === 'corrupt-data')) continue
     const last = signals.at(-1)
     if (last?.kind !== kind || (kind === 'fatal' && last.line !== line)) signals.push({ kind, line })
     else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push({ kind, line })
@@ -129,43 +135,57 @@ const RUNNING_TAIL_LINES = 200
  */
 const STOPPED_TAIL_LINES = 5000
 
+/** A broker that serves logs only once that it has given a partition up. */
+const SERVING_TAIL_LINES = 3000
+
 const isExitedController = (node: ClusterNode): boolean => node.roles.includes('controller') && isNodeDown(node)
 
-/** The logs of brokers that are certainly up are read only for `all-signals`. */
+/**
+ * The logs of brokers that are certainly up are read only for `all-signals`, and for the `stalled` ones: those have
+ * replicas that do not catch up.
+ */
 export const readLogSignals = async (
   context: SurveyContext,
   nodes: Known<readonly ClusterNode[]>,
   brokers: Survey['brokers'],
+  stalled: ReadonlySet<number>,
 ): Promise<Known<readonly ClusterNode[]>> => {
   if (!nodes.known) return nodes
-  const before = context.base?.members.known ? context.base.members.value : []
+  const { wants, base } = context
+  const before = base?.members.known ? base.members.value : []
   const findPrevious = ({ name, uid }: ClusterNode) =>
     before.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
-  if (!context.wants('signals', 'all-signals'))
-    return mapKnown(nodes, (all) =>
-      all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })),
-    )
   const serving = valueOr(brokers, []).filter(
     ({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable),
   )
-  const isCertainlyUp = ({ name, state }: ClusterNode) =>
-    isKnownAs(state, 'running') && serving.some(({ member }) => isKnownAs(member, name))
-  const read = await mapConcurrently(nodes.value, 8, async (node) =>
-    !(node.roles.includes('broker') || isExitedController(node)) ||
-    (isCertainlyUp(node) && !context.wants('all-signals'))
+  const findServing = ({ name, state }: ClusterNode) =>
+    isKnownAs(state, 'running') ? serving.find(({ member }) => isKnownAs(member, name)) : undefined
+  const read = await mapConcurrently(nodes.value, 8, async (node): Promise<ClusterNode> => {
+    const kept = wants('signals', 'all-signals')
       ? node
-      : { ...node, signals: await readNodeSignals(context, node) },
-  )
+      : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
+    if (!node.roles.includes('broker') && !isExitedController(node)) return kept
+    const broker = findServing(node)
+    if (broker === undefined) {
+      if (!wants('signals', 'all-signals')) return kept
+      const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
+      return { ...node, signals: mapKnown(await readNodeLog(context, node, tail), parseLogSignals) }
+    }
+    if (!wants('all-signals') && !stalled.has(broker.id)) return kept
+    const lines = await readNodeLog(context, node, SERVING_TAIL_LINES)
+    const signals = wants('all-signals') ? mapKnown(lines, parseLogSignals) : kept.signals
+    if (!lines.known) return { ...node, signals }
+    const start = lines.value.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
+    return { ...node, signals, replicaEvents: parseReplicaEvents(lines.value.slice(start + 1)) }
+  })
   return known(read, nodes.by)
 }
 
 /** The last lines of the latest incarnation, or of the one before it if there are none yet. */
-const readNodeSignals = async (context: SurveyContext, node: ClusterNode): Promise<ClusterNode['signals']> => {
+const readNodeLog = (context: SurveyContext, node: ClusterNode, tail: number): Promise<Known<readonly string[]>> => {
   const { platform } = context.ports
-  const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
-  const lines = await readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
+  return readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
     const current = await platform.logs(node.name, { tail, previous: false }, signal)
     return current.length > 0 ? current : platform.logs(node.name, { tail, previous: true }, signal)
   })
-  return mapKnown(lines, parseLogSignals)
 }

@@ -32,6 +32,7 @@ import {
   unknownNotAsked,
 } from './requests.ts'
 import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
+import { explainLag, listStillLagging } from './stalls.ts'
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
 const EMPTY_REBUILD_QUERY: RebuildQuery = { applications: [], deployment: [] }
@@ -96,7 +97,9 @@ const readReplicaDetails = async (
     })
   const [logs, lagging, throttles, transactions] = await Promise.all([
     readDetail('logs', 'ListOffsets', readLogEndOffsets),
-    readDetail('lagging', 'ListOffsets', readLaggingReplicas),
+    Promise.resolve(readDetail('lagging', 'ListOffsets', readLaggingReplicas)).then(async (lagging) =>
+      explainLag(context, await pendingMetadata, lagging),
+    ),
     readDetail('throttles', 'DescribeConfigs', readReplicationThrottles),
     readDetail('transactions', 'DescribeProducers, ListTransactions', (kafka, view, signal) =>
       readOpenTransactions(kafka, view, context.clock, signal),
@@ -195,8 +198,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const contents = suppressUnhandledRejection(readContentAspects(context))
     const rebuilding = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
+    const stalled = wants('stalls') ? listStillLagging(context, (await pendingDetails).lagging) : []
     const [nodes, details, registry] = await Promise.all([
-      readLogSignals(context, first.members, brokers),
+      readLogSignals(context, first.members, brokers, new Set(stalled.map(({ broker }) => broker))),
       pendingDetails,
       schemas,
     ])

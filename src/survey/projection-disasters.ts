@@ -2,9 +2,15 @@
 // and for dry runs. kdr changes nothing on the cluster itself.
 import { unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeRole } from '../model/node.ts'
-import { PartitionTable } from '../model/partitions.ts'
+import { formatPartition, type PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey, type SurveyedBroker } from '../model/survey.ts'
+import {
+  findBrokerNode,
+  listPartitionRows,
+  listSurveyedBrokerIds,
+  type Survey,
+  type SurveyedBroker,
+} from '../model/survey.ts'
 import {
   asProjected,
   PROJECTED_SOURCE,
@@ -15,6 +21,7 @@ import {
   projectVolumes,
   RUNNING_NODE,
 } from './projection.ts'
+import { THROTTLE_KEYS } from './replica-details.ts'
 
 export interface ProjectedDisaster {
   readonly survey: Survey
@@ -80,6 +87,30 @@ export const projectBrokersLost = (
   return ids.length === 0
     ? null
     : { survey: projectBrokersDown(survey, ids), description: `as if broker ${ids.join(' and ')} had failed` }
+}
+
+/** A reassignment has left its throttle on the first topic with followers, and one of them lags. */
+export const projectThrottleLeft = (survey: Survey): ProjectedDisaster | null => {
+  if (!survey.partitions.known) return null
+  const row = listPartitionRows(survey).find(({ leader, isr }) => leader >= 0 && isr.length > 1)
+  const broker = row?.isr.find((id) => id !== row.leader)
+  const quiet = { ...survey, transactions: asProjected([]), lagging: asProjected([]) }
+  if (row === undefined || broker === undefined) return { survey: quiet, description: 'as it is now' }
+  const partition = formatPartition(row)
+  const rate = 20_000
+  const shrink = (each: PartitionRow) =>
+    formatPartition(each) === partition ? { ...each, isr: each.isr.filter((id) => id !== broker) } : each
+  return {
+    survey: {
+      ...projectPart(quiet, 'partitions', (table) => table.map(shrink)),
+      lagging: asProjected([{ partition, broker, behind: 1, end: 0, throttledTo: rate }]),
+      throttles: asProjected([
+        { type: 'topic', name: row.topic, values: { [THROTTLE_KEYS.topic[1]]: '*' } },
+        { type: 'broker', name: String(broker), values: { [THROTTLE_KEYS.broker[1]]: String(rate) } },
+      ]),
+    },
+    description: `as if a throttle held back ${partition} on broker ${broker}`,
+  }
 }
 
 export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null => {

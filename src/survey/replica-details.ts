@@ -61,11 +61,9 @@ export const readReplicationThrottles = async (
   kafka: KafkaReader,
   view: MetadataView,
   signal: AbortSignal,
+  topics: readonly string[] = view.partitions.topics.map(({ name }) => name),
 ): Promise<readonly ReplicationThrottle[]> => {
-  const named = {
-    broker: view.brokers.map(({ id }) => String(id)),
-    topic: view.partitions.topics.map(({ name }) => name),
-  }
+  const named = { broker: view.brokers.map(({ id }) => String(id)), topic: topics }
   const read = async (type: 'broker' | 'topic'): Promise<readonly ReplicationThrottle[]> => {
     const answers = await kafka.configs(type, named[type], THROTTLE_KEYS[type], signal)
     return [...answers].flatMap(([name, configs]) => {
@@ -215,6 +213,7 @@ export const readLaggingReplicas = async (
         partition: formatPartition(row),
         broker,
         behind: end === undefined || copied === undefined ? null : Math.max(0, end - copied),
+        end: copied ?? null,
       }
     })
   })

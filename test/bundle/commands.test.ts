@@ -93,6 +93,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`diagnose ${CONFIG} --cluster hosts --timeout 30s`, 7, 'no such host in this test'],
   [`show multi-broker ${CONFIG}`, 0, 'Filled in for cluster **down**'],
   ['show disk-full --offline', 0, '# Disk full'],
+  ['show partitions --offline', 0, '# Stuck partitions'],
   ['show zookeeper --offline', 0, '# ZooKeeper'],
   [`recover single-broker ${CONFIG} --cluster managed`, 5, 'do the steps by hand'],
   [`recover complete-loss ${CONFIG} --backup full_backup_20261226_022437 --dry-run`, 5, 'Complete cluster loss'],

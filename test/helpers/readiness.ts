@@ -42,7 +42,7 @@ export const makePrecautions = (node: string): NodePrecautions => ({
 })
 
 export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessFacts => {
-  const survey = toKubernetesSurvey(makeHealthySurvey('zookeeper'))
+  const survey = { ...toKubernetesSurvey(makeHealthySurvey('zookeeper')), throttles: asKnown([]) }
   return {
     survey,
     diagnosis: { verdict: claimGoodNews('healthy', SAMPLE_EVIDENCE), because: 'all is well', next: [] },

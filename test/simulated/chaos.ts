@@ -50,6 +50,9 @@ const HANGING_CALLS = [
   'platform.replicas',
 ]
 
+/** The incidents here hit nodes. Stuck partitions have tests of their own. */
+const NODE_SCENARIOS = SCENARIOS.filter(({ verdict }) => verdict !== 'at-risk')
+
 export interface ChaosCase extends IncidentPlan {
   readonly scenario: string
   readonly broker: number | null
@@ -105,7 +108,7 @@ export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}):
     incidents,
     ...(overrides.shape === undefined ? {} : { shape: overrides.shape }),
   })
-  const scenario = pickRandom(random, SCENARIOS).id
+  const scenario = pickRandom(random, NODE_SCENARIOS).id
   const ids = plan.options.ids ?? [1, 2, 3]
   // A broker that restarts by itself on an empty disk may lose records that kdr cannot protect.
   const revives = incidents.some(isLossIncident) ? 'never' : (plan.options.revives ?? 'never')

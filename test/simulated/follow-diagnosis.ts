@@ -2,7 +2,7 @@
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
@@ -76,7 +76,7 @@ export const followDiagnosis = async (simulation: Simulation, maxRounds = 5): Pr
   await simulation.clock.sleep(minutes(1))
   for (let round = 0; round < maxRounds; round += 1) {
     await simulation.clock.sleep(seconds(20))
-    const { verdict, because, next, instead } = diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, NO_ABORT))
+    const { verdict, because, next, instead } = diagnoseCluster(await deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT))
     if (next.length === 0) {
       rounds.push({ verdict, because, command: '', outcome: null, why: instead ?? '' })
       if (isRecovered(simulation)) return rounds

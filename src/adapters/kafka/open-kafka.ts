@@ -52,7 +52,7 @@ import {
   deletePartitionRecords,
   validateNewTopics,
 } from './admin/topics.ts'
-import { describeProducers, listAllTransactions } from './admin/transactions.ts'
+import { describeProducers, listAllTransactions, writeAbortMarker } from './admin/transactions.ts'
 import { type CapabilityCache, ClusterClient } from './connection/cluster.ts'
 import type { LinkSettings } from './connection/link.ts'
 import { RawFetcher } from './data/raw-fetch.ts'
@@ -117,6 +117,7 @@ export const openKafka = (
     electLeaders: (kind, partitions, signal) => requestLeaderElection(cluster, kind, partitions, signal),
     alterConfigs: (resource, changes, signal) => alterResourceConfigs(cluster, resource, changes, signal),
     reassign: (moves, signal) => alterReassignments(cluster, moves, signal),
+    abortTransaction: (at, state, signal) => writeAbortMarker(cluster, at, state, signal),
     removeVoter: (voter, signal) => removeRaftVoter(cluster, voter, signal),
     addVoter: (voter, signal) => addRaftVoter(cluster, voter, signal),
     append: (at, records, signal) => produceRecords(cluster, leaders, at, records, settings.requestTimeout, signal),

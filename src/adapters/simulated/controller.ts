@@ -3,6 +3,7 @@
 import { KdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { SimCluster } from './cluster.ts'
+import { formatInvalidFetchLog, formatReplicaRemovedLog } from './log-lines.ts'
 import type { SimPartition, SimRecord, SimTopic } from './state.ts'
 
 /**
@@ -132,6 +133,26 @@ const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => 
   }
 }
 
+/** Below this rate in bytes per second, a throttled follower never catches up. */
+const STALLING_RATE = 100_000
+
+const isThrottled = (cluster: SimCluster, { topic, index }: SimPartition, id: number): boolean => {
+  const list = topic.configs.get('follower.replication.throttled.replicas')?.split(',') ?? []
+  const rate = cluster.getBrokerConfigs(String(id))?.get('follower.replication.throttled.rate')
+  return Number(rate) < STALLING_RATE && (list.includes('*') || list.includes(`${index}:${id}`))
+}
+
+/** Whether the follower cannot fetch what it lacks. It logs damage as Kafka does. */
+const isFetchBlocked = (cluster: SimCluster, partition: SimPartition, id: number): boolean => {
+  const { end, failedIn } = cluster.getLog(id, partition)
+  const node = cluster.broker(id)
+  if (failedIn?.epoch === partition.epoch && failedIn.boot === node?.boot) return true
+  if (end > (cluster.getLog(partition.leader, partition).corruptAt ?? -1)) return isThrottled(cluster, partition, id)
+  const name = `${partition.topic.name}-${partition.index}`
+  node?.log.push(...formatInvalidFetchLog(id, partition.leader, name, end))
+  return true
+}
+
 const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): void => {
   const exists =
     cluster.partition(partition.topic.name, partition.index) === partition && partition.replicas.includes(id)
@@ -145,6 +166,7 @@ const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): vo
     reconcileCluster(cluster)
     return
   }
+  if (isFetchBlocked(cluster, partition, id)) return
   cluster.getLog(id, partition).follow(cluster.getLog(partition.leader, partition), cluster.now)
   applyLeaderChange(cluster, partition, { leader: partition.leader, isr: [...partition.isr, id] })
   completeReassignment(cluster, partition)
@@ -171,7 +193,11 @@ const shrinkReplicas = (cluster: SimCluster, partition: SimPartition, replicas: 
     : partition.leader
   partition.elr = excludeIds(partition.elr, removed)
   applyLeaderChange(cluster, partition, { leader, isr })
-  for (const id of removed) cluster.drop(id, partition)
+  for (const id of removed) {
+    cluster.drop(id, partition)
+    if (cluster.isUp(id))
+      cluster.broker(id)?.log.push(formatReplicaRemovedLog(`${partition.topic.name}-${partition.index}`))
+  }
 }
 
 /**

@@ -14,13 +14,17 @@ import {
   type FaultVictim,
   getFaultRecipe,
   impossibleFaultError,
+  isPartitionFault,
   type NodeFaultAction,
+  PARTITION_FAULTS,
+  type PartitionFault,
   REGISTRY_FAULTS,
   STATEFULSET_FAULTS,
 } from '../../ports/faults.ts'
-import { minutes } from '../../units.ts'
+import { minutes, seconds } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
 import {
+  appendToLeader,
   createSimTopic,
   deleteSimTopic,
   formatSimUuid,
@@ -31,9 +35,10 @@ import { listSimKafkaNodes } from './deployment.ts'
 import { damageSimFiles, fillSimDisk } from './disks.ts'
 import { waitForSimState } from './kafka-client.ts'
 import { killSimNode, pauseSimNode, startSimNode, terminateSimNode } from './lifecycle.ts'
+import { CLEANER_DIED_LOG, formatFailedFetcherLog, formatUncleanableLog } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { createSimSchemasTopic, electRegistryLeader, listSimRegistries } from './registry.ts'
-import { isNodeUp, type SimNode } from './state.ts'
+import { isNodeUp, type SimNode, type SimPartition } from './state.ts'
 
 const FAULT_TIMEOUT_MS = minutes(2)
 
@@ -263,12 +268,62 @@ const killRegistryLeader = (cluster: SimCluster): readonly SimNode[] => {
   return nodes
 }
 
+/** As in a lab: on a topic of its own, and every broker serves afterwards. */
+const injectPartitionFault = async (
+  cluster: SimCluster,
+  fault: PartitionFault,
+  brokerId: number | undefined,
+  signal: AbortSignal,
+): Promise<readonly SimNode[]> => {
+  const [victim, leader, other] = chooseBrokers(cluster, brokerId, 3) as readonly [SimNode, SimNode, SimNode]
+  const isAboutCleaner = fault === 'damage-compacted-copy' || fault === 'kill-cleaner'
+  const replicas = (isAboutCleaner ? [victim, leader, other] : [leader, other, victim]).map(({ id }) => id)
+  const topic = createSimTopic(cluster, {
+    name: `sample-${fault}-${cluster.random.hex(2)}`,
+    assignments: [replicas, replicas],
+    configs: { 'min.insync.replicas': '2' },
+  })
+  const [partition, intact] = topic.partitions as [SimPartition, SimPartition]
+  const name = `${topic.name}-0`
+  const write = () => {
+    const records = Array.from({ length: 5 }, () => ({ key: null, value: Buffer.from('kdr') }))
+    cluster.acknowledge(partition, appendToLeader(cluster, partition, records).records)
+  }
+  if (fault === 'hang-transaction') {
+    cluster.hanging.set(partition, { producerId: 4711n, producerEpoch: 0, lastTimestamp: cluster.now, openSince: 0n })
+    write()
+    return [leader]
+  }
+  if (isAboutCleaner) {
+    write()
+    victim.log.push(...(fault === 'kill-cleaner' ? CLEANER_DIED_LOG : formatUncleanableLog(name)))
+    return [victim]
+  }
+  await injectStop(cluster, victim, signal)
+  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => !partition.isr.includes(victim.id))
+  write()
+  if (victim.state === 'stopped') startSimNode(cluster, victim)
+  if (fault === 'leave-throttle') {
+    topic.configs.set('follower.replication.throttled.replicas', `0:${victim.id}`)
+    cluster.getBrokerConfigs(String(victim.id))?.set('follower.replication.throttled.rate', '2000')
+  } else if (fault === 'damage-leader-copy') cluster.getLog(partition.leader, partition).corruptAt = 0
+  else {
+    cluster.getLog(victim.id, partition).failedIn = { boot: victim.boot, epoch: partition.epoch }
+    victim.log.push(...formatFailedFetcherLog(victim.id, partition.leader, name, 0))
+  }
+  await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => intact.isr.includes(victim.id))
+  // Its other replicas catch up.
+  await waitForSimState(cluster, seconds(3), signal, () => false)
+  return fault === 'damage-leader-copy' ? [leader, victim] : [victim]
+}
+
 const injectFault = async (
   cluster: SimCluster,
   fault: Fault,
   brokerId: number | undefined,
   signal: AbortSignal,
 ): Promise<readonly SimNode[]> => {
+  if (isPartitionFault(fault)) return injectPartitionFault(cluster, fault, brokerId, signal)
   if (fault === 'lose-schemas') return injectSchemaLoss(cluster, signal)
   if (fault === 'schemas-leaderless') return killSchemasHost(cluster, brokerId)
   if (fault === 'stop-registry') return stopRegistries(cluster, signal)
@@ -318,6 +373,7 @@ export const createSimFaults = ({ cluster, call }: SimPortContext): FaultInjecto
   supported: [
     ...COMMON_FAULTS,
     ...DATA_FAULTS,
+    ...PARTITION_FAULTS,
     ...DISK_FAULTS,
     'lose-everything',
     ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),

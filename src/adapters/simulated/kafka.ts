@@ -4,6 +4,7 @@ import { compact, pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
+  formatPartition,
   isProbeTopic,
   type OngoingReassignment,
   type PartitionRow,
@@ -53,6 +54,7 @@ import {
   waitForSimState,
 } from './kafka-client.ts'
 import { getSecondLogDir, getSimDataDir } from './lifecycle.ts'
+import { CLEANER_STARTED_LOG } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { FIRST_FETCH_DELAY_MS } from './quorum.ts'
 import { describeSimGroup } from './registry.ts'
@@ -419,8 +421,16 @@ export const createSimKafkaWriter = ({ cluster, call, callController, record }: 
       if (configs === undefined)
         throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
       applyConfigChanges(configs, changes)
+      if ('log.cleaner.backoff.ms' in changes) cluster.broker(Number(resource.name))?.log.push(CLEANER_STARTED_LOG)
       record('alter-configs', resource.name)
       reconcileCluster(cluster)
+    }),
+  abortTransaction: (at, { producerId }, signal) =>
+    call('kafka.abortTransaction', signal, async () => {
+      const found = await readFromSimLeader(cluster, at, signal, (partition) => known(partition, 'Metadata'))
+      if (!found.known) throw new KdrError(`${formatPartition(at)}: ${found.why}`, { code: 'no-leader' })
+      if (cluster.hanging.get(found.value)?.producerId === producerId) cluster.hanging.delete(found.value)
+      record('abort', formatPartition(at))
     }),
   reassign: (moves, signal) =>
     callController('kafka.reassign', 'cannot reassign partitions', signal, () => {

@@ -170,6 +170,35 @@ export const SIM_FILE_DAMAGES = {
   ],
 } as const
 
+const formatFetcher = (id: number, leader: number): string =>
+  `[ReplicaFetcher replicaId=${id}, leaderId=${leader}, fetcherId=0]`
+
+export const formatInvalidFetchLog = (id: number, leader: number, partition: string, offset: number) => [
+  `ERROR ${formatFetcher(id, leader)} Found invalid messages during fetch for partition ${partition} offset ${offset}`,
+  'org.apache.kafka.common.errors.CorruptRecordException: Record is corrupt',
+]
+
+export const formatFailedFetcherLog = (id: number, leader: number, partition: string, offset: number) => [
+  `ERROR ${formatFetcher(id, leader)} Unexpected error occurred while processing data for partition ${partition} ` +
+    `at offset ${offset}`,
+  'kafka.common.OffsetsOutOfOrderException: Out of order offsets found in append',
+  `WARN ${formatFetcher(id, leader)} Partition ${partition} marked as failed`,
+]
+
+export const formatReplicaRemovedLog = (partition: string): string =>
+  `INFO Log for partition ${partition} is renamed to ${partition}.0-delete and is scheduled for deletion`
+
+export const formatUncleanableLog = (partition: string): readonly string[] => [
+  `WARN Unexpected exception thrown when cleaning log. Marking its partition (${partition}) as uncleanable`,
+  'Caused by: org.apache.kafka.common.errors.CorruptRecordException: Invalid magic found in record: 9',
+]
+
+export const CLEANER_DIED_LOG = [
+  'ERROR [kafka-log-cleaner-thread-0]: Error due to',
+  'java.lang.OutOfMemoryError: Java heap space',
+] as const
+export const CLEANER_STARTED_LOG = 'INFO Starting the log cleaner'
+
 /** For the scripted exit, which a restart cures. */
 export const formatScriptedExitLog = (id: number): readonly string[] => [
   `ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`,

@@ -222,6 +222,7 @@ export const fetchSimBatches = async (
   }
   const log = cluster.getLog(partition.leader, partition)
   const inside = offset >= BigInt(log.start) && offset <= BigInt(log.end)
+  if (inside && offset === BigInt(log.corruptAt ?? -1)) return { ...EMPTY_FETCH, error: 'CORRUPT_MESSAGE' }
   let held = true
   return {
     error: inside ? null : 'OFFSET_OUT_OF_RANGE',

@@ -241,6 +241,11 @@ export class ReplicaLog {
   /** When its broker created the folder again: the time of the empty segment. null: it did not, or has led since. */
   recreatedAt: Instant | null = null
 
+  /** The offset of a batch that is damaged in this copy only: no follower gets past it. */
+  corruptAt: number | null = null
+  /** The boot of its broker and the leader epoch in which its fetcher gave the partition up. */
+  failedIn: { readonly boot: number; readonly epoch: number } | null = null
+
   get start(): number {
     return this.#start
   }
@@ -323,6 +328,7 @@ export interface SimEffect {
     | 'set-scram-user'
     | 'commit-offsets'
     | 'produce'
+    | 'abort'
     | 'hold'
     | 'release'
     | 'deploy'

@@ -4,7 +4,7 @@ import { type ExitName, errorMessage } from '../../errors.ts'
 import { type ClientImpact, computeClientImpact, listNotChecked } from '../../judgement/diagnosis/diagnose.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { valueOr } from '../../model/known.ts'
-import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../units.ts'
@@ -225,7 +225,7 @@ const diagnoseWithStore = async (
 }
 
 const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
-  const survey = await world.observe([...STANDARD_ASPECTS, 'transactions'], null, signal)
+  const survey = await world.observe(DIAGNOSIS_ASPECTS, null, signal)
   const general = await diagnoseWithStore(world, invocation, survey, signal)
   const diagnosis =
     world.settings.platform.kind === 'none'

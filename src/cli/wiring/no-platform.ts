@@ -116,7 +116,7 @@ const toManualAdvice =
     return {
       ...advice,
       next: [],
-      instead: `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
+      instead: advice.instead ?? `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
     }
   }
 

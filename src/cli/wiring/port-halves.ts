@@ -94,7 +94,7 @@ export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
   ])
 
 export const pickKafkaWriter = (kafka: KafkaWriter): KafkaWriter =>
-  pick(kafka, ['electLeaders', 'alterConfigs', 'reassign', 'append', 'removeVoter', 'addVoter'])
+  pick(kafka, ['electLeaders', 'alterConfigs', 'reassign', 'abortTransaction', 'append', 'removeVoter', 'addVoter'])
 
 export const pickKafkaProbe = (kafka: KafkaProbe): KafkaProbe => pick(kafka, ['createTopic', 'deleteTopic', 'produce'])
 

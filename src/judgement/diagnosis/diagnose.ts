@@ -72,7 +72,7 @@ const buildAdvice = (
   const brokers = scenariosWithBrokerFlag.has(scenario)
     ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)])
     : []
-  return { next: ['recover', scenario, ...brokers, ...cluster], instead: null }
+  return { next: ['recover', scenario, ...brokers, ...cluster], instead: answer.byHand ?? null }
 }
 
 // The first rule that holds decides (kafka-operations.md). A rule that cannot be decided ends the match with `unknown`

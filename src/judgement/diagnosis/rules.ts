@@ -71,6 +71,8 @@ export interface RuleResult {
   readonly advice?: string
   /** The command to run after that: arguments after `kdr`. */
   readonly command?: readonly string[]
+  /** With `scenario`: how to do the same by hand. */
+  readonly byHand?: string
   /** What not to do in this case, instead of the rule's own list. */
   readonly doNot?: readonly string[]
 }

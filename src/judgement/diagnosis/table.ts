@@ -7,7 +7,13 @@ import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
-import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import {
+  formatPartition,
+  getEffectiveMinIsr,
+  type PartitionRow,
+  type PartitionTable,
+  parsePartition,
+} from '../../model/partitions.ts'
 import {
   type Connector,
   type ConnectWorker,
@@ -18,8 +24,9 @@ import {
   type Survey,
 } from '../../model/survey.ts'
 import { listFailedLogDirs } from '../brokers/status.ts'
-import { joinTruncated, joinTruncatedBy, listNames, sortIds } from '../findings.ts'
+import { evidenceFor, joinTruncated, joinTruncatedBy, listNames, sortIds } from '../findings.ts'
 import { brokerStopGuards } from '../guards/start-stop.ts'
+import { describeFindings, explainLaggingReplicas, isHopeless } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
 import {
   type DiagnosisRule,
@@ -53,6 +60,10 @@ export const listHangingTransactions = ({ transactions }: Survey): readonly Open
   valueOr(transactions, []).filter(({ hangs, state }) =>
     hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false,
   )
+
+/** Without those whose coordinator may only be hidden from kdr. */
+export const listProvenHanging = (now: Survey): readonly OpenTransaction[] =>
+  listHangingTransactions(now).filter(({ hangs }) => hangs !== 'unclear')
 
 // The rule for a cluster whose brokers are all up but whose clients cannot work: an advertised address that does not
 // answer, a failed log directory, partitions that refuse writes or lag, or hanging transactions.
@@ -222,6 +233,26 @@ const describeUnderReplicated = (table: PartitionTable, rows: readonly Partition
   return `every broker is up, but ${rows.length} partitions are ${state} (${names})${consequences}`
 }
 
+const LAG_ADVICE = 'find out why replicas lag (disk, network, load), and let them catch up: a restart does not help'
+
+/** The cause of a lag and its repair, as far as one survey shows them. */
+const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult => {
+  const lagging = explainLaggingReplicas(survey)
+  if (lagging.length === 0) return match
+  const stalls = lagging.filter(({ cause }) => cause !== 'unexplained')
+  const named = unique([...stalls.filter(({ instead }) => instead === null), ...stalls.filter(isHopeless), ...stalls])
+  const [first] = named
+  if (first === undefined)
+    return { ...match, advice: `${LAG_ADVICE}. If a replica stands still`, command: ['recover', 'partitions'] }
+  const cause = describeFindings(named)
+  const explained = {
+    ...match,
+    because: `${match.because}. ${cause}`,
+    evidence: [...match.evidence, evidenceFor(AT_RISK, cause, 'log of the broker, DescribeConfigs, Fetch')],
+  }
+  return first.instead === null ? { ...explained, scenario: 'partitions' } : { ...explained, advice: first.instead }
+}
+
 /** Replicas lag or have no leader. A restart does not help. */
 const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
@@ -233,18 +264,19 @@ const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (behind.length === 0)
     return ruleExcluded(AT_RISK, `all ${table.size} partitions have a leader and their full ISR`, survey.partitions.by)
   const because = describeUnderReplicated(table, behind)
-  return ruleMatches(AT_RISK, because, survey.partitions.by, sortIds(unique(behind.flatMap(listOutOfSync))))
+  const brokers = sortIds(unique(behind.flatMap(listOutOfSync)))
+  return explainUnderReplicated(survey, ruleMatches(AT_RISK, because, survey.partitions.by, brokers))
 }
 
-const describeHangingTransaction = ({ producerId, partition, openSince }: OpenTransaction, others: number): string => {
-  const first = `a transaction of producer ${producerId} hangs on ${partition} since offset ${openSince}`
-  const more = others > 0 ? `, and ${others} more hang` : ''
+export const describeHangingTransactions = ([one, ...others]: readonly Omit<OpenTransaction, 'state'>[]): string => {
+  const first = `a transaction of producer ${one?.producerId} hangs on ${one?.partition} since offset ${one?.openSince}`
+  const more = others.length > 0 ? `, and ${others.length} more hang` : ''
   return `${first}${more}: read_committed consumers cannot read past it`
 }
 
-const adviseTransactionAbort = ({ partition, openSince }: OpenTransaction): string => {
-  const dash = partition.lastIndexOf('-')
-  const target = `--topic ${shellQuote(partition.slice(0, dash))} --partition ${partition.slice(dash + 1)}`
+const adviseTransactionAbort = ({ partition: name, openSince }: OpenTransaction): string => {
+  const { topic, partition } = parsePartition(name)
+  const target = `--topic ${shellQuote(topic)} --partition ${partition}`
   return `end it: kafka-transactions abort ${target} --start-offset ${openSince}`
 }
 
@@ -255,13 +287,13 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
     return transactions.why === NOT_ASKED_REASON || findLack(survey, 'transactions') !== null
       ? RULE_NOT_APPLICABLE
       : ruleUnknown(`hanging transactions: ${transactions.why}`)
-  const all = listHangingTransactions(survey)
-  const [first, ...more] = all.filter(({ hangs }) => hangs !== 'unclear')
+  const hanging = listProvenHanging(survey)
+  const [first] = hanging
   if (first !== undefined) {
-    const because = describeHangingTransaction(first, more.length)
-    return { ...ruleMatches(AT_RISK, because, transactions.by), advice: adviseTransactionAbort(first) }
+    const match = ruleMatches(AT_RISK, describeHangingTransactions(hanging), transactions.by)
+    return { ...match, scenario: 'partitions', byHand: adviseTransactionAbort(first) }
   }
-  const [unclear] = all
+  const [unclear] = listHangingTransactions(survey)
   if (unclear === undefined) return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
   const why = 'no coordinator reports it, or kdr may not DESCRIBE its transactional id'
   return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)
@@ -281,7 +313,7 @@ const clientsAtRiskRule: DiagnosisTableRule = {
   verdict: AT_RISK,
   serves: true,
   scenario: null,
-  instead: 'find out why replicas lag (disk, network, load), and let them catch up: a restart does not help',
+  instead: LAG_ADVICE,
   doNot: [NO_REDUNDANCY_WARNING],
   evaluate: (facts) => {
     // While a broker is down, its own rule reports the cause.

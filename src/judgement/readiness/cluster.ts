@@ -2,6 +2,7 @@
 // versions.
 import { compact } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isKnownTrue, type Known, mapKnown, valueOr } from '../../model/known.ts'
 import {
   getEffectiveMinIsr,
@@ -14,6 +15,7 @@ import { listSurveyedBrokerIds } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedBy, joinTruncatedIds, listNames } from '../findings.ts'
 import { placeReplica } from '../plans/reassignment.ts'
+import { planThrottleRemoval } from '../plans/stalled-replicas.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
 import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
 import {
@@ -282,6 +284,23 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: Read
   )
 }
 
+const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer => {
+  for (const part of [survey.throttles, survey.reassigning])
+    if (!part.known) return unknownReadiness(part.why, SEE_DOCTOR_HINT, 'low')
+  const left = planThrottleRemoval(survey, null)
+  if (left.length === 0)
+    return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')
+  // A throttle needs both a list of replicas and a rate.
+  const isInEffect = new Set(valueOr(survey.throttles, []).map(({ type }) => type)).size > 1
+  const effect = isInEffect ? 'after a failure, replicas catch up slowly or never' : 'it may hold replicas back later'
+  return failReadiness(
+    `${joinTruncatedBy(left, ({ type, name }) => `${type} ${name}`)}: no reassignment needs this throttle; ${effect}`,
+    'remove it, as kafka-reassign-partitions --verify does',
+    left.slice(0, MAX_ITEMS_PER_COMMAND).map((each) => formatAlterConfigCommand(commands, each, each.changes)),
+    isInEffect ? 'medium' : 'low',
+  )
+}
+
 /** The replication factors of a topic that sets none, and of Kafka's internal topics. */
 const REPLICATION_DEFAULT_KEYS = [
   'default.replication.factor',
@@ -404,6 +423,7 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
 export const CLUSTER_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'health', title: 'Health', severity: 'critical', evaluate: checkCurrentHealth },
   { id: 'disks', title: 'Room on the disks', severity: 'high', evaluate: checkDiskSpace },
+  { id: 'throttles', title: 'Replication throttles', severity: 'medium', evaluate: checkThrottles },
   { id: 'new-topics', title: 'New topics', severity: 'medium', evaluate: checkTopicDefaults },
   { id: 'certificates', title: 'TLS certificates', severity: 'high', evaluate: checkCertificates },
   { id: 'version', title: 'Supported version', severity: 'low', evaluate: checkVersions },

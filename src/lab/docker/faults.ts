@@ -195,6 +195,7 @@ const createDockerPlatform = (
       for (const registry of registries) await start(registry)
     },
     getKafkaAccess: () => lab,
+    listDataDirs: (container) => resolveDataHostPaths(engine, container, signal),
     own: { 'lose-everything': loseEverything },
   }
 }

@@ -3,6 +3,7 @@
 import { type Decision, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
+import type { Survey } from '../../model/survey.ts'
 import { type FailedBroker, identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
@@ -17,19 +18,21 @@ import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 /**
- * The same step, but it fails as soon as the disk is full again: from other programs, or from the records that the
- * broker copies. Waiting does not help then, and a resumed run frees space again.
+ * The disk is full again: from other programs, or from the records that the broker copies. Waiting does not help then,
+ * and a resumed run frees space again.
  */
+const describeFullAgain = (now: Survey, from: Decision<FailedBroker>): string | null => {
+  const full = describeFullDisk(now, from.value().broker)
+  return full && `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again`
+}
+
+/** The same step, but it fails as soon as the disk is full again. */
 const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
   ...step,
   done: (now, target) => {
     const progress = step.done(now, target)
-    const full = progress.state === 'done' ? null : describeFullDisk(now, from.value().broker)
-    if (full === null) return progress
-    return {
-      ...progress,
-      fatalReason: `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again`,
-    }
+    const fatalReason = progress.state === 'done' ? null : describeFullAgain(now, from)
+    return fatalReason === null ? progress : { ...progress, fatalReason }
   },
 })
 
@@ -68,7 +71,7 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
       failWhenDiskFull(waitForBrokerRejoin(from), failed),
     ),
     phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
-    phase('replicas', 'Bring its replicas back in sync', failWhenDiskFull(waitForIsr(from), failed)),
+    phase('replicas', 'Bring its replicas back in sync', ...waitForIsr(from, (now) => describeFullAgain(now, failed))),
     verify,
   ]
 }

@@ -86,7 +86,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       disableUncleanElection(),
       starts.step,
       revived.each,
-      waitForLiveReplicas(outage, 'await-replicas', priorProblems),
+      ...waitForLiveReplicas(outage, 'await-replicas', priorProblems),
     ),
     phase(
       'lost',
@@ -101,7 +101,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       others.each,
       requirePartitionLeaders(judged, electionInputs, 'demand-led'),
       requireBrokersBack(outage, rest),
-      waitForLiveReplicas(outage, 'await-rest', priorProblems),
+      ...waitForLiveReplicas(outage, 'await-rest', priorProblems),
     ),
     choose({
       id: 'replace',

@@ -29,7 +29,7 @@ export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly Runbo
       ...repairBrokerFiles(from),
       startFailedBroker(from),
       waitForBrokerRejoin(from),
-      waitForIsr(from),
+      ...waitForIsr(from),
     ),
     verify,
   ]

@@ -14,7 +14,7 @@ import {
   inspect,
   type Step,
 } from '../../engine/step.ts'
-import { listHangingTransactions } from '../../judgement/diagnosis/table.ts'
+import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/table.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'
@@ -348,17 +348,14 @@ interface HangingTransactionsTarget {
   readonly blind: string | null
 }
 
-const RECHECK_DELAY_MS = seconds(2)
+export const TRANSACTION_RECHECK_DELAY_MS = seconds(2)
 
 const surveyTransactions = (world: ReadWorld): Promise<Survey> => world.survey(['partitions', 'transactions'])
 
 const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string =>
   `${partition} since offset ${openSince} (producer ${producerId})`
 
-const listHanging = (now: Survey): readonly string[] =>
-  listHangingTransactions(now)
-    .filter(({ hangs }) => hangs !== 'unclear')
-    .map(describeTransaction)
+const listHanging = (now: Survey): readonly string[] => listProvenHanging(now).map(describeTransaction)
 
 /** The transaction may still be running: an abort would discard its records. */
 const describeUnclearTransactions = (now: Survey): string | null => {
@@ -384,7 +381,7 @@ export const checkHangingTransactions = (): Step => {
       if (suspects.length === 0) return { target: { hanging: [], blind: describeUnclearTransactions(first) } }
       // Partitions and coordinators answer at the same time. A transaction that ends in between looks like a hanging
       // one.
-      await world.clock.sleep(RECHECK_DELAY_MS)
+      await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
       const again = await surveyTransactions(world)
       if (!again.transactions.known) return { target: { hanging: [], blind: again.transactions.why } }
       const still = new Set(listHanging(again))
@@ -401,7 +398,7 @@ export const checkHangingTransactions = (): Step => {
       if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
       return hanging.length === 0
         ? 'no transaction hangs'
-        : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`
+        : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kdr recover partitions`
     },
   })
 }

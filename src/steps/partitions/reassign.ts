@@ -11,6 +11,7 @@ import {
   planReassignment,
   type ReplicaMove,
 } from '../../judgement/plans/reassignment.ts'
+import { createStallDetector, type ReplicaStall, reportStalls } from '../../judgement/plans/stalled-replicas.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'
@@ -109,15 +110,30 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
   },
 })
 
+const MOVE_WAIT_ASPECTS = ['members', 'brokers', 'partitions', 'reassigning', 'lagging', 'stalls'] as const
+
+/** Names new replicas that do not catch up, and their cause. */
+const createMoveStallReporter = () => {
+  const detectStalls = createStallDetector(false)
+  return (now: Survey, moves: readonly ReplicaMove[], progress: StepProgress): StepProgress => {
+    const names = new Set(moves.map(formatPartition))
+    const isAwaited = ({ row }: ReplicaStall) => names.has(formatPartition(row))
+    // Moves are throttled on purpose.
+    const stalls = detectStalls(now).filter((stall) => isAwaited(stall) && stall.cause !== 'throttle')
+    return reportStalls(now, progress, stalls, isAwaited)
+  }
+}
+
 export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
   /** Partitions that the controller refused in this process, with its errors: they will never move. */
   let refused: ReadonlyMap<string, string> = new Map()
+  const nameStalls = createMoveStallReporter()
   return act<ReplicaMovePlan>({
     id: 'move-replicas',
     title: 'Move the replicas',
     why: 'Until every partition has all its replicas again, the next failure can lose records.',
     effect: 'change',
-    aspects: ['partitions', 'reassigning', 'lagging'],
+    aspects: MOVE_WAIT_ASPECTS,
     budget: { expected: minutes(10), deadline: minutes(600) },
     guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
     resolve: async (world) => {
@@ -152,13 +168,9 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
           ? { fatalReason: `${detail}; ${describeRefusedMoves(refused)}` }
           : {}
       const names = new Set(target.moves.map(formatPartition))
-      return {
-        state: isStalled ? 'not-started' : 'under-way',
-        detail,
-        measure,
-        ...countRecordsToCopy(now, ({ partition }) => names.has(partition)),
-        ...failure,
-      }
+      const left = countRecordsToCopy(now, ({ partition }) => names.has(partition))
+      const state = isStalled ? 'not-started' : 'under-way'
+      return nameStalls(now, target.moves, { state, detail, measure, ...left, ...failure })
     },
   })
 }
@@ -204,12 +216,13 @@ const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: reado
   return { state: 'not-started', detail: text, fatalReason: `${text}; start a new run with --gone ${gone.join(',')}` }
 }
 
-export const waitForRunningMoves = (gone: readonly number[]): Step =>
-  inspect<Pick<ReplicaMovePlan, 'moves'>>({
+export const waitForRunningMoves = (gone: readonly number[]): Step => {
+  const nameStalls = createMoveStallReporter()
+  return inspect<Pick<ReplicaMovePlan, 'moves'>>({
     id: 'await-moves',
     title: 'Wait for reassignments that were already under way',
     why: 'These reassignments already move replicas off the lost brokers. kdr does not replace them.',
-    aspects: ['brokers', 'partitions', 'reassigning', 'lagging'],
+    aspects: MOVE_WAIT_ASPECTS,
     budget: { expected: minutes(10), deadline: minutes(60) },
     resolve: async (world) => {
       const moves = listRunningMovesAway(await world.survey(RUNNING_MOVE_ASPECTS), gone)
@@ -220,8 +233,9 @@ export const waitForRunningMoves = (gone: readonly number[]): Step =>
       commands: [commands.kafka('kafka-reassign-partitions', ['--list'])],
     }),
     expect: (now, { moves }) => projectReassigned(now, moves),
-    done: (now, { moves }) => checkMovesEnded(now, moves, gone),
+    done: (now, { moves }) => nameStalls(now, moves, checkMovesEnded(now, moves, gone)),
   })
+}
 
 // Cancels reassignments that wait for a broker which will not come back. They never end, and block every other
 // reassignment.

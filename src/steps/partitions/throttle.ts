@@ -3,11 +3,16 @@
 import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import {
+  planThrottleRemoval,
+  type ReplicaRepairPlan,
+  type ThrottleRemoval,
+} from '../../judgement/plans/stalled-replicas.ts'
+import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isKnownTrue, valueOr } from '../../model/known.ts'
 import type { ReplicationThrottle, Survey } from '../../model/survey.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
-import { formatAlterConfigCommand } from './tool-commands.ts'
 
 /**
  * Bytes per second and broker: enough for 3 TB a day, and on a gigabit link enough is left for clients. It is not a
@@ -230,3 +235,51 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
 /** The rates on brokers come last: while one is left, a later run knows that the replica lists are kdr's. */
 const sortBrokersLast = (all: readonly PlannedThrottle[]): readonly PlannedThrottle[] =>
   [...all].sort((a, b) => Number(a.type === 'broker') - Number(b.type === 'broker'))
+
+/** Lifts throttles that hold a replica back, whoever has set them. What a running reassignment needs stays. */
+export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
+  act<{ readonly removals: readonly ThrottleRemoval[] }>({
+    id: 'lift-leftover-throttle',
+    title: 'Lift a throttle that no reassignment needs',
+    why: 'A throttle stays after its reassignment until it is removed. It limits every replica outside the ISR.',
+    effect: 'change',
+    optional: true,
+    aspects: ['brokers', 'reassigning', 'throttles'],
+    budget: { expected: seconds(5), deadline: THROTTLE_TIMEOUT_MS },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      const { throttled } = plan.value()
+      if (throttled.length === 0) return { nothing: 'no throttle holds a replica back' }
+      const now = await world.survey(['brokers', 'partitions', 'reassigning', 'throttles'])
+      for (const part of [now.throttles, now.reassigning])
+        if (!part.known) return { unknown: `kdr cannot tell which throttles are needed: ${part.why}` }
+      const removals = planThrottleRemoval(now, throttled)
+      return removals.some(({ type }) => type === 'topic')
+        ? { target: { removals } }
+        : { nothing: 'the throttle is gone, or a reassignment needs it' }
+    },
+    preview: ({ removals }, commands) => ({
+      sentence: `remove the replication throttle from ${joinTruncated(removals.map(formatResource))}`,
+      changes: ['the replicas copy at full speed, and share disks and network with clients'],
+      commands: removals.slice(0, 4).map((each) => formatAlterConfigCommand(commands, each, each.changes)),
+    }),
+    act: async (world, { removals }, signal) => {
+      for (const { type, name, changes } of removals)
+        await world.change.kafka.alterConfigs({ type, name }, changes, signal)
+    },
+    expect: (now) => now,
+    done: ({ throttles }, { removals }) => {
+      if (!throttles.known) return { state: 'unknown', detail: 'the throttles could not be read' }
+      // A rate that is the default of all brokers stays. Without a list of replicas it limits nothing.
+      const left = removals.filter(
+        (each) =>
+          each.type === 'topic' &&
+          Object.entries(each.changes).some(
+            ([key, value]) => (getThrottleValues(throttles.value, each)[key] ?? null) !== value,
+          ),
+      )
+      return left.length === 0
+        ? { state: 'done', detail: 'the throttle is lifted' }
+        : { state: 'not-started', detail: `${joinTruncated(left.map(formatResource))} is still throttled` }
+    },
+  })

@@ -1,6 +1,5 @@
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { ClientSettings } from '../../ports/kafka-backup.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 
 type ToolPartitions = readonly (TopicPartition & { readonly replicas?: readonly number[] })[]
@@ -45,30 +44,6 @@ export const formatResetOffsetsCommand = (
     ['--reset-offsets', '--group', group, '--from-file', '/dev/stdin', '--execute'],
     lines,
   )
-}
-
-/** The command that changes settings; null removes one. */
-export const formatAlterConfigCommand = (
-  commands: PlatformCommands,
-  { type, name }: { readonly type: 'broker' | 'topic' | ClientSettings['type']; readonly name: string },
-  changes: Readonly<Record<string, string | null>>,
-): string => {
-  const set = Object.entries(changes).flatMap(([key, value]) =>
-    value === null ? [] : [`${key}=${value.includes(',') ? `[${value}]` : value}`],
-  )
-  const unset = Object.entries(changes).flatMap(([key, value]) => (value === null ? [key] : []))
-  const how = [
-    ...(set.length > 0 ? ['--add-config', set.join(',')] : []),
-    ...(unset.length > 0 ? ['--delete-config', unset.join(',')] : []),
-  ]
-  return commands.kafka('kafka-configs', [
-    '--alter',
-    '--entity-type',
-    type.endsWith('s') ? type : `${type}s`,
-    '--entity-name',
-    name,
-    ...how,
-  ])
 }
 
 /** Kafka's errors, by the names of the partitions or topics that it has refused. */

@@ -1,6 +1,16 @@
 // Waits until the replicas of recovered brokers are in sync and lead again: for one broker, or after an outage of many.
-import { unique } from '../../collections.ts'
-import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+// A replica that stalls ends the wait. kdr then repairs the cause, and waits again.
+import { compact, unique } from '../../collections.ts'
+import {
+  type Decision,
+  decide,
+  type ForEachPart,
+  forEach,
+  inspect,
+  type RunbookPart,
+  type Step,
+  type StepProgress,
+} from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import {
   describeLogDirRepair,
@@ -8,7 +18,18 @@ import {
   formatFailedLogDirs,
   getBrokerStatus,
 } from '../../judgement/brokers/status.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import {
+  createStallDetector,
+  describeFindings,
+  hasRepairs,
+  listUncleanableReplicas,
+  planReplicaRepairs,
+  type ReplicaRefetch,
+  type ReplicaRepairPlan,
+  type ReplicaStall,
+  reportStalls,
+} from '../../judgement/plans/stalled-replicas.ts'
 import {
   buildIsNoWorseThanBefore,
   NO_PREEXISTING_PROBLEMS,
@@ -16,14 +37,16 @@ import {
   waitsForOtherBrokers,
 } from '../../judgement/preexisting.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
-import { listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
+import { formatPartition, listElectableReplicas, PartitionMap, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
-import { minutes } from '../../units.ts'
+import { minutes, seconds } from '../../units.ts'
 import { type FailedBroker, type FailedBrokerInputs, isBrokerRegistered } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { getNodeState } from '../nodes.ts'
+import { fetchReplicasAgain, moveLeadersOffDamage } from './repair-replicas.ts'
+import { liftLeftoverThrottle } from './throttle.ts'
 import { formatUnderReplicatedCommand } from './tool-commands.ts'
 
 /** Brokers that the partition still waits for: those that can be elected, and live replicas that have not caught up. */
@@ -32,36 +55,175 @@ const listAwaitedBrokers = (now: Survey, row: PartitionRow): readonly number[] =
     ? (listElectableReplicas(row) ?? []).filter((id) => isBrokerRegistered(now, id))
     : row.replicas.filter((id) => isBrokerRegistered(now, id) && !row.isr.includes(id))
 
-/** `id` as for the plan. kdr does not wait for replicas that were missing before the run for another reason. */
+interface ReplicaWait {
+  readonly id: string
+  readonly title: string
+  readonly why: string
+  /** Without this decision, a dry run has no preview of the wait. */
+  readonly needs: Decision<unknown>
+  readonly sentence: () => string
+  readonly expect: (now: Survey) => Survey
+  readonly check: (now: Survey) => StepProgress
+  /** Whether `check` waits for this replica. */
+  readonly isAwaited: (stall: ReplicaStall) => boolean
+  /** The run is about stuck partitions: kdr acts on a proven cause at once, and also on a replica that stands still. */
+  readonly isSuspected: boolean
+}
+
+/** Each round tries something new, so they end by themselves. This only stops causes that come and go. */
+const MAX_REPAIR_ROUNDS = 20
+
+const projectAllInSync = (now: Survey): Survey =>
+  listSurveyedBrokerIds(now).reduce(
+    (after, broker) => (isBrokerRegistered(now, broker) ? projectBrokerBack(after, broker) : after),
+    now,
+  )
+
+/** The wait, and rounds of repairs while a wait ends with a plan. A resumed run has the plans in its journal. */
+const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
+  const { isSuspected } = wait
+  const plans: Decision<ReplicaRepairPlan>[] = []
+  const buildRound = (round: number): readonly Step[] => {
+    const earlier = () => compact(plans.slice(0, round).map((each) => each.valueOrNull()))
+    const refetched = () => earlier().flatMap(({ refetches }) => refetches)
+    const detectStalls = createStallDetector(isSuspected && round === 0)
+    let next: ReplicaRepairPlan | null = null
+    const done = (now: Survey): StepProgress => {
+      const fetching = new PartitionMap(refetched().map((each) => [each, each.brokers]))
+      const isFetching = (row: PartitionRow, broker: number) => fetching.get(row)?.includes(broker) === true
+      const isAwaited = (stall: ReplicaStall) => wait.isAwaited(stall) || isFetching(stall.row, stall.broker)
+      const progress = includeRefetched(now, wait.check(now), refetched())
+      if (progress.state === 'unknown' || progress.fatalReason !== undefined) return progress
+      const stalls = progress.state === 'done' ? [] : detectStalls(now).filter(isAwaited)
+      const repairable = isSuspected
+        ? [...stalls, ...listUncleanableReplicas(now)]
+        : stalls.filter(({ cause }) => cause !== 'unexplained')
+      const plan = planReplicaRepairs(now, repairable, earlier())
+      next = hasRepairs(plan) && round < MAX_REPAIR_ROUNDS ? plan : null
+      if (next === null || progress.state === 'done') return reportStalls(now, progress, stalls, isAwaited)
+      return {
+        state: 'done',
+        detail: `NOT IN SYNC YET: ${stalls.length > 0 ? describeFindings(stalls) : progress.detail}`,
+      }
+    }
+    const step = inspect<null>({
+      id: round === 0 ? wait.id : 'await-repaired',
+      title: round === 0 ? wait.title : 'Wait until the repaired replicas are in sync',
+      why: wait.why,
+      aspects: [
+        'members',
+        'brokers',
+        'partitions',
+        'log-dirs',
+        'reassigning',
+        'lagging',
+        'stalls',
+        ...compact([isSuspected && ('all-signals' as const)]),
+      ],
+      awaitsIsr: true,
+      budget: { expected: minutes(5), deadline: minutes(60) },
+      resolve: async () => {
+        wait.needs.value()
+        return { target: null }
+      },
+      preview: (_, commands) => ({ sentence: wait.sentence(), commands: [formatUnderReplicatedCommand(commands)] }),
+      expect: (now) => {
+        if (next !== null) return now
+        const after = round === 0 ? wait.expect(now) : projectAllInSync(now)
+        // A dry run goes on to the repairs that follow once the replicas are in sync.
+        done(after)
+        return after
+      },
+      done,
+    })
+    const plan = decide<ReplicaRepairPlan>({
+      id: round === 0 ? wait.id.replace('await-', 'plan-repair-') : 'plan-repair',
+      title: 'Plan the repair of replicas that are stuck',
+      why: 'A replica that does not catch up has a cause: a throttle, a damaged copy, or a fetcher that has given up.',
+      budget: { expected: seconds(1), deadline: minutes(1) },
+      resolve: async () => (next === null ? { nothing: 'no replica is stuck' } : { target: next }),
+      summary: describeRepairPlan,
+    })
+    plans[round] = plan
+    return [step, plan.step]
+  }
+  const rounds: ReturnType<ForEachPart['items']>[number][] = []
+  const listRounds = () => {
+    const plan = plans[rounds.length]
+    if (plan !== undefined && plan.valueOrNull() !== null) {
+      const repairs = [liftLeftoverThrottle(plan), moveLeadersOffDamage(plan), fetchReplicasAgain(plan)]
+      const round = rounds.length + 1
+      rounds.push({ key: `${wait.id}-${round}`, title: `repair ${round}`, parts: [...repairs, ...buildRound(round)] })
+    }
+    return rounds
+  }
+  const title = 'each cause that holds a replica back: lift its throttle, move leadership, or fetch it again'
+  return [...buildRound(0), forEach({ id: `${wait.id}-repairs`, title, items: listRounds })]
+}
+
+const describeRepairPlan = ({ throttled, moves, refetches }: ReplicaRepairPlan): string =>
+  compact([
+    throttled.length > 0 && `lift the throttle of ${joinTruncated(throttled)}`,
+    moves.length > 0 && `move the leadership of ${joinTruncatedBy(moves, formatPartition)} off its damaged copy`,
+    refetches.length > 0 && `fetch a replica of ${joinTruncatedBy(refetches, formatPartition)} again`,
+  ]).join('; ')
+
+/** Replicas that the run has removed must be back, too, whichever broker it is about. */
+const includeRefetched = (now: Survey, progress: StepProgress, refetched: readonly ReplicaRefetch[]): StepProgress => {
+  const left = refetched.filter((each) => {
+    const row = valueOr(now.partitions, null)?.find(each)
+    return each.brokers.some((id) => row?.replicas.includes(id) === true && !row.isr.includes(id))
+  })
+  if (progress.state !== 'done' || left.length === 0) return progress
+  const names = new Set(left.map(formatPartition))
+  const detail = `${joinTruncated([...names])} is being fetched again`
+  const down = left.flatMap(({ brokers }) => brokers).find((id) => !isBrokerRegistered(now, id))
+  if (down !== undefined) return { state: 'under-way', detail, fatalReason: `${detail}, but broker ${down} is down` }
+  return { state: 'under-way', detail, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
+}
+
+/** kdr does not wait for replicas that were missing before the run for another reason. */
+const buildLiveReplicaWait = (priorProblems: Decision<PreexistingProblems>) => {
+  let lookup: ReturnType<typeof buildIsNoWorseThanBefore> | null = null
+  const wasBrokenBefore = (row: PartitionRow) => {
+    lookup ??= buildIsNoWorseThanBefore(priorProblems.valueOrNull() ?? NO_PREEXISTING_PROBLEMS)
+    return lookup(row)
+  }
+  return {
+    title: 'Wait for leaders and for every live replica to be in sync',
+    why: 'Until the replicas are back in sync, the next failure takes partitions down again.',
+    expect: projectAllInSync,
+    check: (now: Survey) => checkReplicasCaughtUp(now, wasBrokenBefore),
+    isAwaited: ({ row }: ReplicaStall) => !wasBrokenBefore(row),
+  }
+}
+
+const LIVE_REPLICAS_SENTENCE =
+  'wait until every partition that can have a leader has one, and its live replicas are in sync'
+
+/** `id` as for the plan. */
 export const waitForLiveReplicas = (
   outage: Decision<BrokerOutage>,
   id: 'await-replicas' | 'await-rest',
   priorProblems: Decision<PreexistingProblems>,
-): Step => {
-  let wasBrokenBefore: ReturnType<typeof buildIsNoWorseThanBefore> | null = null
-  return inspect<BrokerOutage>({
+): readonly RunbookPart[] =>
+  waitAndRepair({
+    ...buildLiveReplicaWait(priorProblems),
     id,
-    title: 'Wait for leaders and for every live replica to be in sync',
-    why: 'Until the replicas are back in sync, the next failure takes partitions down again.',
-    aspects: ['members', 'brokers', 'partitions', 'log-dirs', 'lagging'],
-    awaitsIsr: true,
-    budget: { expected: minutes(5), deadline: minutes(60) },
-    resolve: async () => ({ target: outage.value() }),
-    preview: (_, commands) => ({
-      sentence: 'wait until every partition that can have a leader has one, and its live replicas are in sync',
-      commands: [formatUnderReplicatedCommand(commands)],
-    }),
-    expect: (now) =>
-      listSurveyedBrokerIds(now).reduce(
-        (after, broker) => (isBrokerRegistered(now, broker) ? projectBrokerBack(after, broker) : after),
-        now,
-      ),
-    done: (now) => {
-      wasBrokenBefore ??= buildIsNoWorseThanBefore(priorProblems.valueOrNull() ?? NO_PREEXISTING_PROBLEMS)
-      return checkReplicasCaughtUp(now, wasBrokenBefore)
-    },
+    needs: outage,
+    sentence: () => LIVE_REPLICAS_SENTENCE,
+    isSuspected: false,
   })
-}
+
+/** For a cluster whose brokers serve. */
+export const repairStuckReplicas = (priorProblems: Decision<PreexistingProblems>): readonly RunbookPart[] =>
+  waitAndRepair({
+    ...buildLiveReplicaWait(priorProblems),
+    id: 'await-stuck',
+    needs: priorProblems,
+    sentence: () => LIVE_REPLICAS_SENTENCE,
+    isSuspected: true,
+  })
 
 const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): StepProgress => {
   if (!now.partitions.known)
@@ -141,19 +303,23 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
   return checkCopying(now, [broker], { detail, measure }, (one) => one.broker === broker)
 }
 
-export const waitForIsr = ({ from }: FailedBrokerInputs): Step =>
-  inspect<FailedBroker>({
+/** `findFatalReason`: another reason why waiting cannot help. */
+export const waitForIsr = (
+  { from }: FailedBrokerInputs,
+  findFatalReason: (now: Survey) => string | null = () => null,
+): readonly RunbookPart[] =>
+  waitAndRepair({
     id: 'await-isr',
     title: 'Wait until the replicas of the broker are back in the ISR',
     why: 'Until then every partition on this broker is missing one replica.',
-    aspects: ['members', 'brokers', 'partitions', 'log-dirs', 'lagging'],
-    awaitsIsr: true,
-    budget: { expected: minutes(5), deadline: minutes(60) },
-    resolve: async () => ({ target: from.value() }),
-    preview: ({ broker }, commands) => ({
-      sentence: `wait until broker ${broker} is in the ISR of all its partitions`,
-      commands: [formatUnderReplicatedCommand(commands)],
-    }),
-    expect: (now, { broker }) => projectBrokerBack(now, broker),
-    done: checkBrokerInSync,
+    needs: from,
+    sentence: () => `wait until broker ${from.value().broker} is in the ISR of all its partitions`,
+    expect: (now) => projectBrokerBack(now, from.value().broker),
+    check: (now) => {
+      const progress = checkBrokerInSync(now, from.value())
+      const fatalReason = progress.state === 'done' ? null : findFatalReason(now)
+      return fatalReason === null ? progress : { ...progress, fatalReason }
+    },
+    isAwaited: ({ broker }) => broker === from.value().broker,
+    isSuspected: false,
   })

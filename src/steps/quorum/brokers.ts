@@ -333,11 +333,11 @@ export const reviveDeadBrokers = (
   const parts = [
     starts.step,
     revived.each,
-    waitForLiveReplicas(outage, 'await-replicas', priorProblems),
+    ...waitForLiveReplicas(outage, 'await-replicas', priorProblems),
     rest.step,
     others.each,
     requireDeadBrokersBack(outage, rest),
-    waitForLiveReplicas(outage, 'await-rest', priorProblems),
+    ...waitForLiveReplicas(outage, 'await-rest', priorProblems),
   ]
   const each = forEach({
     id: 'dead-brokers',

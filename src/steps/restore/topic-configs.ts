@@ -8,12 +8,13 @@ import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { minutes, plural } from '../../units.ts'
-import { describeKafkaRefusals, formatAlterConfigCommand } from '../partitions/tool-commands.ts'
+import { describeKafkaRefusals } from '../partitions/tool-commands.ts'
 import {
   checkLoadProgress,
   findTopicOverrides,

@@ -151,7 +151,7 @@ describe('what was wrong before', () => {
       value: () => ({ broker: 2, member: 'kafka2' }),
       taken: () => null,
     } as unknown as Parameters<typeof waitForIsr>[0]['from']
-    const done = (now: Survey) => waitForIsr({ from: failed }).done(now, { broker: 2, member: 'kafka2' })
+    const done = (now: Survey) => (waitForIsr({ from: failed })[0] as Step).done(now, null)
     expect(done(onlyLedBy(3, withDeadBroker(makeHealthySurvey(), 3)))).toMatchObject({
       state: 'done',
       detail: expect.stringContaining('wait for another broker'),

@@ -3,11 +3,12 @@
 import { hasCode, KdrError } from '../../../errors.ts'
 import { unknown } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
-import type { ProducersResult, TopicPartition, TransactionState } from '../../../ports/kafka.ts'
+import type { ProducerState, ProducersResult, TopicPartition, TransactionState } from '../../../ports/kafka.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import { joinErrorMessages, knownUnlessRefused, settleAll } from '../connection/failures.ts'
-import { requestByRoute } from '../connection/routing.ts'
-import { DescribeProducers, DescribeTransactions, ListTransactions } from '../messages/transactions.ts'
+import { CONTROLLER_TIMEOUT_MS, requestByRoute } from '../connection/routing.ts'
+import { findLeaderEndpoint } from '../data/records.ts'
+import { DescribeProducers, DescribeTransactions, ListTransactions, WriteTxnMarkers } from '../messages/transactions.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
 
 /** Unknown for each partition whose leader does not answer. */
@@ -67,4 +68,17 @@ export const listAllTransactions = async (
   if (errors.length === 0) return values.flat()
   const code = errors.every((error) => hasCode(error, API_NOT_OFFERED)) ? API_NOT_OFFERED : 'transactions-incomplete'
   throw new KdrError(`not every coordinator listed its transactions: ${joinErrorMessages(errors)}`, { code })
+}
+
+/** Sent once, with the epochs that the leader has. Throws `no-leader`, and Kafka's error by name. */
+export const writeAbortMarker = async (
+  cluster: ClusterClient,
+  at: TopicPartition,
+  { producerId, producerEpoch, coordinatorEpoch = 0 }: ProducerState,
+  signal: AbortSignal,
+): Promise<void> => {
+  const endpoint = await findLeaderEndpoint(cluster, at, signal)
+  const marker = { producerId, producerEpoch, partitions: [at], coordinatorEpoch: Math.max(0, coordinatorEpoch) }
+  const [answer] = await cluster.request(endpoint, 'write', WriteTxnMarkers, [marker], signal, CONTROLLER_TIMEOUT_MS)
+  throwOnKafkaError(`the abort of producer ${producerId} on ${formatPartition(at)}`, answer?.rows[0]?.error ?? -1)
 }

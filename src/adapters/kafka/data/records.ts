@@ -93,7 +93,11 @@ export const encodePlainBatch = (records: readonly RecordInput[], at: Instant): 
 const RESPONSE_GRACE_MS: Millis = 500
 
 /** Throws `no-leader`. */
-const findLeaderEndpoint = async (cluster: ClusterClient, at: TopicPartition, signal: AbortSignal): Promise<string> => {
+export const findLeaderEndpoint = async (
+  cluster: ClusterClient,
+  at: TopicPartition,
+  signal: AbortSignal,
+): Promise<string> => {
   const [leader] = await cluster.leaders([at], signal)
   if (leader === undefined || 'why' in leader)
     throw new KdrError(`${formatPartition(at)}: ${leader?.why ?? 'no answer'}`, { code: 'no-leader' })

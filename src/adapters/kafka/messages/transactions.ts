@@ -1,7 +1,9 @@
 // Producers by the partition leaders, and transactions by their coordinators (KIP-664): DescribeProducers,
-// ListTransactions and DescribeTransactions, each v0. And InitProducerId v4, for a producer of kdr's own.
+// ListTransactions and DescribeTransactions, each v0, and WriteTxnMarkers v1. And InitProducerId v4, for a producer
+// of kdr's own.
 import {
   arrayOf,
+  bool,
   fixed,
   i16,
   i32,
@@ -69,6 +71,23 @@ export const DescribeTransactions = defineMessage({
       partitions: partitionIds,
     }),
   ),
+})
+
+/** kdr only aborts. */
+export const WriteTxnMarkers = defineMessage({
+  name: 'WriteTxnMarkers',
+  key: 27,
+  version: 1,
+  request: listRequest(
+    structs({
+      producerId: i64,
+      producerEpoch: i16,
+      commit: fixed(bool, false),
+      partitions: partitionIds,
+      coordinatorEpoch: i32,
+    }),
+  ),
+  response: structs({ producerId: skipped(i64), rows: partitionRows({ partition: i32, error: i16 }) }),
 })
 
 /** Without a transactional id, there is no timeout. */

@@ -68,6 +68,8 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
     ['ALTER_CONFIGS', 'cluster'],
   ],
   reassign: [['ALTER', 'cluster']],
+  // Older brokers ask for CLUSTER_ACTION. The step then names Kafka's refusal.
+  abortTransaction: [['ALTER', 'cluster']],
   removeVoter: [['ALTER', 'cluster']],
   addVoter: [['ALTER', 'cluster']],
   createTopic: [['CREATE', 'own']],

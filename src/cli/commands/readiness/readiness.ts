@@ -24,6 +24,7 @@ import {
   summarizeReadiness,
 } from '../../../judgement/readiness/readiness.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
+import { STANDARD_ASPECTS } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
@@ -36,7 +37,7 @@ import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } fr
 import { hasRunRecovered, readRunSummary } from '../../run/history.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { formatClusterCommand } from '../../wiring/cluster-names.ts'
-import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
+import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
 import { buildReadinessMetrics, formatPrometheusText, serveMetrics } from './metrics.ts'
@@ -155,7 +156,11 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
   const { ports, settings } = world
   const readWithTimeout = <T>(by: string, work: (until: AbortSignal) => Promise<T>) =>
     readOrUnknown(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
-  const survey = await surveyAllAspects(world, signal)
+  const survey = await world.observe(
+    [...STANDARD_ASPECTS, 'throttles', 'lagging', 'stalls', 'all-signals'],
+    null,
+    signal,
+  )
   const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
   const { precautions } = ports.platform
   const { servers } = ports.kafka

@@ -158,6 +158,18 @@ const WEAK: readonly (readonly [id: string, severity: string, what: string, fact
     ),
   ],
   [
+    'throttles',
+    'medium',
+    'a throttle without a reassignment',
+    onSurvey((survey) => ({
+      ...survey,
+      throttles: asKnown([
+        { type: 'topic', name: 'orders', values: { 'leader.replication.throttled.replicas': '0:1' } },
+        { type: 'broker', name: '1', values: { 'leader.replication.throttled.rate': '20000' } },
+      ]),
+    })),
+  ],
+  [
     'new-topics',
     'medium',
     'one replica for new topics',

@@ -202,7 +202,7 @@ describe("a reassignment of the operator's own", () => {
   it('that leaves a lost broker is neither cancelled nor planned again, but waited for', async () => {
     const now = {
       ...at(one.replicas, [one], { isr: [1] }),
-      lagging: asKnown([{ partition: 'orders-0', broker: 4, behind: 70 }]),
+      lagging: asKnown([{ partition: 'orders-0', broker: 4, behind: 70, end: 0 }]),
     }
     expect(await resolve(cancelStuckMoves(lost), now)).toHaveProperty('nothing')
     expect(planReassignment(now, [3]).moves).toEqual([])

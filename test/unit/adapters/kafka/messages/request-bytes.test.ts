@@ -68,6 +68,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   RemoveRaftVoter: { id: 7, directoryId: DISK },
   ShareGroupDescribe: ['g'],
   StreamsGroupDescribe: ['g'],
+  WriteTxnMarkers: [{ producerId: 7n, producerEpoch: 3, partitions, coordinatorEpoch: 4 }],
 }
 
 it('every request keeps its bytes', () => {

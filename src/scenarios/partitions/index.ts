@@ -1,0 +1,58 @@
+// Every broker serves, but partitions are stuck: a replica does not catch up, a transaction hangs, or a log cleaner has
+// stopped.
+import { unique } from '../../collections.ts'
+import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
+import { sortIds } from '../../judgement/findings.ts'
+import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
+import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
+import { minutes } from '../../units.ts'
+import type { Scenario } from '../scenario.ts'
+
+/** The diagnosis table has the rules for replicas and transactions, which hurt clients sooner. */
+const stoppedCleanerRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'at-risk',
+  serves: true,
+  doNot: ['do not delete files of a broker that runs: it then takes the whole log directory offline'],
+  evaluate: ({ survey, status }) => {
+    if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
+    const all = [...listDeadCleaners(survey), ...listUncleanableReplicas(survey)]
+    const curable = all.filter(({ instead }) => instead === null)
+    const named = unique([...curable, ...all])
+    const [first] = named
+    if (first === undefined) return RULE_NOT_APPLICABLE
+    const brokers = sortIds(unique(all.map(({ broker }) => broker)))
+    const match = ruleMatches('at-risk', describeFindings(named), 'logs of the brokers', brokers)
+    return first.instead === null ? match : { ...match, advice: first.instead }
+  },
+}
+
+export const partitionsScenario: Scenario = {
+  id: 'partitions',
+  title: 'Stuck partitions',
+  verdict: 'at-risk',
+  symptoms: [
+    'Every broker serves, but a replica does not catch up',
+    'Consumers stop at the same offset of a partition',
+    'A compacted topic grows on one broker',
+  ],
+  objectives: { rto: minutes(30), rpoRecords: 0 },
+  flags: {},
+  diagnosis: [stoppedCleanerRule],
+  example: projectThrottleLeft,
+  need: () => 'look',
+  aspects: ['lagging', 'stalls', 'throttles', 'transactions', 'all-signals'],
+  drill: {
+    faults: {
+      'leave-throttle': {},
+      'damage-leader-copy': {},
+      'fail-follower': {},
+      'hang-transaction': {},
+      'damage-compacted-copy': {},
+      'kill-cleaner': {},
+    },
+    usual: 'leave-throttle',
+    revived: 'hang-transaction',
+  },
+  steps: async () => (await import('./steps.ts')).buildPartitionsSteps,
+}

@@ -1,0 +1,223 @@
+// kdr ends hanging transactions first, because later repairs change leaders. Then it starts dead cleaners, and repairs
+// replicas as every wait for them does. No broker stops.
+import { compact } from '../../collections.ts'
+import { act, type Decision, decide, inspect, phase, type RunbookPart, type Step } from '../../engine/step.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { describeHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/table.ts'
+import { joinTruncatedBy } from '../../judgement/findings.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { toEpochKey } from '../../judgement/loss/measure.ts'
+import {
+  describeFindings,
+  explainLaggingReplicas,
+  listDeadCleaners,
+  listUncleanableReplicas,
+} from '../../judgement/plans/stalled-replicas.ts'
+import { valueOr } from '../../model/known.ts'
+import { parsePartition } from '../../model/partitions.ts'
+import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
+import { findCoordinationProblem, formatNextCommand } from '../../steps/brokers/failed-broker.ts'
+import { createLossMeter } from '../../steps/checks/loss-meter.ts'
+import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
+import { TRANSACTION_RECHECK_DELAY_MS } from '../../steps/partitions/leaderless.ts'
+import { restartDeadCleaners } from '../../steps/partitions/repair-replicas.ts'
+import { createReplicaDisks, readLeaderEpochEndOffsets } from '../../steps/partitions/replica-disks.ts'
+import { repairStuckReplicas } from '../../steps/partitions/wait-for-isr.ts'
+import { decideIncident } from '../../steps/polling.ts'
+import { isProjected, projectPart } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
+import type { RecoveryOptions } from '../scenario.ts'
+
+const identifyStuckPartitions = () =>
+  decideIncident<{ readonly brokers: readonly number[]; readonly because: string }>({
+    id: 'find-stuck',
+    title: 'Find the partitions that are stuck',
+    why: 'kdr reads the logs of the brokers, the throttles and the open transactions. Each cause has its own repair.',
+    budget: { expected: seconds(3), deadline: minutes(1) },
+    judge: (now, world) => {
+      const coordination = findCoordinationProblem(now)
+      if (coordination !== null) return coordination
+      for (const part of [now.members, now.brokers, now.partitions, now.lagging])
+        if (!part.known) return { unknown: `the cluster could not be read: ${part.why}`, hint: 'kdr doctor' }
+      const [hanging, lagging] = [listProvenHanging(now), explainLaggingReplicas(now)]
+      const findings = [
+        ...lagging.filter(({ isProven }) => isProven),
+        ...listDeadCleaners(now),
+        ...listUncleanableReplicas(now),
+      ]
+      const because = compact([
+        hanging.length > 0 && describeHangingTransactions(hanging),
+        findings.length > 0 && describeFindings(findings),
+        findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,
+      ]).join('; ')
+      if (because !== '')
+        return { target: { brokers: listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)), because } }
+      if (!now.transactions.known)
+        return { unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`, hint: 'kdr doctor' }
+      return {
+        blocked: 'no partition is stuck: there is nothing to recover',
+        hint: formatNextCommand(world.diagnose(now)),
+      }
+    },
+    summary: ({ because }) => because,
+  })
+
+interface HangingTransaction extends Pick<OpenTransaction, 'partition' | 'producerId' | 'openSince'> {
+  /** The leader has changed since it began. Its producer may have committed, and only the marker is lost. */
+  readonly mayBeCommitted: boolean
+}
+
+interface TransactionAborts {
+  readonly transactions: readonly HangingTransaction[]
+}
+
+const isSameTransaction = (a: Omit<HangingTransaction, 'mayBeCommitted'>, b: typeof a): boolean =>
+  a.partition === b.partition && a.producerId === b.producerId && a.openSince === b.openSince
+
+const listAtRisk = ({ transactions }: TransactionAborts): readonly string[] => [
+  ...new Set(transactions.flatMap(({ partition, mayBeCommitted }) => (mayBeCommitted ? [partition] : []))),
+]
+
+const findHangingTransactions = (): Decision<TransactionAborts> =>
+  decide<TransactionAborts>({
+    id: 'find-hanging',
+    title: 'Find transactions that no coordinator will end',
+    why: 'kdr looks twice: a transaction that is just ending looks like a hanging one.',
+    budget: { expected: seconds(5), deadline: minutes(1) },
+    resolve: async (world) => {
+      const suspects = listProvenHanging(await world.survey())
+      if (suspects.length === 0) return { target: { transactions: [] } }
+      await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
+      const now = await world.survey()
+      if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
+      const hanging = listProvenHanging(now).filter((each) => suspects.some((one) => isSameTransaction(each, one)))
+      const queries = hanging.map(({ partition }) => {
+        const at = parsePartition(partition)
+        return { ...at, epoch: (valueOr(now.partitions, null)?.find(at)?.leaderEpoch ?? -1) - 1 }
+      })
+      const asked = isProjected(now) ? [] : queries.filter(({ epoch }) => epoch >= 0)
+      const ends = await readLeaderEpochEndOffsets(world, asked, 3)
+      const transactions = hanging.map(({ partition, producerId, openSince }, at) => {
+        const { epoch = -2 } = queries[at] ?? {}
+        // The present leader epoch began at the end of the one before it, or with the partition.
+        const since = epoch === -1 ? 0 : (ends.get(toEpochKey(partition, epoch))?.end ?? -1)
+        return { partition, producerId, openSince, mayBeCommitted: since < 0 || openSince < since }
+      })
+      return { target: { transactions } }
+    },
+    summary: ({ transactions }) =>
+      transactions.length === 0 ? 'kdr found none' : describeHangingTransactions(transactions),
+  })
+
+const describeAbort = ({ partition, producerId, openSince, mayBeCommitted }: HangingTransaction): string =>
+  `${partition}: read_committed consumers skip the records of producer ${producerId} from offset ${openSince}. ` +
+  (mayBeCommitted
+    ? 'The leader has changed since, so the producer may have committed them'
+    : 'The leader has not changed since, so no commit marker was lost')
+
+const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
+  const listLeft = (now: Survey, { transactions }: TransactionAborts) =>
+    transactions.filter((each) => listProvenHanging(now).some((one) => isSameTransaction(each, one)))
+  return act<TransactionAborts>({
+    id: 'abort-transactions',
+    title: 'Abort hanging transactions',
+    why: 'read_committed consumers and the log cleaner cannot get past a transaction that never ends (KIP-664).',
+    effect: 'delete',
+    aspects: ['partitions', 'transactions'],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      if (found.value().transactions.length === 0) return { nothing: 'kdr found no hanging transaction' }
+      const now = await world.survey()
+      if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
+      const transactions = listLeft(now, found.value())
+      return transactions.length === 0 ? { nothing: 'the transactions have ended' } : { target: { transactions } }
+    },
+    raiseEffect: (target) => (listAtRisk(target).length > 0 ? 'lose-data' : 'delete'),
+    losses: (target) => ({ partitions: listAtRisk(target), statement: [], challenge: 'abort' }),
+    challenge: ({ transactions }) => transactions[0]?.partition ?? '',
+    preview: ({ transactions }, commands) => ({
+      sentence: `abort the hanging transaction on ${joinTruncatedBy(transactions, ({ partition }) => partition)}`,
+      changes: transactions.map(describeAbort),
+      commands: transactions.slice(0, 4).map(({ partition: name, openSince }) => {
+        const { topic, partition } = parsePartition(name)
+        const target = ['--topic', topic, '--partition', `${partition}`, '--start-offset', `${openSince}`]
+        return commands.kafka('kafka-transactions', ['abort', ...target])
+      }),
+    }),
+    act: async (world, { transactions }, signal) => {
+      for (const { partition, producerId, openSince } of transactions) {
+        const at = parsePartition(partition)
+        const [answer] = await world.kafka.producers([at], signal)
+        if (answer?.producers.known !== true) throw new Error(`${partition}: ${answer?.producers.why}`)
+        const open = answer.producers.value.find(
+          (each) => each.producerId === producerId && each.openSince === openSince,
+        )
+        if (open !== undefined) await world.change.kafka.abortTransaction(at, open, signal)
+      }
+    },
+    expect: (now, { transactions }) =>
+      projectPart(now, 'transactions', (all) =>
+        all.filter((each) => !transactions.some((one) => isSameTransaction(each, one))),
+      ),
+    done: (now, target) => {
+      if (!now.transactions.known)
+        return { state: 'unknown', detail: `the transactions could not be read: ${now.transactions.why}` }
+      const left = listLeft(now, target)
+      return left.length === 0
+        ? { state: 'done', detail: `${plural(target.transactions.length, 'transaction')} aborted` }
+        : { state: 'not-started', detail: describeHangingTransactions(left) }
+    },
+  })
+}
+
+/** The verification of other recoveries does not look at cleaners. */
+const requireCleanersWork = (): Step =>
+  inspect<string>({
+    id: 'demand-cleaners',
+    title: 'Check that no log cleaner has stopped',
+    why: 'A cleaner that meets the same cause again stops again.',
+    budget: { expected: seconds(3), deadline: minutes(1) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      const stopped = [...listDeadCleaners(now), ...listUncleanableReplicas(now)]
+      // A dry run cannot predict the logs.
+      const left = isProjected(now) ? stopped.filter(({ instead }) => instead !== null) : stopped
+      const [first] = left
+      if (first !== undefined) return { blocked: describeFindings(left), hint: first.instead ?? 'kdr diagnose' }
+      const read = valueOr(now.members, []).filter(({ replicaEvents }) => replicaEvents !== undefined).length
+      if (read === 0) return { nothing: 'not checked: kdr could not read the log of any broker' }
+      return { target: `the last lines of ${plural(read, 'broker')} show none` }
+    },
+    summary: (text) => text,
+  })
+
+export const buildPartitionsSteps = ({ thresholds, stability }: RecoveryOptions): readonly RunbookPart[] => {
+  const stuck = identifyStuckPartitions()
+  const disks = createReplicaDisks(() => [])
+  const hanging = findHangingTransactions()
+  const doubt = () => {
+    const atRisk = listAtRisk(hanging.valueOrNull() ?? { transactions: [] })
+    return atRisk.length === 0 ? null : `the aborted transaction on ${atRisk.join(', ')} may have been committed`
+  }
+  const proof = {
+    through: () => stuck.value().brokers,
+    before: stuck.before,
+    thresholds,
+    loss: createLossMeter(disks, { doubt }),
+  }
+  const priorProblems = recordPriorProblems({ ...proof, restarted: () => [] })
+  return [
+    buildInspectionPhase(stuck.step, priorProblems.step, disks.record('record-replicas').step, hanging.step),
+    phase(
+      'repair',
+      'Repair the partitions',
+      abortHangingTransactions(hanging),
+      restartDeadCleaners(),
+      ...repairStuckReplicas(priorProblems),
+      requireCleanersWork(),
+    ),
+    buildVerifyPhase({ ...proof, priorProblems }, () => null, stability),
+  ]
+}

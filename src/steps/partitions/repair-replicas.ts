@@ -1,0 +1,390 @@
+// Repairs replicas of running brokers with Kafka's own means: moves leadership off a damaged copy, lets a broker fetch
+// a replica again, and starts its log cleaner again. No broker stops for that.
+import { compact } from '../../collections.ts'
+import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import {
+  describeFindings,
+  type LeaderMove,
+  listDeadCleaners,
+  type ReplicaRefetch,
+  type ReplicaRepairPlan,
+} from '../../judgement/plans/stalled-replicas.ts'
+import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
+import { valueOr } from '../../model/known.ts'
+import { formatPartition, getEffectiveMinIsr, type PartitionRow } from '../../model/partitions.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import {
+  isProjected,
+  projectNode,
+  projectPreferredLeaders,
+  projectReassigned,
+  projectReplicaOrders,
+} from '../../survey/projection.ts'
+import { checkLeaderRecords } from '../../survey/stalls.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { callWithin } from '../polling.ts'
+import { noReassignmentGuard } from './reassign.ts'
+import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
+
+/** How long brokers may take to act on a change of the controller. */
+const PROPAGATION = { every: seconds(0.2), timeout: seconds(30) }
+/** Gates list no more partitions than this. */
+const MAX_LISTED = 20
+
+type ReplicaAssignment = TopicPartition & { readonly replicas: readonly number[] }
+
+const findRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
+  valueOr(partitions, null)?.find(at)
+
+const toAssignment = ({ topic, partition }: TopicPartition, replicas: readonly number[]): ReplicaAssignment => ({
+  topic,
+  partition,
+  replicas,
+})
+
+const without = (ids: readonly number[], removed: readonly number[]): readonly number[] =>
+  ids.filter((id) => !removed.includes(id))
+
+/** Throws `reassignment-refused`. */
+const assignReplicas = async (world: WriteWorld, all: readonly ReplicaAssignment[], signal: AbortSignal) => {
+  const refused = await world.change.kafka.reassign(all, signal)
+  if (refused.size > 0) throw new KdrError(describeKafkaRefusals(refused), { code: 'reassignment-refused' })
+}
+
+const unreadablePartitions = (why: string) => ({ unknown: `the partitions could not be read: ${why}` })
+
+interface OrderedLeaderMove extends LeaderMove {
+  /** The damaged copy comes last, so that no election prefers it. */
+  readonly order: readonly number[]
+}
+
+export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
+  act<{ readonly moves: readonly OrderedLeaderMove[] }>({
+    id: 'leave-damaged-copies',
+    title: 'Move leadership off damaged copies',
+    why: 'Followers and consumers cannot read past the damage. Another replica in sync has the same records.',
+    effect: 'change',
+    aspects: ['partitions'],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
+    resolve: async (world) => {
+      if (plan.value().moves.length === 0) return { nothing: 'no leader has a damaged copy' }
+      const now = await world.survey()
+      if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
+      const moves = plan.value().moves.flatMap((move) => {
+        const { replicas = [], leader } = findRow(now, move) ?? {}
+        if (leader !== move.from && replicas[0] !== move.from) return []
+        const order = [move.to, ...without(replicas, [move.to, move.from]), move.from]
+        return replicas.includes(move.to) ? [{ ...move, order }] : []
+      })
+      return moves.length === 0 ? { nothing: 'other brokers lead already' } : { target: { moves } }
+    },
+    preview: ({ moves }, commands) => ({
+      sentence: `make ${joinTruncatedBy(moves, (each) => `broker ${each.to} leader of ${formatPartition(each)}`, 3)}`,
+      changes: [...moves.slice(0, MAX_LISTED).map(({ because }) => because), 'clients follow within seconds'],
+      commands: [
+        formatReassignCommand(
+          commands,
+          moves.map((each) => toAssignment(each, each.order)),
+        ),
+        formatElectionCommand(commands, 'preferred', moves),
+      ],
+    }),
+    act: async (world, { moves }, signal) => {
+      await assignReplicas(
+        world,
+        moves.map((each) => toAssignment(each, each.order)),
+        signal,
+      )
+      // An election before the new order has arrived changes nothing.
+      const elect = async () => {
+        await world.change.kafka.electLeaders('preferred', moves, signal)
+        const now = await world.survey(['partitions'])
+        return moves.every((each) => findRow(now, each)?.leader !== each.from)
+      }
+      await poll(world.clock, elect, { ...PROPAGATION, until: Boolean, signal })
+    },
+    expect: (now, { moves }) => {
+      const orders = moves.map((each) => toAssignment(each, each.order))
+      return projectPreferredLeaders(projectReplicaOrders(now, orders), moves)
+    },
+    done: (now, { moves }) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: unreadablePartitions(now.partitions.why).unknown }
+      const left = moves.filter((each) => {
+        const row = findRow(now, each)
+        return row !== undefined && [row.leader, row.replicas[0]].includes(each.from)
+      })
+      return left.length === 0
+        ? { state: 'done', detail: `${joinTruncatedBy(moves, formatPartition)}: another replica leads` }
+        : { state: 'not-started', detail: `the damaged copy still leads ${joinTruncatedBy(left, formatPartition)}` }
+    },
+  })
+
+const CLEANER_BACKOFF = { key: 'log.cleaner.backoff.ms', defaultValue: '15000' } as const
+
+/** A broker starts new cleaner threads when a setting of the cleaner changes. kdr puts the setting back. */
+const restartLogCleaner = async (world: WriteWorld, broker: number, signal: AbortSignal): Promise<void> => {
+  const { key, defaultValue } = CLEANER_BACKOFF
+  const resource = { type: 'broker', name: String(broker) } as const
+  const readValue = async () => {
+    const configs = (await world.kafka.configs('broker', [resource.name], [key], signal)).get(resource.name)
+    if (configs?.known !== true) throw new Error(`${key} of broker ${broker} could not be read: ${configs?.why}`)
+    return configs.value.get(key) ?? defaultValue
+  }
+  const dynamic = await world.backup.brokerSettings(signal)
+  if (!dynamic.known) throw new Error(`the settings of broker ${broker} could not be read: ${dynamic.why}`)
+  const own = dynamic.value.find((each) => each.broker === broker)?.configs[key] ?? null
+  const before = await readValue()
+  const changed = String(Number(before) + 1)
+  for (const [value, effective] of [
+    [changed, changed],
+    [own, before],
+  ] as const) {
+    await world.change.kafka.alterConfigs(resource, { [key]: value }, signal)
+    await poll(world.clock, readValue, { ...PROPAGATION, until: (seen) => seen === effective, signal })
+  }
+}
+
+export const restartDeadCleaners = (): Step =>
+  act<{ readonly brokers: readonly number[]; readonly because: string }>({
+    id: 'restart-cleaners',
+    title: 'Start dead log cleaners again',
+    why: 'Without its cleaner a broker compacts nothing. Its disk fills, and consumer groups take long to load.',
+    effect: 'change',
+    aspects: ['members', 'brokers', 'partitions', 'all-signals'],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      const dead = listDeadCleaners(await world.survey()).filter(({ instead }) => instead === null)
+      if (dead.length === 0) return { nothing: 'no log shows a cleaner that a new start could help' }
+      return { target: { brokers: dead.map(({ broker }) => broker), because: describeFindings(dead) } }
+    },
+    preview: ({ brokers, because }, commands) => ({
+      sentence: `start the log cleaner of broker ${joinTruncated(brokers)} again`,
+      changes: [because, `kdr changes ${CLEANER_BACKOFF.key} by 1 ms, and back; the broker keeps serving`],
+      commands: ['15001', null].map((value) =>
+        formatAlterConfigCommand(commands, { type: 'broker', name: `${brokers[0]}` }, { [CLEANER_BACKOFF.key]: value }),
+      ),
+    }),
+    act: async (world, { brokers }, signal) => {
+      for (const broker of brokers) await restartLogCleaner(world, broker, signal)
+    },
+    expect: (now, { brokers }) =>
+      compact(brokers.map((id) => findBrokerNode(now, id))).reduce(
+        (after, { name, replicaEvents = [] }) =>
+          projectNode(after, name, { replicaEvents: replicaEvents.filter(({ kind }) => kind !== 'cleaner-died') }),
+        now,
+      ),
+    done: (now, { brokers }) => {
+      const unread = brokers.filter((id) => findBrokerNode(now, id)?.replicaEvents === undefined)
+      if (unread.length > 0)
+        return { state: 'unknown', detail: `the log of broker ${joinTruncated(unread)} could not be read` }
+      const dead = listDeadCleaners(now).filter(({ broker, instead }) => brokers.includes(broker) && instead === null)
+      // The last step of the repairs names a cleaner that has died again.
+      return dead.length === 0
+        ? { state: 'done', detail: `broker ${joinTruncated(brokers)} has started a new cleaner` }
+        : { state: 'not-started', detail: describeFindings(dead) }
+    },
+  })
+
+interface PlannedRefetch extends ReplicaRefetch {
+  /** The replicas that keep their copies. */
+  readonly kept: readonly number[]
+}
+
+interface RefetchTarget {
+  readonly refetches: readonly PlannedRefetch[]
+}
+
+/** G1: the replicas that stay serve and are in sync, one of them leads, and acks=all goes on working. */
+const keptCopiesGuard: Guard<RefetchTarget> = {
+  name: 'G1',
+  check: (now, { refetches }) => {
+    const { partitions } = now
+    if (!partitions.known)
+      return buildUnknownRefusal('G1', unreadablePartitions(partitions.why).unknown, refetches.map(formatPartition))
+    for (const { brokers, kept, ...at } of refetches) {
+      const [row, name] = [findRow(now, at), formatPartition(at)]
+      if (
+        row === undefined ||
+        !kept.includes(row.leader) ||
+        !kept.every((id) => row.isr.includes(id) && isBrokerUp(now, id))
+      )
+        return buildRefusal(
+          'G1',
+          `broker ${joinTruncated(kept)} must lead ${name} and be in sync`,
+          [name],
+          'kdr diagnose',
+        )
+      if (!brokers.some((id) => row.isr.includes(id))) continue
+      const minIsr = getEffectiveMinIsr(partitions.value, row)
+      if (!minIsr.known)
+        return buildUnknownRefusal('G1', `min.insync.replicas could not be read: ${minIsr.why}`, [name])
+      if (kept.length < minIsr.value) {
+        const because = `without broker ${joinTruncated(brokers)} the ISR would be below min.insync.replicas`
+        return buildRefusal('G1', because, [name], 'lower its min.insync.replicas for now, then resume')
+      }
+    }
+    return null
+  },
+}
+
+const REQUEST_TIMEOUT_MS = seconds(30)
+
+/** Reads the leader's whole copy. Returns why it cannot be relied on; null: every batch is intact. */
+const findDoubtAboutLeader = async (world: ReadWorld, at: TopicPartition): Promise<string | null> => {
+  const call = <T>(request: (signal: AbortSignal) => Promise<T>) => callWithin(world.clock, REQUEST_TIMEOUT_MS, request)
+  const readOffset = async (kind: 'log-start' | 'high-watermark') => {
+    const [answer] = await call((signal) => world.kafka.offsets({ kind }, [at], signal))
+    if (answer?.offset.known !== true) throw new Error(answer?.offset.why)
+    return answer.offset.value
+  }
+  try {
+    const [start, end] = [await readOffset('log-start'), await readOffset('high-watermark')]
+    for (let offset = start; offset < end; ) {
+      const measure = { done: Number(offset - start), total: Number(end - start), unit: 'records' }
+      world.reportProgress({ detail: `checking the only other copy of ${formatPartition(at)}`, measure })
+      const result = await call((signal) => checkLeaderRecords(world.backup, at, offset, signal))
+      if ('damage' in result) return result.damage
+      if (result.next <= offset) return `it has no record at offset ${offset}`
+      offset = result.next
+    }
+    return null
+  } catch (error) {
+    return `kdr cannot read it: ${errorMessage(error)}`
+  }
+}
+
+/** A broker that learns of the removal and the return at once keeps its folder. So kdr waits until it has let go. */
+const waitUntilRemoved = async (world: WriteWorld, refetches: readonly PlannedRefetch[], signal: AbortSignal) => {
+  const listKept = async () => {
+    const now = await world.survey(['partitions', 'reassigning'])
+    const moving = new Set(valueOr(now.reassigning, []).map(formatPartition))
+    const kept: string[] = []
+    for (const broker of new Set(refetches.flatMap(({ brokers }) => brokers))) {
+      const own = refetches.filter(({ brokers }) => brokers.includes(broker))
+      for (const { offset, ...at } of await world.kafka.offsets({ kind: 'local-end', broker }, own, signal))
+        if (offset.known || moving.has(formatPartition(at)) || findRow(now, at)?.replicas.includes(broker) !== false)
+          kept.push(`${formatPartition(at)} on broker ${broker}`)
+    }
+    return kept
+  }
+  const kept = await poll(world.clock, listKept, { ...PROPAGATION, until: (left) => left.length === 0, signal })
+  if (kept.length > 0) throw new KdrError(`${joinTruncated(kept)} was not removed`, { code: 'replica-not-removed' })
+}
+
+/** null: the replicas have caught up since the plan, or the partition has others now. */
+const toPlannedRefetch = (now: Survey, refetch: ReplicaRefetch): PlannedRefetch | null => {
+  const { replicas: current = [], isr = [] } = findRow(now, refetch) ?? {}
+  if (refetch.cause === 'behind' && without(refetch.brokers, isr).length === 0) return null
+  const kept = without(current, refetch.brokers)
+  const planned = without(refetch.replicas, refetch.brokers)
+  return kept.length > 0 && kept.length === planned.length && without(kept, planned).length === 0
+    ? { ...refetch, kept }
+    : null
+}
+
+const describeRefetch = (each: PlannedRefetch): string =>
+  `${formatPartition(each)} on broker ${joinTruncated(each.brokers)}`
+
+/**
+ * Removal and return are one step, so that no question stands between them. The cluster looks the same before and
+ * after it: after a crash, kdr offers the step again for what is left.
+ */
+export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
+  const checked = new Set<string>()
+  let hasActed = false
+  return act<RefetchTarget>({
+    id: 'fetch-again',
+    title: 'Fetch replicas again',
+    why: 'The broker deletes a copy that is damaged or that it has given up, and copies the partition from its leader.',
+    effect: 'delete',
+    optional: true,
+    aspects: ['partitions', 'reassigning'],
+    budget: { expected: seconds(10), deadline: minutes(5) },
+    guards: [hasQuorumGuard(), noReassignmentGuard(({ refetches }) => refetches.map(formatPartition)), keptCopiesGuard],
+    resolve: async (world) => {
+      if (plan.value().refetches.length === 0) return { nothing: 'no replica has to be fetched again' }
+      const now = await world.survey()
+      if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
+      const returning = new Set(
+        valueOr(now.reassigning, []).flatMap((each) => each.adding.map((id) => `${formatPartition(each)} ${id}`)),
+      )
+      const refetches = compact(plan.value().refetches.map((each) => toPlannedRefetch(now, each))).filter(
+        (each) => !each.brokers.every((id) => returning.has(`${formatPartition(each)} ${id}`)),
+      )
+      if (refetches.length === 0) return { nothing: 'these replicas have caught up, or were reassigned' }
+      for (const each of refetches) {
+        const name = formatPartition(each)
+        const isRemoved = findRow(now, each)?.replicas.length === each.kept.length
+        if (each.kept.length > 1 || isRemoved || checked.has(name) || isProjected(now)) continue
+        const doubt = await findDoubtAboutLeader(world, each)
+        if (doubt !== null)
+          return {
+            blocked: `${describeRefetch(each)} may have the last intact records; the leader's copy: ${doubt}`,
+            hint: `copy its folder to a safe place, then restart broker ${joinTruncated(each.brokers)}`,
+          }
+        checked.add(name)
+      }
+      return { target: { refetches } }
+    },
+    challenge: ({ refetches }) => refetches.slice(0, 1).map(formatPartition).join(),
+    preview: ({ refetches }, commands) => ({
+      sentence: `delete ${joinTruncatedBy(refetches, describeRefetch, 3)}, and fetch it again`,
+      changes: refetches
+        .slice(0, MAX_LISTED)
+        .flatMap((each) => [
+          each.because,
+          `${formatPartition(each)} stays in sync on broker ${joinTruncated(each.kept)}`,
+        ]),
+      commands: (['kept', 'replicas'] as const).map((list) =>
+        formatReassignCommand(
+          commands,
+          refetches.map((each) => toAssignment(each, each[list])),
+        ),
+      ),
+    }),
+    act: async (world, { refetches }, signal) => {
+      const assign = (list: 'kept' | 'replicas') =>
+        assignReplicas(
+          world,
+          refetches.map((each) => toAssignment(each, each[list])),
+          signal,
+        )
+      try {
+        await assign('kept')
+        await waitUntilRemoved(world, refetches, signal)
+        // A cleaner forgets an uncleanable partition only if it looks while the partition is away.
+        for (const broker of new Set(
+          refetches.flatMap(({ brokers, cause }) => (cause === 'uncleanable' ? brokers : [])),
+        ))
+          await restartLogCleaner(world, broker, signal)
+      } finally {
+        await assign('replicas')
+      }
+      hasActed = true
+    },
+    expect: (now, { refetches }) =>
+      projectReassigned(
+        now,
+        refetches.map((each) => ({ ...each, after: each.replicas })),
+      ),
+    done: (now, { refetches }) => {
+      if (!now.partitions.known) return { state: 'unknown', detail: unreadablePartitions(now.partitions.why).unknown }
+      if (!hasActed) return { state: 'not-started', detail: 'kdr has not seen the replicas leave and come back' }
+      const left = refetches.filter(
+        (each) => without(each.brokers, findRow(now, each)?.replicas ?? each.brokers).length > 0,
+      )
+      return left.length === 0
+        ? { state: 'done', detail: `${plural(refetches.length, 'partition is', 'partitions are')} being fetched again` }
+        : { state: 'under-way', detail: `${joinTruncatedBy(left, describeRefetch)} is not assigned again yet` }
+    },
+  })
+}

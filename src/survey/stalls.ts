@@ -1,0 +1,201 @@
+// Evidence of why a replica does not catch up, or is not compacted: the log of its running broker, the throttles, and
+// the records that it has to fetch next. The patterns come from AbstractFetcherThread and LogCleaner.
+import { omitUndefined, unique } from '../collections.ts'
+import { errorMessage, hasCode } from '../errors.ts'
+import { corruptBatchError, hasValidBatchCrc, walkBatches } from '../model/batches/batch.ts'
+import { type Known, known, valueOr } from '../model/known.ts'
+import type { ReplicaLogEvent } from '../model/node.ts'
+import { type PartitionRow, parsePartition } from '../model/partitions.ts'
+import type { LaggingReplica, ReplicationThrottle, Survey } from '../model/survey.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import type { MetadataView, TopicPartition } from '../ports/kafka.ts'
+import type { KafkaBackupReader, RawFetchResult } from '../ports/kafka-backup.ts'
+import { MIB } from '../units.ts'
+import { readReplicationThrottles, THROTTLE_KEYS } from './replica-details.ts'
+import { readInWave, type SurveyContext } from './requests.ts'
+
+const EVENT_PATTERNS: readonly (readonly [ReplicaLogEvent['kind'], RegExp])[] = [
+  ['invalid-fetch', /Found invalid messages during fetch for partition (?<partition>[\w.-]+) offset (?<offset>\d+)/],
+  ['fetch-error', /Error for partition (?<partition>[\w.-]+) at offset (?<offset>\d+)/],
+  ['fetch-error', /while processing data for partition (?<partition>[\w.-]+) at offset (?<offset>\d+)/],
+  ['fetcher-failed', /Partition (?<partition>[\w.-]+) marked as failed/],
+  ['uncleanable', /Marking its partition \((?<partition>[\w.-]+)\) as uncleanable/],
+  ['cleaner-died', /\[kafka-log-cleaner-thread-\d+\]:? Error due to/],
+]
+/** Other threads log the same words: those that move replicas between log directories. */
+const FETCHER_PATTERN = /\[ReplicaFetcher replicaId=\d+, leaderId=(\d+)/
+const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: ([^"\\]{1,120}))?/g
+/** A line of the stack trace that follows an event. */
+const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/
+const FOLDER_REPLACED_PATTERN = /(?:Created log|Log) for partition ([\w.-]+) (?:in|is renamed to) /
+const FETCHER_ADDED_PATTERN = /Added fetcher to broker \d+ for partitions /
+const CLEANER_STARTED_PATTERN = /Starting the log cleaner/
+
+const findException = (line: string): string | null => {
+  const [, name, message] = [...line.matchAll(EXCEPTION_PATTERN)].at(-1) ?? []
+  if (name === undefined || name === 'Error') return null
+  return message === undefined ? name : `${name}: ${message.trim()}`
+}
+
+const matchEvent = (line: string): ReplicaLogEvent | null => {
+  for (const [kind, pattern] of EVENT_PATTERNS) {
+    const match = pattern.exec(line)
+    if (match === null) continue
+    const leader = FETCHER_PATTERN.exec(line)?.[1]
+    if (leader === undefined && kind !== 'uncleanable' && kind !== 'cleaner-died') return null
+    const { partition = null, offset } = match.groups ?? {}
+    return {
+      kind,
+      partition,
+      leader: leader === undefined ? null : Number(leader),
+      offset: offset === undefined ? null : Number(offset),
+      error: findException(line),
+      repeated: false,
+    }
+  }
+  return null
+}
+
+/**
+ * The events that still hold after these lines of one process, oldest first: for each partition the last one of its
+ * fetcher, and that of the cleaner. A new folder, a new fetcher or a new cleaner ends them.
+ */
+export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLogEvent[] => {
+  const fetchers = new Map<string | null, ReplicaLogEvent>()
+  const cleaners = new Map<string | null, ReplicaLogEvent>()
+  const tableOf = ({ leader }: ReplicaLogEvent) => (leader === null ? cleaners : fetchers)
+  let wasCleanerRevived = false
+  let traced: ReplicaLogEvent | null = null
+  for (const line of lines) {
+    if (TRACE_PATTERN.test(line)) {
+      const error: string | null = traced === null || /^\s/.test(line) ? null : findException(line)
+      if (traced === null || error === null) continue
+      traced = { ...(traced as ReplicaLogEvent), error }
+      tableOf(traced).set(traced.partition, traced)
+      continue
+    }
+    traced = matchEvent(line)
+    if (traced !== null) {
+      const before = fetchers.get(traced.partition)
+      // The line before it has the offset and the reason.
+      if (traced.kind === 'fetcher-failed' && before?.kind === 'fetch-error' && before.leader === traced.leader)
+        traced = { ...before, kind: traced.kind }
+      if (traced.kind === 'cleaner-died') traced = { ...traced, repeated: wasCleanerRevived }
+      tableOf(traced).set(traced.partition, traced)
+      continue
+    }
+    const replaced = FOLDER_REPLACED_PATTERN.exec(line)?.[1]
+    if (replaced !== undefined) for (const events of [fetchers, cleaners]) events.delete(replaced)
+    else if (FETCHER_ADDED_PATTERN.test(line)) for (const name of line.split(/[\s(),]+/)) fetchers.delete(name)
+    else if (CLEANER_STARTED_PATTERN.test(line) && cleaners.delete(null)) wasCleanerRevived = true
+  }
+  return [...fetchers.values(), ...cleaners.values()]
+}
+
+/** replica.fetch.max.bytes. A follower refuses the whole answer if one batch in it is damaged. */
+const FETCH_BYTES = MIB
+
+/** Returns the offset after the batches. Throws `corrupt-batch`. */
+const verifyBatches = ({ batches, highWatermark }: RawFetchResult, from: bigint): bigint => {
+  let next: bigint | null = null
+  for (const { bytes, baseOffset, lastOffset } of walkBatches(batches)) {
+    // The checksum does not cover the offsets.
+    if ((next !== null && baseOffset < next) || lastOffset >= highWatermark)
+      throw corruptBatchError('its offset is impossible', next ?? from)
+    if (!hasValidBatchCrc(bytes)) throw corruptBatchError('its checksum is wrong', baseOffset)
+    next = lastOffset + 1n
+  }
+  return next ?? from
+}
+
+/**
+ * Fetches from the leader as a follower does, and checks the batches. Returns the damage, or else the next offset.
+ * Throws if kdr cannot read the partition.
+ */
+export const checkLeaderRecords = async (
+  reader: Pick<KafkaBackupReader, 'fetchRaw'>,
+  at: TopicPartition,
+  offset: bigint,
+  signal: AbortSignal,
+): Promise<{ readonly damage: string } | { readonly next: bigint }> => {
+  try {
+    const options = { maxBytes: FETCH_BYTES, rack: null, uncommitted: true, once: true }
+    const answer = await reader.fetchRaw(at, offset, options, signal)
+    try {
+      if (answer.error === 'CORRUPT_MESSAGE') return { damage: `it cannot read offset ${offset}: ${answer.error}` }
+      if (answer.error !== null) throw new Error(answer.error)
+      return { next: verifyBatches(answer, offset) }
+    } finally {
+      answer.release()
+    }
+  } catch (error) {
+    if (hasCode(error, 'corrupt-batch')) return { damage: errorMessage(error) }
+    throw error
+  }
+}
+
+/** After a broker's return thousands of replicas lag, and the logs name most damage anyway. */
+const MAX_CHECKED_REPLICAS = 16
+
+const toReplicaKey = ({ partition, broker }: LaggingReplica): string => `${partition} ${broker}`
+
+/** Replicas that the survey before has also seen lag. A short lag has no cause worth reading. */
+export const listStillLagging = (
+  { wants, base }: SurveyContext,
+  lagging: Survey['lagging'],
+): readonly LaggingReplica[] => {
+  if (!wants('stalls')) return []
+  if (base === null) return valueOr(lagging, [])
+  const before = new Set(valueOr(base.lagging, []).map(toReplicaKey))
+  return valueOr(lagging, []).filter((each) => before.has(toReplicaKey(each)))
+}
+
+/** The lower of the rates that limit this follower (KIP-73); null: none does. */
+const createRateLookup = (throttles: readonly ReplicationThrottle[]) => {
+  const values = new Map(throttles.map((each) => [`${each.type} ${each.name}`, each.values]))
+  return ({ topic, partition, leader }: PartitionRow, follower: number): number | null => {
+    const rates = [leader, follower].flatMap((broker, side) => {
+      const list = values.get(`topic ${topic}`)?.[THROTTLE_KEYS.topic[side] ?? '']?.split(/\s*,\s*/) ?? []
+      const rate = values.get(`broker ${broker}`)?.[THROTTLE_KEYS.broker[side] ?? '']
+      return rate !== undefined && (list.includes('*') || list.includes(`${partition}:${broker}`)) ? [Number(rate)] : []
+    })
+    return rates.length === 0 ? null : Math.min(...rates)
+  }
+}
+
+/** Adds the throttle and the damage that hold each replica back. Evidence that cannot be read is left out. */
+export const explainLag = async (
+  context: SurveyContext,
+  metadata: Known<MetadataView>,
+  lagging: Survey['lagging'],
+): Promise<Survey['lagging']> => {
+  const { ports, base } = context
+  const stalled = listStillLagging(context, lagging)
+  if (stalled.length === 0 || !lagging.known || !metadata.known) return lagging
+  const view = metadata.value
+  const ends = new Map((base === null ? [] : valueOr(base.lagging, [])).map((each) => [toReplicaKey(each), each.end]))
+  const unmoved = stalled.filter(
+    (each) =>
+      each.end !== null && (each.behind ?? 0) > 0 && (base === null || ends.get(toReplicaKey(each)) === each.end),
+  )
+  const topics = unique(stalled.map(({ partition }) => parsePartition(partition).topic))
+  const [throttles, checked] = await Promise.all([
+    readInWave(context, 'last', 'DescribeConfigs', (signal) =>
+      readReplicationThrottles(ports.kafka, view, signal, topics),
+    ),
+    mapConcurrently(unmoved.slice(0, MAX_CHECKED_REPLICAS), 4, async (each) => {
+      const result = await readInWave(context, 'last', 'Fetch', (signal) =>
+        checkLeaderRecords(ports.backup, parsePartition(each.partition), BigInt(each.end ?? 0), signal),
+      )
+      return [each, result.known && 'damage' in result.value ? result.value.damage : undefined] as const
+    }),
+  ])
+  const findRate = createRateLookup(valueOr(throttles, []))
+  const damages = new Map(checked)
+  const explained = lagging.value.map((each) => {
+    const row = view.partitions.find(parsePartition(each.partition))
+    const throttledTo = (row && findRate(row, each.broker)) ?? undefined
+    return { ...each, ...omitUndefined({ throttledTo, leaderDamage: damages.get(each) }) }
+  })
+  return known(explained, lagging.by)
+}

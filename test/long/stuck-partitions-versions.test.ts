@@ -1,0 +1,76 @@
+// Stuck partitions on real brokers: the diagnosis names each cause, and the command that it advises repairs it.
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import type { PartitionFault } from '../../src/ports/faults.ts'
+import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { expectExit, expectRecovered, grantRecovery, listIntentKeys } from '../real/kdr-run.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+
+interface DiagnosisJson {
+  readonly verdict: string
+  readonly because: string
+  readonly next: readonly string[]
+}
+
+const CASES: readonly (readonly [PartitionFault, RegExp, readonly string[]])[] = [
+  ['hang-transaction', /hangs on sample-/, ['abort-transactions']],
+  ['kill-cleaner', /cleaner of broker 3 has died \(NumberFormatException/, ['restart-cleaners']],
+  ['damage-compacted-copy', /cleaner of broker 3 has given up/, ['leave-damaged-copies', 'fetch-again']],
+  ['leave-throttle', /held back by a replication throttle/, ['lift-leftover-throttle']],
+  ['damage-leader-copy', /its leader, broker 2, is damaged/, ['leave-damaged-copies', 'fetch-again']],
+  ['fail-follower', /marked the partition as failed/, ['fetch-again']],
+]
+
+describe.each(['3.5', '4'])('stuck partitions on Kafka %s', (kafka) => {
+  const name = `stuck${kafka.replace('.', '')}`
+  let lab: ProcessLab
+
+  beforeAll(async () => {
+    lab = await startProcessLab(name, kafka)
+  })
+  afterAll(() => stopProcessLab(lab))
+
+  const diagnose = async () => (await lab.sandbox.json(['diagnose', '--cluster', name])) as DiagnosisJson
+  const readThrottleCheck = async () => {
+    const { checks } = (await lab.sandbox.json(['readiness', '--cluster', name])) as { checks: { id: string }[] }
+    return checks.find(({ id }) => id === 'throttles')
+  }
+  /** What a read_committed consumer gets. */
+  const countReadable = async (topic: string) => {
+    let [count, offset] = [0, 0n]
+    for (;;) {
+      const options = { maxBytes: 4_000_000, maxWait: 100 }
+      const { records, next } = await lab.clients.kafka.fetch({ topic, partition: 0 }, offset, options, newDeadline())
+      if (next === offset) return count
+      count += records.length
+      offset = next
+    }
+  }
+
+  it.each(CASES)('%s is named and repaired', async (fault, cause, repairs) => {
+    expectExit(await lab.sandbox.kdr(['lab', 'break', fault, '--name', name]), 0)
+    const findRow = async () => (await lab.clients.rows()).find(({ topic }) => topic.startsWith(`sample-${fault}-`))
+    const before = await findRow()
+    const topic = before?.topic ?? ''
+    expect(await diagnose()).toMatchObject({
+      verdict: 'at-risk',
+      because: expect.stringMatching(cause),
+      next: ['recover', 'partitions', '--cluster', name],
+    })
+    if (fault === 'leave-throttle')
+      expect(await readThrottleCheck()).toMatchObject({ result: 'FAIL', evidence: expect.stringContaining(topic) })
+    const uids = await lab.clients.uids()
+    const flags = ['--cluster', name, '--output', 'ndjson', ...grantRecovery(name, 'delete')]
+    const events = expectRecovered(await lab.sandbox.kdr(['recover', 'partitions', ...flags]))
+    const acts = listIntentKeys(events).map((key) => key.replace(/\[.*/, ''))
+    expect(acts.filter((id) => id !== 'canary' && id !== 'elect-preferred')).toEqual(repairs)
+    expect(await lab.clients.uids()).toEqual(uids)
+    expect(areAllInSync(await lab.clients.rows())).toBe(true)
+    // The broker that had the damaged copy leads again, and serves every record.
+    expect(await findRow()).toMatchObject({ replicas: before?.replicas, leader: before?.leader })
+    if (fault === 'kill-cleaner' || fault === 'damage-compacted-copy')
+      await waitUntil('broker 3 has compacted its copy', async () => (await countReadable(topic)) <= 2)
+    else expect(await countReadable(topic)).toBe(fault === 'leave-throttle' ? 20 : 5)
+    if (fault === 'leave-throttle') expect(await readThrottleCheck()).toMatchObject({ result: 'PASS' })
+    expect((await diagnose()).verdict).toBe('healthy')
+  })
+})

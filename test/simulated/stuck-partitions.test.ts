@@ -1,0 +1,186 @@
+// Replicas that do not catch up, hanging transactions and stopped cleaners: named by the diagnosis, and repaired by the
+// command that it advises or by a recovery that waits for them.
+import { describe, expect, it } from 'vitest'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import { rehearse } from '../../src/engine/rehearsal.ts'
+import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import type { PartitionFault } from '../../src/ports/faults.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { partitionsScenario } from '../../src/scenarios/partitions/index.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { seconds } from '../../src/units.ts'
+import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
+import { describeKills } from './kill-and-resume.ts'
+import type { Simulation } from './simulation.ts'
+
+const never = new AbortController().signal
+const scenario = await loadRunbook(partitionsScenario)
+const pace = { poll: seconds(2), heartbeat: seconds(60) }
+
+/** Broker 3 is the victim. Broker 2 leads, unless the fault is about a cleaner. */
+const breakWith = async (fault: PartitionFault, mode: 'zookeeper' | 'kraft' = 'zookeeper') => {
+  const simulation = openSimulation({ mode })
+  await simulation.faults.inject(fault, {}, never)
+  return simulation
+}
+const getStuck = ({ world }: Simulation) => {
+  const found = world.partitions().find(({ topic, index }) => topic.name.startsWith('sample-') && index === 0)
+  if (found === undefined) throw new Error('the fault made no topic')
+  return found
+}
+const locate = (simulation: Simulation) => ({ topic: getStuck(simulation).topic.name, partition: 0 })
+const diagnose = async (simulation: Simulation) =>
+  diagnoseCluster(await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, never))
+const recover = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
+  const { deps, events } = composeRun(simulation, { scenario, pace, ...given })
+  const result = await startRun(deps)
+  const acts = events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))
+  return { result, acts: acts.filter((id) => id !== 'canary' && id !== 'elect-preferred') }
+}
+const shrinkTo = (simulation: Simulation, replicas: readonly number[]) => {
+  // The controller of the simulation would wait for the replica that is stuck.
+  const partition = getStuck(simulation)
+  Object.assign(partition, { replicas, isr: partition.isr.filter((id) => replicas.includes(id)) })
+  partition.topic.configs.set('min.insync.replicas', '1')
+}
+
+const REPAIRS: readonly (readonly [PartitionFault, RegExp, readonly string[]])[] = [
+  ['leave-throttle', /-0 on broker 3 is held back by a replication throttle/, ['lift-leftover-throttle']],
+  ['damage-leader-copy', /its leader, broker 2, is damaged/, ['leave-damaged-copies', 'fetch-again']],
+  ['fail-follower', /marked the partition as failed \(OffsetsOutOfOrder/, ['fetch-again']],
+  ['hang-transaction', /producer 4711 hangs/, ['abort-transactions']],
+  ['damage-compacted-copy', /cleaner of broker 3 has given up/, ['leave-damaged-copies', 'fetch-again']],
+  ['kill-cleaner', /cleaner of broker 3 has died \(OutOfMemoryError/, ['restart-cleaners']],
+]
+
+describe.each(REPAIRS)('%s', (fault, cause, repairs) => {
+  it('is named, previewed and repaired', async () => {
+    const simulation = await breakWith(fault, 'kraft')
+    const { replicas } = getStuck(simulation)
+    expect(await diagnose(simulation)).toMatchObject({
+      verdict: 'at-risk',
+      because: expect.stringMatching(cause),
+      next: expect.arrayContaining(['recover', 'partitions']),
+    })
+    const preview = composeRun(simulation, { scenario })
+    expect((await rehearse(preview.deps)).exit).toBe('ok')
+    const gated = preview.events.flatMap((event) => (event.type === 'step.withheld' && event.gate ? [event.step] : []))
+    expect(gated.filter((id) => id !== 'elect-preferred')).toEqual(repairs)
+    const { result, acts } = await recover(simulation)
+    expect(result, result.why).toMatchObject({ exit: 'ok', rpoRecords: 0 })
+    expect(acts).toEqual(repairs)
+    expect(getStuck(simulation).replicas).toEqual(replicas)
+    expect((await diagnose(simulation)).verdict).toBe('healthy')
+    expect(listViolations(simulation)).toEqual([])
+  })
+})
+
+describe('a recovery that waits for a replica', () => {
+  it.each([
+    ['leave-throttle', singleBrokerRunbook, 'lift-leftover-throttle'],
+    ['damage-leader-copy', singleBrokerRunbook, 'fetch-again'],
+    ['leave-throttle', multiBrokerRunbook, 'lift-leftover-throttle'],
+  ] as const)('repairs %s within two minutes', async (fault, runbook, last) => {
+    const simulation = await breakWith(fault)
+    await simulation.faults.inject(runbook === multiBrokerRunbook ? 'kill-two' : 'kill-broker', { broker: 3 }, never)
+    const { result, acts } = await recover(simulation, { scenario: runbook })
+    expect(result, result.why).toMatchObject({ exit: 'ok', rpoRecords: 0 })
+    expect(acts.at(-1)).toBe(last)
+    expect(result.rtoSeconds).toBeLessThan(120)
+  })
+
+  it('ends at once if no other copy is in sync, and changes no replica', async () => {
+    const simulation = await breakWith('damage-leader-copy')
+    shrinkTo(simulation, [2, 3])
+    expect(await diagnose(simulation)).toMatchObject({ next: [], instead: expect.stringContaining('delete-records') })
+    await simulation.faults.inject('kill-broker', { broker: 3 }, never)
+    const since = simulation.clock.now()
+    const { result, acts } = await recover(simulation, { scenario: singleBrokerRunbook })
+    expect(result.why).toMatch(/is damaged.*bring back a broker/)
+    expect(simulation.clock.now() - since).toBeLessThan(seconds(90))
+    expect(acts).toEqual(['start-broker'])
+  })
+})
+
+describe('kdr deletes no copy', () => {
+  it('without the grant', async () => {
+    const simulation = await breakWith('damage-leader-copy')
+    const approver = createGrantApprover({ allow: ['change'], confirm: null, acceptLoss: [] }, 'simulated')
+    expect(await recover(simulation, { approver })).toMatchObject({ result: { exit: 'approvalMissing' }, acts: [] })
+  })
+
+  it('while the only other one is damaged', async () => {
+    const simulation = await breakWith('fail-follower')
+    shrinkTo(simulation, [2, 3])
+    const { backup } = simulation.ports
+    let fetches = 0
+    // The survey reads the records that the follower lacks. The step reads all of them.
+    const fetchRaw: typeof backup.fetchRaw = async (...request) => {
+      fetches += 1
+      return { ...(await backup.fetchRaw(...request)), error: 'CORRUPT_MESSAGE' }
+    }
+    const { result, acts } = await recover(simulation, {
+      ports: { ...simulation.ports, backup: { ...backup, fetchRaw } },
+    })
+    expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('may have the last intact records') })
+    expect([fetches, acts]).toEqual([1, []])
+  })
+
+  it('that min.insync.replicas needs', async () => {
+    const simulation = await breakWith('damage-compacted-copy')
+    getStuck(simulation).topic.configs.set('min.insync.replicas', '3')
+    const { result, acts } = await recover(simulation)
+    expect(result.why).toContain('below min.insync.replicas')
+    expect(acts).not.toContain('fetch-again')
+  })
+})
+
+it('fetches a replica again that stands still after its log line has scrolled away', async () => {
+  const simulation = await breakWith('fail-follower')
+  for (const node of simulation.world.members()) node.log.length = 0
+  expect(await diagnose(simulation)).toMatchObject({ next: [], instead: expect.stringContaining('recover partitions') })
+  expect(await recover(simulation)).toMatchObject({ result: { exit: 'ok' }, acts: ['fetch-again'] })
+})
+
+it('keeps a throttle that a reassignment needs', async () => {
+  const simulation = await breakWith('leave-throttle')
+  Object.assign(getStuck(simulation), { moving: { from: [2, 1], to: [2, 1, 3] } })
+  expect(await diagnose(simulation)).toMatchObject({
+    next: [],
+    because: expect.stringContaining('for its reassignment'),
+  })
+})
+
+it('asks for the loss of a transaction that may have been committed', async () => {
+  const simulation = await breakWith('hang-transaction')
+  await simulation.write.kafka.reassign([{ ...locate(simulation), replicas: [1, 2, 3] }], never)
+  await simulation.write.kafka.electLeaders('preferred', [locate(simulation)], never)
+  expect(await recover(simulation)).toMatchObject({ result: { exit: 'declined' }, acts: [] })
+  const { result } = await recover(simulation, { approver: createDrillApprover(true) })
+  expect(result).toMatchObject({ exit: 'breached', why: expect.stringContaining('may have been committed') })
+  expect((await diagnose(simulation)).verdict).toBe('healthy')
+})
+
+describeKills([
+  {
+    name: 'a damaged leader',
+    broken: () => breakWith('damage-leader-copy'),
+    given: { scenario },
+    same: (simulation, always) => ({ ...always, replicas: getStuck(simulation).replicas }),
+  },
+])
+
+it('brings back a replica that a killed kdr has removed', async () => {
+  const simulation = await breakWith('fail-follower')
+  const { kafka } = simulation.write
+  const reassign: typeof kafka.reassign = async (moves, signal) => {
+    if (moves[0]?.replicas?.length === 3) throw new Error('the connection is lost')
+    return kafka.reassign(moves, signal)
+  }
+  const { result } = await recover(simulation, { write: { ...simulation.write, kafka: { ...kafka, reassign } } })
+  expect([result.exit, getStuck(simulation).replicas]).toEqual(['failed', [2, 1]])
+  expect((await resumeRun(composeRun(simulation, { scenario, pace }).deps, result.run)).exit).toBe('ok')
+  expect(getStuck(simulation)).toMatchObject({ replicas: [2, 1, 3], isr: expect.arrayContaining([3]) })
+})

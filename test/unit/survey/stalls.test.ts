@@ -1,0 +1,85 @@
+// What the log of a running broker says about its replicas, and which throttles may go.
+import { describe, expect, it } from 'vitest'
+import { planThrottleRemoval } from '../../../src/judgement/plans/stalled-replicas.ts'
+import type { ReplicationThrottle } from '../../../src/model/survey.ts'
+import { parseLogSignals } from '../../../src/survey/log-signals.ts'
+import { parseReplicaEvents } from '../../../src/survey/stalls.ts'
+import { asKnown, makeHealthySurvey } from '../../helpers/survey.ts'
+
+const FETCHER = '[2026-01-15 03:00:00,000] ERROR [ReplicaFetcher replicaId=3, leaderId=1, fetcherId=0]'
+const FAILED = [
+  `${FETCHER} Unexpected error occurred while processing data for partition my-pay-0 at offset 7`,
+  'kafka.common.OffsetsOutOfOrderException: Out of order offsets',
+  '\tat kafka.log.UnifiedLog.append(UnifiedLog.scala:1)',
+  `${FETCHER} Partition my-pay-0 marked as failed (kafka.server.ReplicaFetcherThread)`,
+]
+const DIED = ['ERROR [kafka-log-cleaner-thread-0]: Error due to (kafka.log.LogCleaner)', 'java.lang.OutOfMemoryError']
+
+describe('the log of a running broker', () => {
+  it('gives a failed partition the offset and the cause of the line before', () =>
+    expect(parseReplicaEvents(FAILED)).toMatchObject([
+      {
+        kind: 'fetcher-failed',
+        partition: 'my-pay-0',
+        leader: 1,
+        offset: 7,
+        error: expect.stringMatching(/^OffsetsOut/),
+      },
+    ]))
+
+  it('does not blame a follower for the damage of its leader', () => {
+    const damage = 'org.apache.kafka.common.errors.CorruptRecordException: Record is corrupt'
+    const lines = [`${FETCHER} Found invalid messages during fetch for partition pay-0 offset 3`, damage]
+    expect(parseReplicaEvents(lines)).toMatchObject([{ kind: 'invalid-fetch', leader: 1, offset: 3 }])
+    expect([parseLogSignals(lines), parseLogSignals([damage])]).toMatchObject([[], [{ kind: 'corrupt-data' }]])
+  })
+
+  it('may have each entry in one line of JSON', () => {
+    const line = JSON.stringify({
+      message: 'Unexpected exception thrown when cleaning log. Marking its partition (pay-0) as uncleanable',
+      stack: 'kafka.log.LogCleaningException: x\nCaused by: org.apache.kafka.common.errors.CorruptRecordException: bad',
+    })
+    expect(parseReplicaEvents([line])).toMatchObject([{ kind: 'uncleanable', error: 'CorruptRecordException: bad' }])
+  })
+
+  it.each([
+    [
+      'a new fetcher',
+      'INFO Added fetcher to broker 2 for partitions HashMap(a-1 -> State(1), my-pay-0 -> State(2))',
+      0,
+    ],
+    ['a new folder', 'INFO Created log for partition my-pay-0 in /data/my-pay-0 with properties {}', 0],
+    ['a fetcher of another partition', 'INFO Added fetcher to broker 2 for partitions Map(pay-0 -> State(2))', 1],
+  ])('is read on after %s', (_, line, left) => expect(parseReplicaEvents([...FAILED, line])).toHaveLength(left))
+
+  it('tells a cleaner that has died again from two threads that have died', () => {
+    expect(parseReplicaEvents([...DIED, 'INFO Starting the log cleaner'])).toEqual([])
+    expect(parseReplicaEvents([...DIED, ...DIED])).toMatchObject([{ repeated: false, error: 'OutOfMemoryError' }])
+    expect(parseReplicaEvents([...DIED, 'INFO Starting the log cleaner', ...DIED])).toMatchObject([{ repeated: true }])
+  })
+})
+
+describe('the removal of throttles', () => {
+  const LIST = 'follower.replication.throttled.replicas'
+  const RATE = 'follower.replication.throttled.rate'
+  const throttles: readonly ReplicationThrottle[] = [
+    { type: 'topic', name: 'a', values: { [LIST]: '0:3,1:3' } },
+    { type: 'topic', name: 'b', values: { [LIST]: '*' } },
+    { type: 'broker', name: '3', values: { [RATE]: '1000' } },
+  ]
+  const plan = (topics: readonly string[] | null, ...moving: readonly string[]) => {
+    const reassigning = moving.map((topic) => ({ topic, partition: 1, replicas: [1, 3], adding: [3], removing: [] }))
+    const survey = { ...makeHealthySurvey(), throttles: asKnown(throttles), reassigning: asKnown(reassigning) }
+    return planThrottleRemoval(survey, topics).map(({ name, changes }) => `${name} ${Object.values(changes)[0]}`)
+  }
+
+  it('takes the rates only with the last list', () => {
+    expect(plan(['a'])).toEqual(['a null'])
+    expect(plan(['a', 'b'])).toEqual(['a null', 'b null', '3 null'])
+  })
+
+  it('keeps what a running reassignment needs', () => {
+    expect(plan(null, 'a', 'b')).toEqual(['a 1:3'])
+    expect(plan(['b'], 'b')).toEqual(['b 1:1,1:3'])
+  })
+})

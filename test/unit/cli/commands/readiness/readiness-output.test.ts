@@ -17,7 +17,7 @@ const linesOf = async (facts = makeReadyFacts(), accepted: readonly string[] = [
   )
 
 it('says that nothing was found in one line', async () => {
-  expect(await linesOf()).toEqual(['prod: 0 findings, 17 checks passed.'])
+  expect(await linesOf()).toEqual(['prod: 0 findings, 18 checks passed.'])
 })
 
 it('shows three commands of many, whole, and everything else within 80 columns', async () => {
@@ -48,6 +48,6 @@ it('names what the configuration accepts', async () => {
   const facts = makeReadyFacts({ backups: asKnown({ last: null, verified: null }) })
   expect(await linesOf(facts, ['backup'])).toEqual([
     'Accepted by the configuration: backup.',
-    'prod: 0 findings, 15 checks passed.',
+    'prod: 0 findings, 16 checks passed.',
   ])
 })

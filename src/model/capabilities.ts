@@ -18,6 +18,7 @@ export const CAPABILITY_NAMES = {
   diskSizes: 'free disk space',
   reassignments: 'reassignments',
   transactions: 'hanging transactions',
+  leaderEpochs: 'logs that were cut and written again',
   minIsr: 'min.insync.replicas',
   uncleanElection: 'unclean leader election',
   acls: 'ACLs',

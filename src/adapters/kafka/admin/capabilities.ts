@@ -21,7 +21,7 @@ import {
 } from '../messages/configs.ts'
 import { FindCoordinator, ListGroups, OffsetCommit, OffsetFetch } from '../messages/groups.ts'
 import { DescribeQuorum } from '../messages/quorum.ts'
-import { Fetch, ListOffsets, Produce } from '../messages/records.ts'
+import { Fetch, ListOffsets, OffsetForLeaderEpoch, Produce } from '../messages/records.ts'
 import {
   DescribeClientQuotas,
   DescribeCluster,
@@ -79,6 +79,7 @@ const REQUESTS_BY_CAPABILITY: Readonly<Partial<Record<Capability, readonly Versi
   logDirs: [DescribeLogDirs],
   reassignments: [ListPartitionReassignments],
   transactions: [DescribeProducers],
+  leaderEpochs: [OffsetForLeaderEpoch],
   acls: [DescribeTopicAcls],
   quotas: [DescribeClientQuotas],
   scramUsers: [DescribeUserScramCredentials],

@@ -23,6 +23,7 @@ import {
   READ_UNCOMMITTED,
 } from '../messages/records.ts'
 import { getKafkaErrorName } from '../protocol/error-codes.ts'
+import { readCapabilities } from './capabilities.ts'
 
 // Finds the epoch of a log's last record on brokers before Kafka 3.0. They cannot return the latest record (KIP-734),
 // only the first one from a given time on, with its epoch. So this is a binary search for the latest time that still
@@ -180,13 +181,21 @@ export const listPartitionOffsets = async (
   })
 }
 
-/** Unknown where the leader knows neither this epoch nor a lower one. */
+/**
+ * Unknown where the leader knows neither this epoch nor a lower one. On a service without leader epochs it is the end of
+ * the log, so only a log that is still shorter shows a truncation.
+ */
 export const readEpochEndOffsets = async (
   cluster: ClusterClient,
   partitions: readonly (TopicPartition & { readonly epoch: number })[],
   signal: AbortSignal,
 ): Promise<readonly EpochEndResult[]> => {
   const results = await requestFromLeaders(cluster, partitions, OffsetForLeaderEpoch, (rows) => rows, signal)
+  const isUnoffered = results.some((result) => 'why' in result && result.why.includes('does not offer'))
+  if (isUnoffered && (await readCapabilities(cluster, signal)).lacking.leaderEpochs !== undefined) {
+    const ends = await listPartitionOffsets(cluster, { kind: 'high-watermark' }, partitions, signal)
+    return ends.map(({ topic, partition, offset }) => ({ topic, partition, endOffset: offset, epoch: null }))
+  }
   return results.map((result, at) => {
     const { topic, partition, epoch: requested } = partitions[at] as TopicPartition & { epoch: number }
     if ('why' in result) return { topic, partition, endOffset: unknown(result.why, result.by), epoch: null }

@@ -50,7 +50,7 @@ const CI = [
     ...NEEDS_KAFKA,
     files: take(
       'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-transactions-4|backup-stores|released-4)',
-      'real/(manual|installed|alerts|printed-commands|terminal|secrets|recover-data|client-properties)',
+      'real/(manual|installed|alerts|printed-commands|terminal|secrets|recover-data|managed-service|client-properties)',
     ),
   },
 ]

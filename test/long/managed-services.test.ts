@@ -1,0 +1,95 @@
+// Every imitated service, clusters that cannot take a restore, and a self-run cluster on which kdr lacks permissions.
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { LOGIN_PASSWORD, SCRAM_MODULE } from '../lab/secured-node.ts'
+import { CONFLUENT_CLOUD, MSK_SERVERLESS, REDPANDA, type ServiceProfile, WARPSTREAM } from '../lab/service-profiles.ts'
+import { expectExit, flattenOutput } from '../real/kdr-run.ts'
+import { describeService, RESTORE_ALL, useServiceBroker } from '../real/managed-service.suite.ts'
+
+const broker = useServiceBroker()
+
+for (const profile of [MSK_SERVERLESS, CONFLUENT_CLOUD, REDPANDA, WARPSTREAM]) describeService(broker, profile)
+
+const imitate = async (profile: ServiceProfile) => {
+  const service = await broker.imitate(profile)
+  onTestFinished(() => service.proxy.close())
+  return service
+}
+
+/** Backs up Apache Kafka, and restores that on the empty service. */
+const moveTo = async (profile: ServiceProfile, settings: Readonly<Record<string, string>> = {}) => {
+  const service = await imitate(profile)
+  await service.seed(settings)
+  expectExit(await service.kdrDirectly('backup create'), 0)
+  await service.deleteTopics()
+  return { service, restore: await service.kdr(RESTORE_ALL) }
+}
+
+const REFUSED = 5
+
+describe('a restore from Apache Kafka', { timeout: 300_000 }, () => {
+  it.each([MSK_SERVERLESS, CONFLUENT_CLOUD, WARPSTREAM])(
+    'names a setting that $name does not take',
+    async (profile) => {
+      const { service, restore } = await moveTo(profile, { 'segment.bytes': '10485760' })
+      expect(flattenOutput(expectExit(restore, 0))).toContain('segment.bytes=10485760')
+      expect(await service.readValues('orders')).toHaveLength(20)
+      expect(await service.readSettings('orders')).toEqual({ 'retention.ms': '-1' })
+    },
+  )
+
+  it('writes with the assigned producer id if the service takes no other', async () => {
+    const { service, restore } = await moveTo({ ...CONFLUENT_CLOUD, checksProducerIds: true })
+    expectExit(restore, 0)
+    expect(await service.readStart('orders')).toBe(10n)
+    expect(await service.listUnread()).toEqual(['v25', 'v26', 'v27', 'v28', 'v29'])
+  })
+
+  const limitsRetention: ServiceProfile = {
+    ...CONFLUENT_CLOUD,
+    refuses: ({ key, value }) => key === 'retention.ms' && (value === '-1' || Number(value) > 30 * 86_400_000),
+  }
+
+  it('loads with the longest retention that a policy allows', async () => {
+    const { service, restore } = await moveTo(limitsRetention, { 'retention.ms': '86400000' })
+    expectExit(restore, 0)
+    expect(await service.readValues('orders')).toHaveLength(20)
+    expect(await service.readSettings('orders')).toEqual({ 'retention.ms': '86400000' })
+  })
+
+  it.each<[string, ServiceProfile]>([
+    ['retention.ms=-1', limitsRetention],
+    ['cleanup.policy=compact', { ...REDPANDA, refuses: ({ value }) => value === 'compact' }],
+    ['Produce v0 to v6', { ...REDPANDA, versions: { ...REDPANDA.versions, Produce: [0, 6] } }],
+  ])('changes nothing where it could not finish: %s', async (reason, profile) => {
+    const { service, restore } = await moveTo(profile)
+    expect(flattenOutput(expectExit(restore, REFUSED))).toContain(reason)
+    expect(await service.listTopics()).toEqual([])
+  })
+})
+
+it.each([
+  ['Azure Event Hubs', 5],
+  ['Redpanda 24.3', 8],
+])('says that it cannot work with %s', { timeout: 120_000 }, async (name, newest) => {
+  const service = await imitate({ ...REDPANDA, versions: { Metadata: [0, newest] } })
+  const result = await service.kdr('backup create')
+  expect(result.code).not.toBe(0)
+  expect(flattenOutput(result)).toContain(`only up to v${newest}`)
+  expect(flattenOutput(result)).toContain(name)
+  expect(flattenOutput(result)).not.toContain('not controllers')
+})
+
+it('does not take missing permissions on Apache Kafka for a service', { timeout: 120_000 }, async () => {
+  const { keys, sandbox, address } = broker.getNode()
+  const properties = [
+    'security.protocol=SASL_PLAINTEXT',
+    'sasl.mechanism=SCRAM-SHA-512',
+    `sasl.jaas.config=${SCRAM_MODULE} required username="limited" password="${LOGIN_PASSWORD}";`,
+  ]
+  const login = ['--bootstrap', address('SASLPLAIN'), '--command-config', keys.write('limited', properties.join('\n'))]
+  expect(await sandbox.json(['diagnose', ...login])).toMatchObject({ verdict: 'unknown', notChecked: [] })
+  const doctor = await sandbox.kdr(['doctor', ...login])
+  expect(doctor.code).not.toBe(0)
+  expect(flattenOutput(doctor)).toContain('DESCRIBE')
+  expect(flattenOutput(doctor)).not.toContain('skipped')
+})

@@ -2,6 +2,7 @@
 // connection. Other settings of the file do not concern kdr. Messages name keys, never values that may be secret.
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { compact } from '../collections.ts'
 import { errorMessage, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { decodeJavaProperties } from '../model/java-properties.ts'
@@ -80,8 +81,10 @@ const readOwnCertificate = (properties: ClientPropertiesReader): Record<'cert' |
     throw properties.invalid(`${cert.setting} has no private key beside it`, `set one of ${KEY_SETTINGS.join(', ')}`)
   if (key === null) return { cert: null, key: null }
   const keyPassword = readStorePassword(properties, 'ssl.key.password')
-  const own = readKeyStore({ cert: cert ?? key, key, keyPassword }, properties.invalid)
-  properties.registerSecrets([own.key])
+  // Java takes a truststore as keystore, and many files name the same one twice.
+  const isKeyOptional = key.setting === 'ssl.keystore.location'
+  const own = readKeyStore({ cert: cert ?? key, key, keyPassword, isKeyOptional }, properties.invalid)
+  properties.registerSecrets(compact([own.key]))
   return own
 }
 

@@ -146,6 +146,8 @@ interface KeyStoreFiles {
   readonly key: StoreFile
   /** Without it, the key has the password of its store, or none. */
   readonly keyPassword: StorePassword
+  /** A store without a key then means: no client certificate. */
+  readonly isKeyOptional?: boolean
 }
 
 const openKeys = ({ keys }: StoreContent, { key: store, keyPassword }: KeyStoreFiles, invalid: StoreErrorFactory) => {
@@ -195,8 +197,13 @@ const isFitForClient = ({ validTo, keyUsage }: X509Certificate): boolean =>
  * The key without its password, and its chain. Of several keys, the first one that a client may still use. Throws what
  * `invalid` builds.
  */
-export const readKeyStore = (files: KeyStoreFiles, invalid: StoreErrorFactory): Record<'cert' | 'key', string> => {
+export const readKeyStore = (
+  files: KeyStoreFiles,
+  invalid: StoreErrorFactory,
+): Record<'cert' | 'key', string | null> => {
   const content = openStore(files.key, invalid)
+  if (files.isKeyOptional === true && content.keys.length === 0 && content.certificates.length > 0)
+    return { cert: null, key: null }
   const keys = openKeys(content, files, invalid)
   const { certificates } = files.cert === files.key ? content : openStore(files.cert, invalid)
   if (certificates.length === 0) throw noCertificateError(files.cert.setting, invalid)

@@ -1,6 +1,7 @@
 // Resolves the references of a configuration: certificates and stores, and secrets in files or in the environment.
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { isKeytab } from '../model/connection.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
@@ -95,7 +96,7 @@ const resolveTls = (path: string, section: TlsSection, base: string, request: Se
   if (key === null && cert !== null) throw invalid(`${path} has cert, but no key`, `set ${path}.key`)
   if (key === null) return { ca, cert: null, key: null }
   const own = readKeyStore({ cert: cert ?? key, key, keyPassword: readPassword('keyPassword') }, invalid)
-  request.registerSecrets([own.key])
+  request.registerSecrets(compact([own.key]))
   return { ca, ...own }
 }
 

@@ -142,7 +142,14 @@ export const CLIENT_FORMS: readonly ClientForm[] = [
       KAFKA_OPTS: `-Djavax.net.ssl.trustStore=${writeTruststore(keys, 'java.jks', '-storetype JKS')}`,
     }),
   },
-  { name: 'SCRAM', listener: 'SASLTLS', lines: (keys) => [...trustRoot(keys), ...scramLogin()] },
+  {
+    name: 'SCRAM, with a JKS truststore that is also the keystore',
+    listener: 'SASLTLS',
+    lines: (keys) => {
+      const file = writeTruststore(keys, 'twice.jks', '-storetype JKS')
+      return [...store('trust', file), ...store('key', file), ...scramLogin()]
+    },
+  },
   {
     name: 'the provider for files',
     listener: 'SASLTLS',

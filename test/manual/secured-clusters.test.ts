@@ -1,0 +1,13 @@
+// Every example of a configuration on the page about secured clusters is whole and valid.
+import { expect, it } from 'vitest'
+import { parseConfig } from '../../src/config/parse.ts'
+import { readPage } from './pages.ts'
+
+const EXAMPLES = Array.from(
+  readPage('docs/secured-clusters.md').matchAll(/^```yaml\n([\s\S]*?)^```$/gm),
+  ([, text = '']) => text,
+)
+
+it.each(EXAMPLES)('takes example %#', (text) =>
+  expect(Object.keys(parseConfig(text, 'the example', () => {}).clusters ?? {})).not.toEqual([]),
+)

@@ -2,28 +2,30 @@
 // that Node has dropped. Its own reader fails for passwords with umlauts and for keys with a password of their own.
 import { createDecipheriv, createHash, createPrivateKey, type KeyObject, pbkdf2Sync } from 'node:crypto'
 import { createRequire } from 'node:module'
-import type { asn1 } from 'node-forge'
+import type * as forge from 'node-forge'
 import { KdrError } from '../errors.ts'
 
 const require = createRequire(import.meta.url)
 const loadForge = () => require('node-forge') as typeof import('node-forge')
 
+type Asn1Node = forge.asn1.Asn1
+
 // These throw for a value of another type, as in a damaged file or after a wrong password.
 
-const decodeAsn1 = (bytes: Buffer): asn1.Asn1 => loadForge().asn1.fromDer(bytes.toString('latin1'), false)
+const decodeAsn1 = (bytes: Buffer): Asn1Node => loadForge().asn1.fromDer(bytes.toString('latin1'), false)
 
-const listChildren = (node: asn1.Asn1 | undefined): readonly asn1.Asn1[] => {
+const listChildren = (node: Asn1Node | undefined): readonly Asn1Node[] => {
   if (node === undefined || typeof node.value === 'string') throw new RangeError('expected a sequence')
   return node.value
 }
 
 /** Long strings may come in pieces. */
-const readOctets = (node: asn1.Asn1 | undefined): Buffer =>
+const readOctets = (node: Asn1Node | undefined): Buffer =>
   typeof node?.value === 'string'
     ? Buffer.from(node.value, 'latin1')
     : Buffer.concat(listChildren(node).map(readOctets))
 
-const readOid = (node: asn1.Asn1 | undefined): string => {
+const readOid = (node: Asn1Node | undefined): string => {
   const { asn1: der, util } = loadForge()
   return der.derToOid(util.createBuffer(readOctets(node).toString('latin1')))
 }
@@ -31,7 +33,7 @@ const readOid = (node: asn1.Asn1 | undefined): string => {
 /** Far more than any tool sets. A damaged count would keep kdr busy for hours. */
 const MAX_ITERATIONS = 5_000_000
 
-const readIterations = (node: asn1.Asn1 | undefined): number => {
+const readIterations = (node: Asn1Node | undefined): number => {
   const count = Number.parseInt(readOctets(node).toString('hex'), 16)
   if (!(count <= MAX_ITERATIONS)) throw new RangeError('too many iterations')
   return count
@@ -40,7 +42,7 @@ const readIterations = (node: asn1.Asn1 | undefined): number => {
 const unknownCipherError = (oid: string): KdrError =>
   new KdrError(`the cipher ${oid}`, { code: 'unknown-cipher', exit: 'usage' })
 
-const lookUp = <T>(table: Readonly<Record<string, T>>, node: asn1.Asn1 | undefined): T => {
+const lookUp = <T>(table: Readonly<Record<string, T>>, node: Asn1Node | undefined): T => {
   const found = table[readOid(node)]
   if (found === undefined) throw unknownCipherError(readOid(node))
   return found
@@ -51,7 +53,7 @@ const decipher = (name: string, key: Buffer, iv: Buffer, data: Buffer): Buffer =
   return Buffer.concat([cipher.update(data), cipher.final()])
 }
 
-type PasswordCipher = (parameters: readonly asn1.Asn1[], data: Buffer, password: string) => Buffer
+type PasswordCipher = (parameters: readonly Asn1Node[], data: Buffer, password: string) => Buffer
 
 const PBES2_HASHES = {
   '1.2.840.113549.2.7': 'sha1',
@@ -111,7 +113,7 @@ const PASSWORD_CIPHERS: Readonly<Record<string, PasswordCipher>> = {
   '1.2.840.113549.1.12.1.6': createLegacyCipher('rc2', 5),
 }
 
-const decrypt = (algorithm: asn1.Asn1 | undefined, data: asn1.Asn1 | undefined, password: string): Buffer => {
+const decrypt = (algorithm: Asn1Node | undefined, data: Asn1Node | undefined, password: string): Buffer => {
   const [cipher, parameters] = listChildren(algorithm)
   return lookUp(PASSWORD_CIPHERS, cipher)(listChildren(parameters), readOctets(data), password)
 }
@@ -131,12 +133,12 @@ const KEY_BAGS = ['1.2.840.113549.1.12.10.1.1', '1.2.840.113549.1.12.10.1.2']
 const CERTIFICATE_BAG = '1.2.840.113549.1.12.10.1.3'
 
 /** A type and its value: files, their parts and their bags all begin with these two. */
-const readTyped = (node: asn1.Asn1 | undefined) => {
+const readTyped = (node: Asn1Node | undefined) => {
   const [type, wrapper] = listChildren(node)
   return { type: readOid(type), value: listChildren(wrapper)[0] }
 }
 
-const openContent = (node: asn1.Asn1 | undefined, password: string): readonly asn1.Asn1[] => {
+const openContent = (node: Asn1Node | undefined, password: string): readonly Asn1Node[] => {
   const { type, value } = readTyped(node)
   if (type === PLAIN_CONTENT) return listChildren(decodeAsn1(readOctets(value)))
   const [, algorithm, data] = listChildren(listChildren(value)[1])

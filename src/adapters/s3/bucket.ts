@@ -9,6 +9,7 @@ import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.t
 import { type Instant, type Millis, seconds } from '../../units.ts'
 import { openProxyAgents } from '../http/proxy.ts'
 import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
+import { getSecureContext } from '../system/tls.ts'
 
 interface S3Location {
   /** `s3://bucket/prefix` */
@@ -178,8 +179,8 @@ const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined =>
   endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
 
-/** As the SDK's own agents. */
-const AGENT_OPTIONS = { keepAlive: true, maxSockets: 50 }
+/** As the SDK's own agents, but they also trust the system's authorities. */
+const buildAgentOptions = () => ({ keepAlive: true, maxSockets: 50, secureContext: getSecureContext({}) })
 
 /** Requests for credentials, as to STS, use the agents of this client, too. */
 const createClient = async (
@@ -199,7 +200,8 @@ const createClient = async (
       connectionTimeout: CONNECT_TIMEOUT_MS,
       socketTimeout,
       throwOnRequestTimeout: true,
-      ...(await openProxyAgents(process.env, AGENT_OPTIONS)),
+      httpsAgent: buildAgentOptions(),
+      ...(await openProxyAgents(process.env, buildAgentOptions())),
     },
   })
 

@@ -1,7 +1,7 @@
 // Compares what serving brokers know with what their quorum knows. Brokers answer from memory, so they seem healthy
 // beside a quorum that came back empty. In a healthy cluster the first answers agree, and kdr sends no further request.
 import { unique } from '../collections.ts'
-import { isKnownAs, isKnownTrue, type Known } from '../model/known.ts'
+import { isKnownAs, isKnownTrue, type Known, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown } from '../model/node.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import { isFollowingLeader, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
@@ -103,6 +103,24 @@ const compareWithControllerLog = async (
   return isMostlyMissing(missing, served) ? { ...view, forgot: describeMissingTopics(missing) } : view
 }
 
+/** A quorum that knows a broker fences it within seconds of its exit. */
+const listsExitedBroker = ({ members, metadata }: ConsistencySources): boolean =>
+  filterNodesByRole(members, 'broker').some(
+    (node) =>
+      isNodeDown(node) &&
+      valueOr(node.lastExit, null)?.code === 1 &&
+      metadata.brokers.some(({ id }) => isKnownAs(node.id, id)),
+  )
+
+/**
+ * A broker that has started into an empty quorum follows it, and may keep the first records of its own log. It then
+ * serves topics that the controllers do not know.
+ */
+const findForgottenTopics = async (view: KraftView, sources: ConsistencySources): Promise<KraftView> => {
+  const { forgot } = await compareWithControllerLog(view, sources, [])
+  return forgot === undefined ? view : { ...view, forgot }
+}
+
 /** A newer view, with `forgot` or `detached` where serving brokers do not follow its leader. */
 export const checkKraftConsistency = async (
   context: SurveyContext,
@@ -112,7 +130,8 @@ export const checkKraftConsistency = async (
   const { clock } = context
   const listed = sources.metadata.brokers.filter(({ id }) => !isBrokerStopped(sources.members, id))
   const absent = listed.filter(({ id }) => !isFollowingLeader(first, id))
-  if (!isKnownTrue(first.quorum) || absent.length === 0) return first
+  if (!isKnownTrue(first.quorum)) return first
+  if (absent.length === 0) return listsExitedBroker(sources) ? findForgottenTopics(first, sources) : first
   const deadline = clock.monotonic() + FOLLOW_TIMEOUT_MS - computeLeaderAge(context, first.epoch)
   const answering = await readMetadataOffsets(context, absent)
   let view = first

@@ -115,8 +115,12 @@ it('reports the same after the new epoch has stopped every broker, and starts no
 
 it('recovers every record, also after one broker was started and gave up its copy', async () => {
   await clients.platform.start({ name: 'kafka1', uid: null }, newDeadline())
-  const hasStrayFolder = () => readdirSync(path.dirname(getMetadataLogPath('kafka1'))).some(isStrayFolder)
-  await waitUntil('kafka1 has set its partitions aside', hasStrayFolder, TIMEOUT_MS)
+  // It sets its partitions aside, or keeps its first records and serves them: that depends on the length of the new log.
+  const hasFollowed = async () => {
+    const { partitions } = await clients.kafka.metadata(newDeadline())
+    return partitions.size > 0 || readdirSync(path.dirname(getMetadataLogPath('kafka1'))).some(isStrayFolder)
+  }
+  await waitUntil('kafka1 has followed the empty quorum', hasFollowed, TIMEOUT_MS)
   const grants = [...grantRecovery(NAME, 'lose-data'), '--accept-loss', 'all']
   const result = await sandbox.kdr(['recover', 'quorum', ...CLUSTER, ...grants])
   expect(result.out + result.err).toMatch(/put the metadata log of kafka[23] .* on ctl1, ctl2, ctl3, kafka1/)

@@ -65,6 +65,9 @@ export const hasForgottenCluster = (now: Survey, { identity, damage, topics, end
 
 const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => b.epoch - a.epoch || b.end - a.end
 
+/** kdr reads one node after the other, while a running quorum writes on. */
+const RECENT_BATCHES = 64
+
 /** Copies of another history. A broker that has followed an empty quorum may still have its own first records. */
 const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy[], clusterId: string) => {
   const replicas = listReplicas(all).map(({ replica }) => replica)
@@ -78,7 +81,10 @@ const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy
       (copy.damage === null && !knowsCluster(copy)),
   )
   const batches = new Set(strangers.flatMap(({ copy }) => copy.lastBatches))
-  return used.filter((each) => strangers.includes(each) || batches.has(each.copy.lastBatches.at(-1) ?? ''))
+  return used.filter(
+    (each) =>
+      strangers.includes(each) || each.copy.lastBatches.slice(-RECENT_BATCHES).some((batch) => batches.has(batch)),
+  )
 }
 
 /** A broker that may still serve has applied its copy: the rebuilt log must not be shorter. */

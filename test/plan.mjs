@@ -89,6 +89,7 @@ const CI_LANES = [
 const LONG = [
   { name: 'long-docker', minutes: 60, workers: 1, ...DOCKER, files: take('*docker*') },
   { name: 'long-kubernetes', minutes: 90, workers: 1, ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-hosts', minutes: 5, workers: 1, ...HOSTS, files: take('long/*-hosts') },
   { name: 'long-process', minutes: 70, workers: 2, ...NEEDS_KAFKA, files: take('*') },
 ]
 

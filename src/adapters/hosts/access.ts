@@ -4,20 +4,27 @@ import { compact } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { AccessCheck } from '../../ports/platform.ts'
-import { getLogFile, SYSTEMCTL_FUNCTIONS } from './control.ts'
+import {
+  FULL_SUDO_HINT,
+  findBoundNodeProblem,
+  getLogFile,
+  isStopScriptShared,
+  listSystemctlCalls,
+  SYSTEMCTL_FUNCTIONS,
+} from './control.ts'
 import type { HostNode } from './nodes.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 import { findSettingsProblem, formatSettingsHint, type SystemdUnit, type UnitSelection } from './units.ts'
 import { isMasked } from './unused-units.ts'
 
 /**
- * $1 service, $2 its log file, then its data folders. Only root and the owner of a folder can leave files there that
- * the node may use.
+ * $1 service, $2 its log file, $3 calls of systemctl, one a line; then its data folders. Only root and the owner of a
+ * folder can leave files there that the node may use.
  */
-const TRY_NODE_SCRIPT = `${SYSTEMCTL_FUNCTIONS}n=$1; l=$2; shift 2
+const TRY_NODE_SCRIPT = `${SYSTEMCTL_FUNCTIONS}n=$1; l=$2; c=$3; shift 3
 id -un | say user
 is_root && echo yes | say root
-for v in start stop; do may "$v" || echo "$v"; done | say denied
+echo "$c" | while read -r v; do may $v || echo "$v"; done | say denied
 systemctl -q is-active polkit 2> /dev/null && echo yes | say polkit
 { [ -n "$(journalctl --system --no-pager -q -n 1 2> /dev/null)" ] || [ -r "$l" ]; } && echo yes | say log
 for t in tar find stat df od; do command -v "$t" > /dev/null || echo "$t"; done | say tools
@@ -30,27 +37,50 @@ type AccessProblem = AccessCheck['problem']
 
 const toProblem = (text: string, fix: string, proven = true): AccessProblem => ({ text, fix, proven })
 
-const findControlProblem = (unit: SystemdUnit, facts: HostFacts, user: string): AccessProblem => {
+/** A node with its service, and the other nodes of its host. */
+interface NodeOnHost {
+  readonly node: HostNode
+  readonly unit: SystemdUnit
+  readonly neighbours: readonly HostNode[]
+}
+
+const formatSudoRule = ({ node, unit, neighbours }: NodeOnHost, user: string): string => {
+  const commands = [...listSystemctlCalls(node, neighbours), 'restart', 'reset-failed', 'kill -s KILL'].map((call) =>
+    `/usr/bin/systemctl ${call} ${unit.name}`.replaceAll(/[,:=\\]/g, '\\$&'),
+  )
+  return `${user} ALL=(root) NOPASSWD: ${commands.join(', ')}`
+}
+
+const findControlProblem = (subject: NodeOnHost, facts: HostFacts, user: string): AccessProblem => {
+  const { node, unit, neighbours } = subject
   if (isMasked(unit))
     return toProblem('it is masked', `ssh ${shellQuote(unit.host)} sudo systemctl unmask ${shellQuote(unit.name)}`)
+  const bound = findBoundNodeProblem(node, neighbours)
+  if (bound !== null) return toProblem(bound.text, bound.fix)
+  if (!facts.has('root') && isStopScriptShared(node, neighbours))
+    return toProblem('its ExecStop also stops another node of the host', `remove ExecStop=, ${FULL_SUDO_HINT}`)
   const denied = splitFactLines(facts.get('denied'))
   if (denied.length === 0) return null
-  const commands = ['start', 'stop', 'restart', 'reset-failed'].map((verb) => `/usr/bin/systemctl ${verb} ${unit.name}`)
-  const fix = `log in as root, allow sudo without a password, or add this with visudo:\n${user} ALL=(root) NOPASSWD: ${commands.join(', ')}`
-  const text = `sudo does not let ${user} ${denied.join(' or ')} it`
+  const fix = `log in as root, allow sudo without a password, or add this as the last rule with visudo:\n${formatSudoRule(subject, user)}`
+  const verbs = denied.filter((call) => !call.includes(' '))
+  const text =
+    verbs.length > 0
+      ? `sudo does not let ${user} ${verbs.join(' or ')} it without a password`
+      : `sudo does not let ${user} stop and start it apart from the other nodes of the host`
   // Only a real start would show what polkit allows.
   return facts.has('polkit') ? toProblem(`${text}; only a rule of polkit could`, fix, false) : toProblem(text, fix)
 }
 
 const tryNode = async (
   ssh: SshClient,
-  node: HostNode,
-  unit: SystemdUnit,
+  subject: NodeOnHost,
   selection: UnitSelection,
   signal: AbortSignal,
 ): Promise<readonly AccessCheck[]> => {
+  const { node, unit, neighbours } = subject
   const paths = node.view.volumes.map(({ path }) => path)
-  const facts = await readHostFacts(ssh, node.host, TRY_NODE_SCRIPT, [unit.name, getLogFile(node), ...paths], signal)
+  const args = [unit.name, getLogFile(node), listSystemctlCalls(node, neighbours).join('\n'), ...paths]
+  const facts = await readHostFacts(ssh, node.host, TRY_NODE_SCRIPT, args, signal)
   const user = facts.get('user')?.trim() ?? 'this login'
   const list = (key: string) => splitFactLines(facts.get(key)).join(', ')
   const folderFix = facts.has('root')
@@ -63,7 +93,7 @@ const tryNode = async (
   const toolsProblem = list('tools') === '' ? null : toProblem(`its host has no ${list('tools')}`, 'install them')
   const logProblem = toProblem(`${user} cannot read its log`, `add ${user} to the group systemd-journal`)
   return compact([
-    check('control', findControlProblem(unit, facts, user)),
+    check('control', findControlProblem(subject, facts, user)),
     !node.roles.includes('service') &&
       check('settings', settings === null ? null : toProblem(settings, formatSettingsHint(unit))),
     paths.length > 0 && check('read-data', toolsProblem ?? findFolderProblem('unreadable', 'read')),
@@ -82,8 +112,11 @@ export const checkHostAccess = async (
 ): Promise<readonly AccessCheck[]> => {
   const tryHost = async (host: string): Promise<readonly AccessCheck[]> => {
     await readHostFacts(ssh, host, ':', [], signal)
-    const own = nodes.flatMap((node) => (node.host === host && node.unit !== null ? [{ node, unit: node.unit }] : []))
-    const checks = await Promise.all(own.map(({ node, unit }) => tryNode(ssh, node, unit, selection, signal)))
+    const here = nodes.filter((node) => node.host === host)
+    const own = here.flatMap((node) =>
+      node.unit === null ? [] : [{ node, unit: node.unit, neighbours: here.filter((other) => other !== node) }],
+    )
+    const checks = await Promise.all(own.map((subject) => tryNode(ssh, subject, selection, signal)))
     const problem = toProblem('kdr finds no node there', 'name its services in platform.hosts.unit', false)
     return [{ need: 'login', subject: host, problem: own.length === 0 ? problem : null }, ...checks.flat()]
   }

@@ -25,16 +25,31 @@ case $a in *=inactive | *=failed) i= ;; esac
 `
 
 /**
+ * `sudo -l COMMAND` also succeeds for a command that needs a password. So `asks_password ARGUMENTS` finds the last rule
+ * for these arguments of systemctl in the list of sudo. A tag such as NOPASSWD holds until the end of its line.
+ */
+const ASKS_PASSWORD_FUNCTION = `asks_password() {
+  sudo -n -l 2> /dev/null | grep -E '^ *\\([^):]*(root|ALL)|!authenticate' | tr , '\\n' | { r=1; t=0
+    while read p; do
+      case $p in *'!authenticate'*) exit 1 ;; *NOPASSWD:*) t=1 ;; '('* | *PASSWD:*) t=0 ;; esac
+      case $p in ALL | *' ALL' | */systemctl | *'/systemctl ^'*) a='*' ;; *'/systemctl '*) a=\${p#*/systemctl } ;; *) continue ;; esac
+      case $1 in $a) r=$t ;; esac
+    done; exit "$r"; }
+}
+`
+
+/**
  * For the service $n. `ctl VERB…` runs systemctl, `may VERB…` asks sudo about that. A rule of sudo for single commands
  * may name the service with or without its ending. Without a rule, polkit may still allow the command.
  */
-export const SYSTEMCTL_FUNCTIONS = `is_root() { [ "$(id -u)" = 0 ]; }
-may() { is_root && return; for u in "$n" "\${n%.service}"; do sudo -n -l systemctl "$@" "$u" > /dev/null 2>&1 && return; done; return 1; }
+export const SYSTEMCTL_FUNCTIONS = `${ASKS_PASSWORD_FUNCTION}is_root() { [ "$(id -u)" = 0 ]; }
+may() { is_root && return; for u in "$n" "\${n%.service}"; do sudo -n -l systemctl "$@" "$u" > /dev/null 2>&1 && ! asks_password "$* $u" && return; done; return 1; }
 ctl() { if ! is_root && may "$@"; then sudo -n systemctl "$@" "$u"; else systemctl --no-ask-password "$@" "$n"; fi; }
 `
 
 /** The script exits with this code, and has changed nothing, when sudo does not allow all that it needs. */
 const DENIED_EXIT_CODE = 92
+export const FULL_SUDO_HINT = 'log in as root, or allow every command with sudo, without a password'
 const deny = (what: string): string => `{ echo "$(id -un) may not ${what}" >&2; exit ${DENIED_EXIT_CODE}; }`
 
 /**
@@ -44,7 +59,7 @@ const deny = (what: string): string => `{ echo "$(id -un) may not ${what}" >&2; 
  */
 const STOP_SCRIPT = `${CHECK_UNCHANGED_SCRIPT}${SYSTEMCTL_FUNCTIONS}if ! is_root; then
   ! may stop $5 || may start || ${deny('start it again')}
-  [ -z "$6" ] || ${deny('replace its ExecStop, which would also stop the other Kafka process of the host')}
+  [ -z "$6" ] || ${deny('replace its ExecStop, which would also stop another node of the host')}
   [ "$4" != SIGKILL ] || ctl kill -s KILL 2> /dev/null || kill -KILL "$7" 2> /dev/null || ${deny('kill its frozen process')}
   ctl stop $5; exit
 fi
@@ -87,9 +102,9 @@ const runUnitScript = async (
   if (code === 0) return
   if (code === CHANGED_EXIT_CODE) throw hostNodeChangedError(name)
   const why = stderr.trim().replaceAll('\n', ' ') || `exit ${code}`
-  const hint = 'kdr doctor prints the rule for sudo'
   if (code === DENIED_EXIT_CODE)
-    throw refusedChangeError(`kdr does not stop ${name}: ${why}`, hint, 'permission-missing')
+    throw refusedChangeError(`kdr does not stop ${name}: ${why}`, FULL_SUDO_HINT, 'permission-missing')
+  const hint = 'kdr doctor prints the rule for sudo'
   if (/Access denied|authentication required|password is required|Failed to connect to bus/i.test(why))
     throw refusedChangeError(`this login may not stop or start ${name}: ${why}`, hint, 'permission-missing')
   throw new KdrError(`systemd on ${host} refused it: ${why}`, {
@@ -105,6 +120,9 @@ const requireUnmasked = ({ name, host, unit }: HostNode): void => {
   throw refusedChangeError(`${name} is masked, so kdr cannot start it`, hint, 'unit-masked')
 }
 
+const STARTED_WITH_KEYS = ['Requires', 'Wants', 'BindsTo']
+const STOPPED_WITH_KEYS = ['RequiredBy', 'ConsistsOf']
+
 /** The nodes among `others` that these properties of the service name. */
 const listTiedNodes = ({ unit }: HostNode, others: readonly HostNode[], ...keys: readonly string[]) => {
   const names = unit === null ? [] : keys.flatMap((key) => getProperty(unit, key).split(' '))
@@ -114,9 +132,35 @@ const listTiedNodes = ({ unit }: HostNode, others: readonly HostNode[], ...keys:
 /** `Requires=zookeeper.service` would make systemd stop or start a second node, which no guard has checked. */
 const toJobModeOption = (tied: readonly HostNode[]): string => (tied.length > 0 ? '--job-mode=ignore-requirements' : '')
 
+/** The arguments of systemctl that a recovery of this node may need, without the service. */
+export const listSystemctlCalls = (node: HostNode, neighbours: readonly HostNode[]): readonly string[] => {
+  const option = toJobModeOption(listTiedNodes(node, neighbours, ...STARTED_WITH_KEYS, ...STOPPED_WITH_KEYS))
+  return ['start', 'stop'].flatMap((verb) => (option === '' ? [verb] : [verb, `${verb} ${option}`]))
+}
+
+/** The stop scripts of Kafka's archive end every process of their kind on the host. */
+export const isStopScriptShared = ({ unit }: HostNode, others: readonly HostNode[]): boolean => {
+  const script = unit === null ? '' : getProperty(unit, 'ExecStop')
+  return others.some(
+    ({ roles }) =>
+      (script.includes('kafka-server-stop') && hasKafkaRole(roles)) ||
+      (script.includes('zookeeper-server-stop') && roles.includes('zookeeper')),
+  )
+}
+
+/** No option of systemctl keeps a bound service running. */
+export const findBoundNodeProblem = (node: HostNode, others: readonly HostNode[]) => {
+  const [bound] = listTiedNodes(node, others, 'BoundBy')
+  if (bound === undefined) return null
+  return {
+    text: `systemd would stop ${bound.name} together with ${node.name}`,
+    fix: `replace BindsTo= by Wants= in the service of ${bound.name}`,
+  }
+}
+
 /**
  * `neighbours`: the other nodes of its host. A frozen broker gets SIGKILL at once: woken first, it would act for a
- * moment as a leader that it no longer is. kafka-server-stop ends every Kafka process of a host.
+ * moment as a leader that it no longer is.
  */
 export const stopSystemdUnit = async (
   ssh: SshClient,
@@ -128,21 +172,13 @@ export const stopSystemdUnit = async (
 ): Promise<void> => {
   requireUnmasked(node)
   const running = neighbours.filter(({ unit }) => unit?.process != null)
-  const [bound] = listTiedNodes(node, running, 'BoundBy')
-  if (bound !== undefined)
-    throw refusedChangeError(
-      `systemd would stop ${bound.name} together with ${node.name}`,
-      `replace BindsTo= by Wants= in the service of ${bound.name}`,
-      'units-bound',
-    )
-  const stopsAll =
-    node.unit?.properties.get('ExecStop')?.includes('kafka-server-stop') === true &&
-    running.some(({ roles }) => hasKafkaRole(roles))
+  const bound = findBoundNodeProblem(node, running)
+  if (bound !== null) throw refusedChangeError(bound.text, bound.fix, 'units-bound')
   const args = [
     String(toGraceSeconds(grace)),
     node.unit?.process?.state === 'T' ? 'SIGKILL' : 'SIGTERM',
-    toJobModeOption(listTiedNodes(node, running, 'RequiredBy', 'ConsistsOf')),
-    stopsAll ? 'ExecStop=\nKillMode=control-group\n' : '',
+    toJobModeOption(listTiedNodes(node, running, ...STOPPED_WITH_KEYS)),
+    isStopScriptShared(node, running) ? 'ExecStop=\nKillMode=control-group\n' : '',
     String(node.unit?.process?.pid ?? ''),
   ]
   await runUnitScript(ssh, node, ref, STOP_SCRIPT, args, signal)
@@ -158,11 +194,11 @@ export const startSystemdUnit = async (
   requireUnmasked(node)
   const filterRunning = (runs: boolean) => neighbours.filter(({ unit }) => (unit?.process != null) === runs)
   const tied = [
-    ...listTiedNodes(node, filterRunning(false), 'Requires', 'Wants', 'BindsTo'),
+    ...listTiedNodes(node, filterRunning(false), ...STARTED_WITH_KEYS),
     // A service that systemd still calls active is restarted.
     ...(node.unit === null || isInactive(node.unit)
       ? []
-      : listTiedNodes(node, filterRunning(true), 'RequiredBy', 'ConsistsOf')),
+      : listTiedNodes(node, filterRunning(true), ...STOPPED_WITH_KEYS)),
   ]
   await runUnitScript(ssh, node, ref, START_SCRIPT, [toJobModeOption(tied)], signal)
 }

@@ -5,11 +5,11 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import { openHosts } from '../../src/adapters/hosts/open-hosts.ts'
 import { checkPlatformAccess } from '../../src/cli/commands/doctor/platform.ts'
 import { valueOr } from '../../src/model/known.ts'
+import { renderWriteFileScript, runOnHost } from '../hosts/kafka-hosts.ts'
 import { waitUntil } from '../real/waiting.ts'
-import { renderWriteFileScript, runOnHost } from './kafka-hosts.ts'
 
 const HOST = 'kafka-1'
-const signal = AbortSignal.timeout(600_000)
+const signal = AbortSignal.timeout(3_600_000)
 const GRACE = { grace: 120_000 }
 const onHost = async (...lines: readonly string[]) => (await runOnHost(HOST, lines.join('\n'))).trim()
 
@@ -141,6 +141,20 @@ it('works with the rule for sudo that doctor prints, and stops nothing with less
   expect(await readStates('kafka')).toBe('active')
   await allowWithSudo('ALL')
   expect((await readDoctor(limited))['host-write']).toMatchObject({ result: 'PASS' })
+})
+
+it('prints a rule for sudo that also stops a required node alone, and takes no rule with a password', async () => {
+  await startUnits({ zookeeper: ZOOKEEPER, kafka: `[Unit]\nRequires=zookeeper.service\n${BROKER}` })
+  const limited = open(`ops@${HOST}`)
+  const rules = 'ops ALL=(ALL:ALL) ALL\nops ALL=(root) NOPASSWD: /usr/bin/systemctl status kafka\n'
+  await onHost(renderWriteFileScript('/etc/sudoers.d/ops', rules, '440'))
+  const { result, fix } = (await readDoctor(limited))['host-control'] ?? {}
+  expect(result).not.toBe('PASS')
+  const printed = fix?.split('\n').slice(1).join('\n')
+  await onHost(renderWriteFileScript('/etc/sudoers.d/ops', `${rules}${printed}\n`, '440'))
+  expect((await readDoctor(limited))['host-control']).toMatchObject({ result: 'PASS' })
+  await stop(limited, 'zookeeper')
+  expect(await readStates('zookeeper', 'kafka')).toBe('inactive active')
 })
 
 it('takes a closed port for refused, also over its shared login', async () => {

@@ -5,11 +5,10 @@ import { getDefaultRoleAssumer, getDefaultRoleAssumerWithWebIdentity } from '@aw
 import { fromIni } from '@aws-sdk/credential-provider-ini'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
 import { SignatureV4 } from '@smithy/signature-v4'
-import { HttpsProxyAgent } from 'hpagent'
 import { omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError, TransientError } from '../../../errors.ts'
 import { type AwsIamLogin, type ExpiringToken, nameLoginSetting } from '../../../model/connection.ts'
-import { resolveProxyUrl } from '../../http/proxy.ts'
+import { openProxyAgents } from '../../http/proxy.ts'
 import type { SaslEnvironment } from './tokens.ts'
 
 const TOKEN_LIFETIME_SECONDS = 900
@@ -51,20 +50,18 @@ const withFixedSessionName = <Request extends { readonly RoleSessionName: string
 })
 
 /** One provider for all tokens, so that all of them name the same principal. */
-const createCredentialsProvider = (
+const createCredentialsProvider = async (
   { profile, role }: AwsIamLogin,
   region: string,
   env: SaslEnvironment['env'],
-): (() => Promise<AwsCredentials>) => {
+): Promise<() => Promise<AwsCredentials>> => {
   // Must be set to exactly this text before the first client: otherwise the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   const stsRegion = role?.stsRegion ?? region
-  const stsUrl = env['AWS_ENDPOINT_URL_STS'] ?? env['AWS_ENDPOINT_URL'] ?? `https://sts.${stsRegion}.amazonaws.com`
-  const proxy = resolveProxyUrl(stsUrl, env)
   const requestHandler = {
     connectionTimeout: STS_TIMEOUT_MS,
     socketTimeout: STS_TIMEOUT_MS,
-    ...(proxy === null ? {} : { httpsAgent: new HttpsProxyAgent({ proxy }) }),
+    ...(await openProxyAgents(env)),
   }
   const sts = omitUndefined({ region: stsRegion, useFipsEndpoint: role?.fips, requestHandler })
   const assumeRole = getDefaultRoleAssumer(sts)
@@ -99,7 +96,8 @@ export const createMskTokenSigner = (
       exit: 'usage',
       hint: login.spelling === undefined ? 'Set kafka.sasl.region, or AWS_REGION.' : 'Set AWS_REGION.',
     })
-  const provide = createCredentialsProvider(login, region, env)
+  const provider = createCredentialsProvider(login, region, env)
+  const provide = async () => (await provider)()
   const hostname = `kafka.${region}.amazonaws.com${china}`
   const request = {
     method: 'GET',

@@ -1,5 +1,8 @@
 // Tokens for Amazon MSK name one principal throughout, and end with their credentials. The STS is this test's own.
+import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import { type AddressInfo, connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest'
@@ -42,7 +45,12 @@ const open = async (login: Partial<AwsIamLogin>, variables: Readonly<Record<stri
     { mechanism: 'aws-msk-iam', region: null, profile: null, ...login },
     { env, endpoints: [BROKER], onSecrets: () => {}, signal: new AbortController().signal },
   )
-  return { sign, requests: sts.requests, read: async () => decodeMskToken((await sign()).value) }
+  return {
+    sign,
+    requests: sts.requests,
+    stsUrl: sts.env.AWS_ENDPOINT_URL_STS,
+    read: async () => decodeMskToken((await sign()).value),
+  }
 }
 
 it('signs a URL in the region of the brokers', async () => {
@@ -107,4 +115,23 @@ it('does not log in as the machine when AWS refuses the role', async () => {
     message: 'AWS gave no credentials: kdr may not assume it',
     hint: expect.stringContaining('awsRoleArn'),
   })
+})
+
+it('asks for the role through the proxy of the environment', async () => {
+  const proxy = createServer().listen(0, '127.0.0.1')
+  await once(proxy, 'listening')
+  onTestFinished(() => void proxy.close())
+  const HTTP_PROXY = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`
+  const variables = { ...KEYS, HTTP_PROXY, AWS_ENDPOINT_URL_STS: 'http://sts.invalid' }
+  const { read, stsUrl } = await open({ role: { arn: ROLE } }, variables)
+  const tunnels: unknown[] = []
+  proxy.on('connect', ({ url }, socket) => {
+    tunnels.push(url)
+    socket.write('HTTP/1.1 200 OK\r\n\r\n')
+    const sts = connect(Number(new URL(stsUrl).port), '127.0.0.1')
+    for (const side of [socket, sts]) side.on('error', () => {})
+    socket.pipe(sts).pipe(socket)
+  })
+  expect((await read())['X-Amz-Credential']).toMatch(/^ROLEKEY1\//)
+  expect(tunnels).toEqual(['sts.invalid:80'])
 })

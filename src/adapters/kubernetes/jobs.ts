@@ -1,6 +1,6 @@
 // Jobs of kdr's own image in one namespace: starts, follows and removes them.
 import type { CoreV1Event, V1Job, V1Pod } from '@kubernetes/client-node'
-import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { poll } from '../../ports/retry.ts'
 import {
   type JobResult,
@@ -12,7 +12,7 @@ import {
 } from '../../ports/workers.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
-import { KDR_FIELD_MANAGER, type KubeClient, openKubeClient } from './client.ts'
+import { KDR_FIELD_MANAGER, KUBE_UNAUTHORIZED, type KubeClient, openKubeClient } from './client.ts'
 import {
   describeWorkerFailure,
   findEndBehindSidecars,
@@ -311,6 +311,14 @@ const getJobState = (job: V1Job): JobState => {
 
 const MESH_CONTAINER_NAMES = ['istio-proxy', 'linkerd-proxy']
 
+/** For `catch`. An expired login is `forbidden`, too, but must not look like a namespace without policies. */
+const ifDenied =
+  <T>(fallback: T) =>
+  (error: unknown): T => {
+    if (!hasCode(error, 'forbidden') || errorMessage(error).includes(KUBE_UNAUTHORIZED.text)) throw error
+    return fallback
+  }
+
 const readNamespacePolicy = async (
   client: KubeClient,
   { selectors }: KubernetesSettings,
@@ -320,10 +328,10 @@ const readNamespacePolicy = async (
   const [namespace, quotas, ranges, pods] = await Promise.all([
     call(signal, { verb: 'get', resource: 'namespaces', name }, (options) =>
       core.readNamespace({ name }, options),
-    ).catch(onCode(null, 'forbidden')),
-    listResources(client, 'resourcequotas', signal).catch(onCode([], 'forbidden')),
-    listResources(client, 'limitranges', signal).catch(onCode([], 'forbidden')),
-    listResources(client, 'pods', signal).catch(onCode([], 'forbidden')),
+    ).catch(ifDenied(null)),
+    listResources(client, 'resourcequotas', signal).catch(ifDenied([])),
+    listResources(client, 'limitranges', signal).catch(ifDenied([])),
+    listResources(client, 'pods', signal).catch(ifDenied([])),
   ])
   const roleSelectors = parseRoleSelectors(selectors)
   const containers = pods

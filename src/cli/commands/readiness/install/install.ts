@@ -9,11 +9,11 @@ import { createTimeoutParser, INSTALL_PARTS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import {
   BACKUP_SERVICE_ACCOUNT,
-  formatYamlDocuments,
   getKubernetesLocation,
   parseWorkersFlag,
   toPodClusterName,
 } from '../../../jobs/job-spec.ts'
+import { formatYamlDocuments } from '../../../jobs/pod-config.ts'
 import { POD_POLICY_FLAGS } from '../../../jobs/pod-policy.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { printWrapped, splitLines } from '../../../output/text.ts'
@@ -27,12 +27,11 @@ import {
   buildKubernetesSchedule,
   buildMetricsManifests,
   buildProtectManifests,
-  buildWorkerManifests,
   chooseNamePrefix,
-  INSTALL_LABELS,
   MAX_INSTANCE_LENGTH,
   resolveDisposableLab,
 } from './kubernetes.ts'
+import { buildWorkerManifests, INSTALL_LABELS } from './permissions.ts'
 import {
   buildProtectArgs,
   formatCrontab,
@@ -156,11 +155,17 @@ const buildMonitoringManifests = (scope: AlertScope, hasOperator: boolean): read
     : buildInstallConfigMap(`${scope.prefix}-alerts`, namespace, {
         'kdr.rules.yml': formatYamlDocuments([buildAlertGroups(scope)]),
       })
-  // The sidecar writes the dashboards of all namespaces into one folder.
-  const dashboard = {
-    [`kdr-${toSafeFileName(scope.name)}.json`]: JSON.stringify(buildGrafanaDashboard(scope), null, 2),
-  }
-  return [rules, buildInstallConfigMap(`${scope.prefix}-dashboard`, namespace, dashboard, { grafana_dashboard: '1' })]
+  const dashboard = buildInstallConfigMap(
+    `${scope.prefix}-dashboard`,
+    namespace,
+    { 'kdr.json': JSON.stringify(buildGrafanaDashboard(scope), null, 2) },
+    {
+      labels: { ...INSTALL_LABELS, grafana_dashboard: '1' },
+      // Otherwise the sidecar writes the dashboards of all clusters to one file.
+      annotations: { 'k8s-sidecar-target-directory': `${namespace}-${scope.prefix}` },
+    },
+  )
+  return [rules, dashboard]
 }
 
 const OTHER_PARTS_NOTE =

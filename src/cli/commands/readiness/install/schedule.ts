@@ -182,9 +182,11 @@ export const formatCrontab = (schedule: HostSchedule): readonly string[] => {
     requireSingleLine([...kdr, ...args, ...(schedule.clusterFlags ?? [])])
       .map(shellQuote)
       .join(' ')
+  // Cron would mail the name of each survey.
+  const discard = (args: readonly string[]) => (args.includes('--quiet') ? ' > /dev/null' : '')
   return [
     ...formatNoteComment(schedule),
-    ...jobs.map(({ at, args }) => `${at.join(' ')} ${load}${command(args).replaceAll('%', '\\%')}`),
+    ...jobs.map(({ at, args }) => `${at.join(' ')} ${load}${command(args).replaceAll('%', '\\%')}${discard(args)}`),
   ]
 }
 

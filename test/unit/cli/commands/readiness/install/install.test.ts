@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { listRequiredRbacVerbs } from '../../../../../../src/adapters/kubernetes/permissions.ts'
-import { BACKUP_ROLE_RULES } from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { BACKUP_ROLE_RULES } from '../../../../../../src/cli/commands/readiness/install/permissions.ts'
 import {
   formatCrontab,
   formatProtectServiceScript,
@@ -14,7 +14,7 @@ import {
   listScheduledJobs,
 } from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
 import { formatPrometheusText } from '../../../../../../src/cli/commands/readiness/metrics.ts'
-import { buildPodConfig } from '../../../../../../src/cli/jobs/job-spec.ts'
+import { buildPodConfig } from '../../../../../../src/cli/jobs/pod-config.ts'
 import { createRedactor } from '../../../../../../src/engine/redact.ts'
 
 const ODD = `a "b" \\ $HOME 100% 'c' {{ x }} é`

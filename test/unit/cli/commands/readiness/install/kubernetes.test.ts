@@ -3,12 +3,11 @@
 import * as kubernetes from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import {
-  buildBackupRbac,
   buildCronJobManifests,
-  buildDrillRbac,
   buildMetricsManifests,
   type SchedulePodSettings,
 } from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { buildBackupRbac, buildDrillRbac } from '../../../../../../src/cli/commands/readiness/install/permissions.ts'
 import { listScheduledJobs } from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
 import { buildJobManifest } from '../../../../../../src/cli/jobs/job-spec.ts'
 

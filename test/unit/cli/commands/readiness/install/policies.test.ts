@@ -26,8 +26,9 @@ const ANSWERS: Readonly<Record<string, object>> = {
 
 const server = createServer((request, response) => {
   const answer = ANSWERS[(request.url ?? '').replace('/api/v1/namespaces/', '').replace(/\?.*/, '')]
-  response.writeHead(answer === undefined ? 403 : 200, { 'content-type': 'application/json' })
-  response.end(JSON.stringify(answer ?? { kind: 'Status', code: 403, message: 'forbidden' }))
+  const code = request.url?.includes('/expired') ? 401 : 403
+  response.writeHead(answer === undefined ? code : 200, { 'content-type': 'application/json' })
+  response.end(JSON.stringify(answer ?? { kind: 'Status', code, message: 'forbidden' }))
 })
 const kdr = createKdrRunner()
 
@@ -50,6 +51,7 @@ beforeAll(async () => {
   const sasl = { mechanism: 'plain', username: 'kdr', password: { env: 'KAFKA_PASSWORD' } }
   const clusters = {
     strict: inNamespace('strict'),
+    expired: inNamespace('expired'),
     first: inNamespace('shared'),
     second: inNamespace('shared'),
     away: inNamespace('shared', 'missing'),
@@ -88,6 +90,10 @@ it('goes by the flags for a cluster that it cannot ask, and says so', async () =
   })
 })
 
+it('does not take an expired login for a namespace without policies', async () => {
+  expect((await print('expired')).err).toContain('kdr cannot see the policies of expired')
+})
+
 it('keeps the names of the first cluster of a namespace, and shares only the account with the second', async () => {
   const [first, second] = await Promise.all([print('first'), print('second')])
   expect(first.names).toEqual(
@@ -98,6 +104,8 @@ it('keeps the names of the first cluster of a namespace, and shares only the acc
   )
   expect(second.out).toContain('cronjob=~"kdr-second-backup|kdr-second-backup-full"')
   expect(second.out).toContain('cluster: second')
+  expect(first.out).toMatch(/k8s-sidecar-target-directory: shared-kdr\ndata:\n +kdr\.json:/)
+  expect(second.out).toContain('k8s-sidecar-target-directory: shared-kdr-second')
   expect(second.pod?.volumes).toContainEqual({
     name: 'backups',
     persistentVolumeClaim: { claimName: 'kdr-second-backups' },
@@ -113,6 +121,6 @@ it('names the variables that a job on a host needs, without their values', async
   const env = { KAFKA_PASSWORD: 'hunter2', HTTPS_PROXY: 'http://kdr:hunter3@127.0.0.1:1' }
   const { out, err } = await kdr(['readiness', 'install', 'schedule', '--cluster', 'managed', '--for', 'cron'], env)
   expect(out).toContain('the jobs fail without KAFKA_PASSWORD, HTTPS_PROXY.')
-  expect(out).toMatch(/^\* \* \* \* \* set -a; \. \/etc\/kdr\/managed\.env; .* assess --save --quiet$/m)
+  expect(out).toMatch(/^\* \* \* \* \* set -a; \. \/etc\/kdr\/managed\.env; .* assess --save --quiet > \/dev\/null$/m)
   expect(out + err).not.toContain('hunter')
 })

@@ -1,0 +1,136 @@
+// The configuration of kdr's pods. It is made from the operator's own: without the kubeconfig, and with every file and
+// secret in one Kubernetes Secret. kdr prints how to create that Secret, and never its content.
+import { createRequire } from 'node:module'
+import { basename } from 'node:path'
+import { getConfigBaseDir, loadConfig } from '../../config/load.ts'
+import { resolveConfigPath } from '../../config/references.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { Invocation } from '../invocation.ts'
+import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
+
+const require = createRequire(import.meta.url)
+
+/**
+ * Long lines stay whole, and a text is quoted where YAML 1.2 or kubectl would read something else: `no`, `1_000`. Loads
+ * the library, which is large.
+ */
+export const formatYamlDocuments = (documents: readonly unknown[]): string => {
+  const { stringify } = require('yaml') as typeof import('yaml')
+  return documents
+    .map((document) => stringify(document, { compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false }))
+    .join('---\n')
+}
+
+type ConfigValue = unknown
+type ConfigSection = Readonly<Record<string, ConfigValue>>
+
+const isConfigSection = (value: ConfigValue): value is ConfigSection =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+
+export interface PodConfig {
+  /** For config.yaml. */
+  readonly settings: ConfigSection
+  /** Variables that come from the Secret. */
+  readonly variables: readonly string[]
+  /** Options of `kubectl create secret generic`; empty: no Secret is needed. */
+  readonly options: readonly string[]
+}
+
+/** Keys of a Secret: letters, digits, dots, dashes, underscores. */
+const chooseSecretKey = (path: string, taken: ReadonlyMap<string, string>): string => {
+  const plain =
+    basename(path)
+      .replaceAll(/[^-.\w]/g, '_')
+      .replace(/^\.+/, '_') || 'file'
+  for (let count = 1; ; count += 1) {
+    const key = count === 1 ? plain : `${count}-${plain}`
+    if (!taken.has(key) || taken.get(key) === path) return key
+  }
+}
+
+/** Sections of the configuration that a backup needs. */
+const POD_CONFIG_SECTIONS = ['kafka', 'zookeeper', 'connect', 'schemaRegistry', 'backup'] as const
+/** Keys that name a file. */
+const FILE_KEYS: ReadonlySet<string> = new Set([
+  'truststore',
+  'keystore',
+  'commandConfig',
+  'to',
+  'ca',
+  'cert',
+  'key',
+  'keytab',
+  'krb5Config',
+])
+
+interface PodConfigSources {
+  readonly platform: ConfigSection
+  readonly backup: ConfigSection
+  readonly base: string
+  readonly home: string | null
+  /** Those that a client.properties reads. */
+  readonly variables?: readonly string[] | undefined
+}
+
+/** `base` and `home` resolve the relative paths in `cluster`. */
+export const buildPodConfig = (
+  name: string,
+  cluster: ConfigSection,
+  { platform, backup, base, home, variables: ofClient }: PodConfigSources,
+): PodConfig => {
+  const files = new Map<string, string>()
+  const variables = new Set(ofClient)
+  const moveToSecret = (file: string): string => {
+    const path = resolveConfigPath(file, base, home)
+    const key = chooseSecretKey(path, files)
+    files.set(key, path)
+    return key
+  }
+  const copy = (value: ConfigValue, key: string): ConfigValue => {
+    if (typeof value === 'string') return FILE_KEYS.has(key) ? moveToSecret(value) : value
+    if (Array.isArray(value)) return value.map((each) => copy(each, ''))
+    if (!isConfigSection(value)) return value
+    if (typeof value['file'] === 'string' && Object.keys(value).length === 1)
+      return { file: moveToSecret(value['file']) }
+    if (typeof value['env'] === 'string' && Object.keys(value).length === 1) variables.add(value['env'])
+    return Object.fromEntries(Object.entries(value).map(([inner, each]) => [inner, copy(each, inner)]))
+  }
+  const sections: ConfigSection = { ...cluster, backup }
+  const own = Object.fromEntries(
+    POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copy(sections[key], key)]])),
+  )
+  return {
+    settings: { clusters: { [name]: { platform, ...own } } },
+    variables: [...variables],
+    options: [
+      // A shell ignores the empty quotes. Without them, kdr would hide what follows a name such as kafka-password.
+      ...Array.from(files, ([key, path]) => `--from-file=${key}""=${shellQuote(path)}`),
+      ...Array.from(variables, (variable) => `--from-literal=${variable}""="$${variable}"`),
+    ],
+  }
+}
+
+/**
+ * The section `kafka` for what flags and a client.properties have set; null: nothing. That file goes into the Secret
+ * unchanged, with every file that it names.
+ */
+const buildKafkaSection = ({ kind, settings }: ChosenCluster): ConfigSection | null => {
+  const { commandConfig, clientInputs, tls } = settings
+  const bootstrap = settings.bootstrap.length > 0 ? { bootstrap: settings.bootstrap } : {}
+  if (commandConfig !== undefined) return { ...bootstrap, commandConfig, movedFiles: clientInputs?.files ?? [] }
+  return kind !== 'config' && tls !== null ? { ...bootstrap, tls: {} } : null
+}
+
+/** The configuration of this cluster as it is in the file, with the login that is in effect. */
+export const readClusterSections = (invocation: Invocation, chosen: ChosenCluster) => {
+  const request = buildConfigRequest(invocation)
+  const config = loadConfig(request)
+  const own = chosen.kind === 'config' ? config.settings.clusters?.[chosen.name] : undefined
+  const kafka = buildKafkaSection(chosen)
+  return {
+    base: getConfigBaseDir(config, request.cwd),
+    home: config.home,
+    cluster: { ...own, ...(kafka === null ? {} : { kafka }) },
+    general: config.settings.backup ?? {},
+  }
+}

@@ -136,7 +136,7 @@ export const createReadWorld = (
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
     const base = aspects === undefined ? null : memory.last
-    const { rebuildQuery, topics } = deps.scenario
+    const { rebuildQuery, topics, amendSurvey } = deps.scenario
     const survey = await deps.observe(
       toRead,
       base,
@@ -144,7 +144,7 @@ export const createReadWorld = (
       rebuildQuery?.(deps.options),
       topics?.(deps.options),
     )
-    memory.last = { ...survey, ...memory.finding }
+    memory.last = { ...(amendSurvey?.(survey, deps.options) ?? survey), ...memory.finding }
     return memory.last
   },
   reportProgress: () => {},
@@ -197,6 +197,8 @@ export class RunContext {
   readonly lateDecisionsRead = new Set<string>()
   /** Why the loss of this run can no longer be measured; null: it can. */
   unprovenReason: string | null = null
+  /** The failure of the current step; null: it has not failed, or was tried again. */
+  failure: { readonly kind: string; readonly isSecondFailure: boolean } | null = null
   readonly gates: Gate[] = []
   readonly samples: ClusterSampler
   /** Skipped steps that have not run since, with the reason, by key. */

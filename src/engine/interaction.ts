@@ -98,6 +98,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly config?: string | null
   /** The flags that name a cluster without a configuration. */
   readonly clusterFlags?: readonly string[] | undefined
+  /** A command of the diagnosis as the operator types it here; omitted: as the diagnosis has it. */
+  readonly formatCommand?: (words: readonly string[]) => string
   /** The operator's reason for the run, for the journal. */
   readonly reason?: string | null
   /**

@@ -86,6 +86,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   for (;;) {
     throwIfInterrupted(context)
     try {
+      context.failure = null
       return await nextAttempt()
     } catch (error) {
       throwIfInterrupted(context)
@@ -101,7 +102,9 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         hint: failure.hint,
         kind: failure.kind,
       })
+      context.failure = failure
       if (!context.open.has(key) || step.effect === 'probe') context.invalidateProofs()
+      if (failure.isSecondFailure) throw toRunHalt(failure, context.changed)
       // There is nothing to recover, so a new run does the same as checking again.
       if (failure.kind === 'blocked' && step.id === context.order[0] && !context.changed)
         throw toRunHalt(failure, false)
@@ -123,6 +126,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
           ? toRunHalt(failure, context.changed)
           : buildOperatorHalt(context, failure)
       if (answer.choice === 'skip') {
+        context.failure = null
         context.skipped.set(key, answer.reason)
         context.open.delete(key)
         journal.record({ type: 'step.skipped', step: step.id, key, reason: answer.reason })

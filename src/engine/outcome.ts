@@ -2,8 +2,10 @@
 // One exception type, `RunHalt`, carries the outcome of an early end, so that every way out is journalled and mapped
 // to an exit code in one place.
 import { type ExitName, errorMessage, hasCode, KdrError } from '../errors.ts'
+import { shellQuote } from '../model/escaping.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
+import type { Diagnosis } from '../model/survey.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { BadOutcome, JournalEntry } from './events.ts'
@@ -29,6 +31,7 @@ export class StepFailure extends Error {
   readonly hint: string | null
   /** The exit code of the error behind it, if that has its own: a corrupt archive is more than a failure. */
   readonly exit: ExitName | null
+  readonly isSecondFailure: boolean = false
 
   constructor(kind: StepFailure['kind'], why: string, hint: string | null = null, exit: ExitName | null = null) {
     super(why)
@@ -38,12 +41,23 @@ export class StepFailure extends Error {
   }
 }
 
+/** What the run is not about has failed. No answer of the operator could let the step succeed. */
+export class SecondFailure extends StepFailure {
+  override readonly isSecondFailure = true
+
+  constructor(why: string) {
+    super('blocked', why)
+  }
+}
+
 export const toResolutionFailure = (
   resolution: Extract<StepResolution<unknown>, { blocked: string } | { unknown: string }>,
-): StepFailure =>
-  'blocked' in resolution
-    ? new StepFailure('blocked', resolution.blocked, resolution.hint)
-    : new StepFailure('unknown', resolution.unknown, resolution.hint)
+): StepFailure => {
+  if ('unknown' in resolution) return new StepFailure('unknown', resolution.unknown, resolution.hint)
+  return resolution.secondFailure
+    ? new SecondFailure(resolution.blocked)
+    : new StepFailure('blocked', resolution.blocked, resolution.hint)
+}
 
 /** A failure with the hint and the exit code of the error behind it. */
 export const wrapStepError = (kind: StepFailure['kind'], why: string, error: unknown): StepFailure =>
@@ -63,15 +77,8 @@ const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set([
 export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
   const { message, hint } = failure
   if (failure.kind === 'unknown') return new RunHalt(message, 'unknown', 'unknown', hint)
-  if (failure.kind === 'blocked' || failure.kind === 'refused') {
-    if (!changed) return new RunHalt(message, 'refused', 'refused', hint)
-    return new RunHalt(
-      message,
-      'stopped',
-      'stopped',
-      hint ?? 'the cluster has changed since the run began: run kdr diagnose, repair what it shows, then resume',
-    )
-  }
+  if (failure.kind === 'blocked' || failure.kind === 'refused')
+    return changed ? new RunHalt(message, 'stopped', 'stopped', hint) : new RunHalt(message, 'refused', 'refused', hint)
   // The exit code of a step's error may mean that nothing was changed. After earlier changes this is not true of the
   // run.
   if (changed && failure.exit !== null && NOTHING_CHANGED_EXITS.has(failure.exit))
@@ -235,4 +242,46 @@ const judgeFailedRun = (context: RunContext, error: unknown): RunEnd => {
       : { outcome: 'failed', exit: 'failed', why, hint }
   }
   return { outcome: 'failed', exit: error.exit, why, hint }
+}
+
+// What to do after a run. A resume is advised alone only where it can end differently: after an interruption, a timeout
+// or missing information, and not twice for the same reason. Otherwise the diagnosis names the next command.
+
+/** Times and counts differ between two endings of the same kind. */
+const stripNumbers = (text: string): string => text.replaceAll(/[\d.]+(?: ?(?:ms|s|min|h)\b ?)?/g, '')
+
+const adviseResume = ({ past, failure }: RunContext, { exit, why }: RunEnd): string | null => {
+  if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
+  const resume = `kdr runs resume ${shellQuote(past.run)}`
+  if (failure === null) return resume
+  if (past.endedBecause !== null && stripNumbers(past.endedBecause) === stripNumbers(why))
+    return `this run has ended like this before: repair the cause above by hand, then ${resume}`
+  return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
+}
+
+/** The diagnosis as `kdr diagnose` would give it now; null: the cluster could not be surveyed. */
+const diagnoseNow = ({ world }: RunContext): Promise<Diagnosis | null> =>
+  world.survey().then(world.diagnose, () => null)
+
+/** The line after `Next:`; null: there is nothing to say. */
+export const adviseAfterRun = async (context: RunContext, end: RunEnd): Promise<string | null> => {
+  const { deps, failure, surveyMemory } = context
+  const { scenario, options, formatCommand = (words) => ['kdr', ...words].map(shellQuote).join(' ') } = deps
+  const fallback = end.hint ?? adviseResume(context, end)
+  const isOwnAdvice = end.hint !== null && end.hint !== 'kdr diagnose'
+  if (scenario.isOwnCommand === undefined || isOwnAdvice || deps.interrupt.signal.aborted) return fallback
+  const isRecovered = end.exit === 'ok' || end.exit === 'breached'
+  if (!isRecovered && failure === null && end.outcome !== 'refused') return fallback
+  // The last step of a recovery has just surveyed the cluster.
+  const found = isRecovered ? surveyMemory.last && deps.diagnose(surveyMemory.last) : await diagnoseNow(context)
+  if (found === null) return fallback
+  const { next, instead, verdict } = found
+  if (next.length > 0 && (failure?.isSecondFailure === true || !scenario.isOwnCommand(next, options)))
+    return formatCommand(next)
+  if (next.length === 0 && verdict !== 'unknown' && instead !== null && !isRecovered) return instead
+  if (failure?.isSecondFailure === true) return formatCommand(['diagnose', '--cluster', context.cluster])
+  // The diagnosis would only name this command again.
+  if (next.length > 0 && !isRecovered)
+    return adviseResume(context, end) ?? `repair the cause above, then ${formatCommand(next)}`
+  return fallback
 }

@@ -47,6 +47,8 @@ export interface RunState
   /** The alerts that the run may have opened, oldest first. */
   readonly alerts: readonly OpenedAlert[]
   readonly finished: { readonly outcome: string; readonly exitCode: number } | null
+  /** Why the last process of the run ended, also after a resume; null: none has ended. */
+  readonly endedBecause: string | null
 }
 
 const createRunStateDraft = () => ({
@@ -63,6 +65,7 @@ const createRunStateDraft = () => ({
   /** Proofs from before the last resume that kdr has not repeated yet. */
   unrepeated: new Set<string>(),
   finished: null as RunState['finished'],
+  endedBecause: null as RunState['endedBecause'],
 })
 type RunStateDraft = ReturnType<typeof createRunStateDraft>
 
@@ -164,6 +167,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       return
     case 'run.finished':
       draft.finished = { outcome: line.outcome, exitCode: line.exitCode }
+      draft.endedBecause = line.why
       return
     case 'run.resumed':
       draft.finished = null

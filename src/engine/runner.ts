@@ -24,7 +24,7 @@ import {
   restoreRedactedOptions,
 } from './journal-values.ts'
 import { createLiveInterpreter } from './live.ts'
-import { RunHalt, runToEnd } from './outcome.ts'
+import { adviseAfterRun, RunHalt, runToEnd } from './outcome.ts'
 import { startPaging } from './paging.ts'
 import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
@@ -244,12 +244,10 @@ const executeRun = async (
     await walkRunbook(parts, createLiveInterpreter(context))
     noteOpenIntents(context)
   }).finally(stopRtoWatch)
+  const hint = await adviseAfterRun(context, ending)
   context.samples.flush()
   const { outcome, examined, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
   const measured = { rtoSeconds, rpoRecords, rpoSeconds, lossAccepted }
-  const hint =
-    ending.hint ??
-    (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellQuote(folder.id)}` : null)
   recordRunFinished(journal, {
     type: 'run.finished',
     run: folder.id,

@@ -27,7 +27,7 @@ export type StepResolution<T> =
   /** Nothing to do, with the reason. */
   | { readonly nothing: string }
   /** The run must not continue: the reason, and what to do instead. */
-  | { readonly blocked: string; readonly hint?: string }
+  | { readonly blocked: string; readonly hint?: string; readonly secondFailure?: true }
   | { readonly unknown: string; readonly hint?: string }
 
 export interface GuardRefusal {
@@ -83,6 +83,8 @@ export interface StepProgress {
   readonly activity?: string
   /** Set if waiting longer cannot help: the step fails at once with this reason. */
   readonly fatalReason?: string
+  /** With `fatalReason`: what the run is not about has failed. The run ends without a question, and names what is next. */
+  readonly secondFailure?: true
 }
 
 interface StepDefinition<T> {
@@ -250,6 +252,10 @@ export interface Runbook<Options> {
   readonly rebuildQuery?: (options: Options) => RebuildQuery
   /** The topics whose contents its surveys read. null, also while they are not known yet: all topics. */
   readonly topics?: (options: Options) => readonly string[] | null
+  /** Adds to each survey what only the operator knows. */
+  readonly amendSurvey?: (now: Survey, options: Options) => Survey
+  /** Whether a command of the diagnosis is that of this run. Omitted: the end of the run does not ask the diagnosis. */
+  readonly isOwnCommand?: (words: readonly string[], options: Options) => boolean
   readonly steps: (options: Options) => readonly RunbookPart[]
 }
 

@@ -6,7 +6,6 @@ import { planJoinFormat } from '../adapters/process/formatting.ts'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
 import {
   hasFolderDisks,
-  listRoleAddresses,
   type ProcessNode,
   type ProcessState,
   readProcessState,
@@ -38,6 +37,8 @@ import {
   waitForFaultEffect,
 } from './fault-targets.ts'
 import { injectNamedFault } from './inject-fault.ts'
+import { listPlainBrokerAddresses } from './labs.ts'
+import { listProcessFaults } from './process-faults.ts'
 
 const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
   const running = await readNodeProcess(node)
@@ -113,14 +114,16 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     }
     return nodes
   }
-  return {
+  const platform: FaultPlatform<ProcessNode> = {
     cluster: state.cluster,
     signal,
     actions: { kill, start, stop, wipe, damage, fill, freeze: (node) => freezeNode(node, signal) },
     listBrokers: async () => {
       const views = await listProcessNodes(state)
       return state.nodes.flatMap((node, at) =>
-        views[at]?.roles.includes('broker') ? [toFaultCandidate(views[at], node)] : [],
+        views[at]?.roles.includes('broker')
+          ? [toFaultCandidate({ ...views[at], addresses: node.listeners.slice(-1) }, node)]
+          : [],
       )
     },
     listRunning: async (role) =>
@@ -140,10 +143,11 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
         startNodeProcess(node, { name: node.name, uid: null }, signal, await planJoinFormat(state, node)),
       ),
     startRegistries: (nodes) => applyToAll(nodes, start),
-    getKafkaAccess: () => ({ bootstrap: listRoleAddresses(state, 'broker') }),
+    getKafkaAccess: () => ({ bootstrap: listPlainBrokerAddresses(state) }),
+    own: { 'lose-everything': loseEverything, ...listProcessFaults(state, () => platform) },
     listDataDirs: listNodeDataDirs,
-    own: { 'lose-everything': loseEverything },
   }
+  return platform
 }
 
 const openProcessFaults = (state: ProcessState): FaultInjector => {

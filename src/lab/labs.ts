@@ -1,9 +1,9 @@
 // Where labs are stored, and their status. A lab is a folder below the labs' root with a state file,
 // `lab.json`, for processes or for a Docker project. Every other command accepts its name as a cluster name.
-import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
-import { listRoleAddresses, readProcessState } from '../adapters/process/state-file.ts'
+import { listRoleAddresses, type ProcessState, readProcessState } from '../adapters/process/state-file.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { valueOr } from '../model/known.ts'
 import type { LabStatus } from '../model/lab.ts'
@@ -29,6 +29,8 @@ export interface LabInfo {
       }
   /** `host:port` of every broker. */
   readonly bootstrap: readonly string[]
+  /** Once a fault has given the brokers a TLS listener: its addresses, which kdr then uses, and what to trust there. */
+  readonly tls?: { readonly bootstrap: readonly string[]; readonly ca: string }
   /** `host:port` of every ZooKeeper server; empty in KRaft mode. */
   readonly zookeeper: readonly string[]
   /** The program that uses the lab; null: the lab was started without one. */
@@ -50,6 +52,12 @@ export const resolveLabFolder = (name: string, home: string): string => {
 }
 
 export const getLabStateFile = (folder: string): string => join(folder, 'lab.json')
+
+export const getLabCertificatesFile = (folder: string): string => join(folder, 'certificates.pem')
+
+/** The listeners without TLS, which the lab itself uses. */
+export const listPlainBrokerAddresses = ({ nodes }: ProcessState): readonly string[] =>
+  nodes.flatMap(({ roles, listeners }) => (roles.includes('broker') ? listeners.slice(-1) : []))
 
 export const labNotFoundError = (name: string): KdrError =>
   usageError(`there is no lab named ${name}`, `Start one: kdr lab up --name ${name}`, 'lab-not-found')
@@ -83,7 +91,8 @@ const describeDockerLab = (name: string, stateFile: string): LabInfo => {
 
 const describeProcessLab = (name: string, stateFile: string): LabInfo => {
   const state = readProcessState(stateFile)
-  const [bootstrap, zookeeper] = [listRoleAddresses(state, 'broker'), listRoleAddresses(state, 'zookeeper')]
+  const [bootstrap, zookeeper] = [listPlainBrokerAddresses(state), listRoleAddresses(state, 'zookeeper')]
+  const certificates = getLabCertificatesFile(dirname(stateFile))
   const settings = { kind: 'process', state: stateFile } as const
   const service = state.nodes.find(({ roles }) => roles.includes('service'))
   const application = service?.listeners[0] === undefined ? null : { name: service.name, address: service.listeners[0] }
@@ -96,6 +105,9 @@ const describeProcessLab = (name: string, stateFile: string): LabInfo => {
     bootstrap,
     zookeeper,
     application,
+    ...(existsSync(certificates) && {
+      tls: { bootstrap: listRoleAddresses(state, 'broker'), ca: readFileSync(certificates, 'utf8') },
+    }),
     complete: state.settingUp === null,
   }
 }

@@ -113,6 +113,8 @@ export interface ZooKeeperView {
   readonly unservedTopics?: readonly string[]
   readonly brokerIds: Known<readonly number[]>
   readonly controller: Known<number | null>
+  /** What proves that the controller no longer acts. `election` changes with each election of a controller. */
+  readonly stalled?: { readonly because: string; readonly election: string }
   /** The migration znode shows a running ZooKeeper-to-KRaft migration: kdr does not change such clusters. */
   readonly migrating: Known<boolean>
 }

@@ -4,7 +4,7 @@ import type { Instant, Millis } from '../units.ts'
 import { type ClusterCapabilities, findLack } from './capabilities.ts'
 import type { AccessAndGroups, ClusterContents, GroupProgress, RunningClients } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
-import { type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
+import { isKnownAs, type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
@@ -39,6 +39,10 @@ export interface SurveyedBroker {
   readonly advertised?: Known<boolean>
   /** It answers, and knows nothing of its cluster: no controller has reached it since its start. */
   readonly uninformed?: true
+  /** The end date of the certificate that it shows, if that is in the past. */
+  readonly certificateExpiredAt?: Instant | undefined
+  /** It leaves the cluster and comes back, again and again: its process `crashes`, or only its `session` ends. */
+  readonly flaps?: { readonly kind: 'crashes' | 'session'; readonly because: string }
   readonly logDirs: Known<readonly LogDir[]>
 }
 
@@ -268,6 +272,14 @@ export const listUnmatchedBrokerNodes = ({ members: nodes, brokers }: Survey): r
   const matched = new Set(listKnownValues(valueOr(brokers, []).map(({ member }) => member)))
   return filterNodesByRole(nodes, 'broker').flatMap((node) =>
     matched.has(node.name) || isScaleDownLeftover(node) ? [] : [node.name],
+  )
+}
+
+/** Unmatched broker nodes that are stopped, and whose disks and settings show no id. */
+export const listIdlessStoppedNodes = (survey: Survey): readonly ClusterNode[] => {
+  const unmatched = listUnmatchedBrokerNodes(survey)
+  return valueOr(survey.members, []).filter(
+    ({ name, id, state }) => unmatched.includes(name) && !id.known && isKnownAs(state, 'stopped'),
   )
 }
 

@@ -336,3 +336,6 @@ export const replayZooKeeperFiles = (files: readonly ZooKeeperFile[]): ReplayedZ
   }
   return { ...last, data }
 }
+
+/** Names the broker that is the controller, and lasts as long as its session. */
+export const CONTROLLER_ZNODE = '/controller'

@@ -117,6 +117,14 @@ const PARTITION_TABLE = {
 const DISK_TABLE = {
   'fill-disk': [brokers('fill'), 'the disk of one broker is full, and the broker dies of it'],
 } as const
+/** Faults in a broker's process or settings. Only for labs of processes, and for the simulation. */
+const RUNNING_TABLE = {
+  'expire-certificate': [SEQUENCE, 'the brokers get TLS; one shows an expired certificate, with a new one on its disk'],
+  'exhaust-files': [SEQUENCE, 'one broker has no file descriptors left, and accepts no connection'],
+  'flap-broker': [SEQUENCE, 'one broker pauses until its session ends, three times'],
+  'stall-controller': [SEQUENCE, 'with ZooKeeper: the controller keeps its role, and no longer acts'],
+  'lose-broker-id': [SEQUENCE, 'with ZooKeeper: one broker loses its disk, and its settings have no id'],
+} as const
 const STATEFULSET_TABLE = {
   'scale-to-zero': [SEQUENCE, 'all brokers except one are killed, then the StatefulSet is scaled to 0'],
 } as const
@@ -134,6 +142,7 @@ const FAULT_TABLE = {
   ...DATA_TABLE,
   ...PARTITION_TABLE,
   ...DISK_TABLE,
+  ...RUNNING_TABLE,
   ...STATEFULSET_TABLE,
   ...CONTAINER_TABLE,
 }
@@ -150,6 +159,7 @@ export const PARTITION_FAULTS = listFaultNames(PARTITION_TABLE)
 export type PartitionFault = keyof typeof PARTITION_TABLE
 export const isPartitionFault = (fault: Fault): fault is PartitionFault => fault in PARTITION_TABLE
 export const DISK_FAULTS = listFaultNames(DISK_TABLE)
+export const RUNNING_FAULTS = listFaultNames(RUNNING_TABLE)
 export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
 export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
 
@@ -178,7 +188,7 @@ const LAB_FAULTS = [
 ]
 
 export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulated' | 'hosts'>, readonly Fault[]>> = {
-  process: LAB_FAULTS,
+  process: [...LAB_FAULTS, ...RUNNING_FAULTS],
   docker: [...LAB_FAULTS, ...listFaultNames(CONTAINER_TABLE)],
   kubernetes: [...LAB_FAULTS.filter((fault) => !FAULTS_IMPOSSIBLE_IN_PODS.includes(fault)), ...STATEFULSET_FAULTS],
 }

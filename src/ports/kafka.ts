@@ -45,6 +45,8 @@ export interface BrokerPing {
   readonly loginRefused?: true
   /** The broker knows neither brokers nor a controller: no controller has reached it since its start. */
   readonly uninformed?: true
+  /** kdr refused the broker's certificate, which ended at this time. */
+  readonly certificateExpiredAt?: Instant
   readonly detail: string
 }
 

@@ -3,15 +3,17 @@ import type { EscalationLevel, PageMessage } from '../model/escalation.ts'
 import type { Known } from '../model/known.ts'
 import type { SchemaVersion } from '../model/schema-registry.ts'
 import type { Connector } from '../model/survey.ts'
-import type { Millis } from '../units.ts'
+import type { Instant, Millis } from '../units.ts'
 
-// ZooKeeper, read only: four-letter words and znodes. The KRaft quorum answers through the Kafka port.
+// ZooKeeper: four-letter words and znodes. The KRaft quorum answers through the Kafka port.
 
 export interface ZNode {
   readonly data: Buffer
   /** The transaction that created it. For a broker's registration this is the incarnation. */
   readonly czxid: bigint
   readonly version: number
+  /** The transaction that last changed it, and its time by ZooKeeper's clock. */
+  readonly modified?: { readonly zxid: bigint; readonly at: Instant }
 }
 
 export interface ZNodeReader {
@@ -40,6 +42,12 @@ export interface ZooKeeperReader extends ZNodeReader {
   /** Omitted: the whole ensemble belongs to this cluster. */
   readonly ensemble?: EnsembleReader
   close(): Promise<void>
+}
+
+/** The only change that kdr makes to a running ensemble. */
+export interface ZooKeeperWriter {
+  /** Makes the brokers elect a controller. Throws `zookeeper-no-auth`, `zookeeper-unreachable`. */
+  deleteController(signal: AbortSignal): Promise<void>
 }
 
 // Kafka Connect, read only: the state of connectors and of every task. A connector may be RUNNING although all its

@@ -13,6 +13,7 @@ import type {
   SchemaRegistryWriter,
   ServiceProbe,
   ZooKeeperReader,
+  ZooKeeperWriter,
 } from './services.ts'
 
 /** All ports that a survey uses. */
@@ -36,6 +37,8 @@ export interface WritePorts {
   readonly restore: KafkaRestoreWriter
   readonly registry: SchemaRegistryWriter & SchemaRegistryProbe
   readonly services: ServiceProbe
+  /** Omitted: the cluster has no ZooKeeper. */
+  readonly coordination?: ZooKeeperWriter
 }
 
 /** The progress of long work. It is shown but not journalled. */

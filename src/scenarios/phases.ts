@@ -2,6 +2,7 @@
 import { phase, type RunbookPart, type RunbookPhase } from '../engine/step.ts'
 import { captureBrokerEvidence } from '../steps/brokers/evidence.ts'
 import type { identifyFailedBroker } from '../steps/brokers/failed-broker.ts'
+import { endWhenNodesFail } from '../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
 import { createLossMeter } from '../steps/checks/loss-meter.ts'
 import {
@@ -45,6 +46,8 @@ interface BrokerRecoveryParts {
   /** The steps that read and record before any change. */
   readonly inspections: readonly RunbookPart[]
   readonly verify: RunbookPhase
+  /** For the parts after the inspections: see `endWhenNodesFail`. */
+  readonly watched: (...parts: readonly RunbookPart[]) => readonly RunbookPart[]
 }
 
 export const prepareBrokerRecovery = (
@@ -69,5 +72,6 @@ export const prepareBrokerRecovery = (
       captureBrokerEvidence(from).step,
     ],
     verify: buildVerifyPhase({ ...proof, priorProblems }, () => failed.value().broker, stability),
+    watched: (...parts) => endWhenNodesFail({ brokers: proof.through, priorProblems }, ...parts),
   }
 }

@@ -16,6 +16,7 @@ import type { DataRecoveryOptions, RecoveryStoreOpener } from '../steps/data/con
 import type { ZkSnapshotFiles } from '../steps/quorum/snapshot.ts'
 import type { ScramPasswordLookup } from '../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../steps/registry/assess.ts'
+import { assignBrokersToIdlessNodes } from '../survey/brokers.ts'
 import type { ProjectedDisaster } from '../survey/projection-disasters.ts'
 import type { Millis } from '../units.ts'
 
@@ -162,12 +163,22 @@ export interface Scenario {
   readonly steps: (sources: ScenarioSources) => Promise<(options: RecoveryOptions) => readonly RunbookPart[]>
 }
 
+/** `--broker` and `--gone` also say which broker ran in a node that has lost its id. */
+const assignNamedBrokers = (now: Survey, { broker, gone }: RecoveryOptions): Survey =>
+  assignBrokersToIdlessNodes(now, broker === null ? gone : [broker])
+
+const isCommandOf =
+  (id: string) =>
+  (words: readonly string[], { broker }: RecoveryOptions): boolean =>
+    words[1] === id &&
+    (broker === null || !words.includes('--broker') || words[words.indexOf('--broker') + 1] === `${broker}`)
+
 /** The runbook that the engine runs. */
 export const loadRunbook = async (
   scenario: Scenario,
   sources: ScenarioSources = NO_SCENARIO_SOURCES,
 ): Promise<Runbook<RecoveryOptions>> => {
-  const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery, subject } = scenario
+  const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery, subject, rebuilds } = scenario
   const steps = await scenario.steps(sources)
   return {
     id,
@@ -178,6 +189,7 @@ export const loadRunbook = async (
     ...(aspects && { aspects }),
     ...(rebuildQuery && { rebuildQuery }),
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
+    ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, isOwnCommand: isCommandOf(id) }),
     steps,
   }
 }

@@ -1,10 +1,16 @@
 // Builds every expected broker from its node, its registration, Metadata and its own answer. A node is matched by the
 // id on its disk and by the address that the broker advertises, never by its name.
-import { compact, unique } from '../collections.ts'
+import { compact, omitUndefined, unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
-import type { LogDir, SurveyedBroker } from '../model/survey.ts'
+import {
+  findBrokerById,
+  type LogDir,
+  listIdlessStoppedNodes,
+  type Survey,
+  type SurveyedBroker,
+} from '../model/survey.ts'
 import type { BrokerPing, MetadataView } from '../ports/kafka.ts'
 import { unknownNotAsked } from './requests.ts'
 import type { BrokerRegistration } from './zookeeper-tree.ts'
@@ -130,6 +136,21 @@ const matchByElimination = (
     ...matches,
     [id, known(node.name, `the only unmatched node; broker ${id} is the only unmatched broker`)],
   ])
+}
+
+/**
+ * The operator has named brokers that no node is matched to. If just as many stopped nodes have no id, they ran these
+ * brokers. Several brokers are named only to give them up: then it does not matter which of the nodes ran which.
+ */
+export const assignBrokersToIdlessNodes = (now: Survey, named: readonly number[]): Survey => {
+  const ids = named.filter((id) => findBrokerById(now, id)?.member.known === false)
+  const nodes = ids.length === 0 ? [] : listIdlessStoppedNodes(now)
+  if (nodes.length === 0 || nodes.length !== ids.length) return now
+  const assign = (broker: SurveyedBroker): SurveyedBroker => {
+    const node = nodes[ids.indexOf(broker.id)]
+    return node === undefined ? broker : { ...broker, member: known(node.name, 'named by the operator') }
+  }
+  return { ...now, brokers: mapKnown(now.brokers, (all) => all.map(assign)) }
 }
 
 const matchBrokersToNodes = (ids: readonly number[], sources: BrokerSources): ReadonlyMap<number, Known<string>> =>
@@ -266,6 +287,7 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
     endpoint: endpoints[0] ?? null,
     ...(advertised === null ? {} : { advertised }),
     ...(ready.length > 0 && ready.every(({ uninformed }) => uninformed === true) ? { uninformed: true as const } : {}),
+    ...omitUndefined({ certificateExpiredAt: own.find((ping) => ping.certificateExpiredAt)?.certificateExpiredAt }),
     logDirs: sources.logDirs.get(id) ?? unknownNotAsked('DescribeLogDirs'),
   }
 }

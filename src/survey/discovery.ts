@@ -352,7 +352,10 @@ const readPartitions = async (
   }
   const { registrations } = zookeeper
   // Without any broker the recorded partitions are the only source. They decide the start order of the brokers.
-  if (!metadata.known && isKnownTrue(quorum) && registrations.known && registrations.value.length === 0) {
+  const isOnlySource = async () =>
+    (registrations.known && registrations.value.length === 0) ||
+    (await first.earlyPings).some(({ certificateExpiredAt }) => certificateExpiredAt !== undefined)
+  if (!metadata.known && isKnownTrue(quorum) && (await isOnlySource())) {
     const table = await readZnodePartitionTable(context, zk, zookeeper, first.members)
     return table.known ? table : unknown(`${metadata.why}; recorded partitions: ${table.why}`, table.by)
   }

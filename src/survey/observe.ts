@@ -13,6 +13,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
+import { findFlappingBrokers } from './flapping.ts'
 import { readLogSignals } from './log-signals.ts'
 import { isPartialSurvey, readSurveyMetadata } from './partitions.ts'
 import {
@@ -32,6 +33,7 @@ import {
   unknownNotAsked,
 } from './requests.ts'
 import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
+import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
@@ -199,8 +201,10 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const rebuilding = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
     const stalled = wants('stalls') ? listStillLagging(context, (await pendingDetails).lagging) : []
-    const [nodes, details, registry] = await Promise.all([
+    const [nodes, coordination, withFlaps, details, registry] = await Promise.all([
       readLogSignals(context, first.members, brokers, new Set(stalled.map(({ broker }) => broker))),
+      checkControllerActs(context, first, brokers),
+      findFlappingBrokers(context, first, brokers, partitions),
       pendingDetails,
       schemas,
     ])
@@ -209,8 +213,8 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       target: first.target,
       clusterId: resolveClusterId(context, first),
       members: nodes,
-      brokers,
-      coordination: first.coordination,
+      brokers: withFlaps,
+      coordination,
       partitions,
       ...pick(first, ['reassigning', 'groups', 'connect']),
       ...omitUndefined({ capabilities: first.capabilities }),

@@ -13,6 +13,7 @@ import {
 } from '../model/zookeeper-data.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
+import type { Instant } from '../units.ts'
 
 /** The voting servers, from the ensemble's own configuration. */
 export interface EnsembleVoterConfig {
@@ -163,6 +164,8 @@ export interface BrokerRegistration {
   /** `host:port` of every listener. */
   readonly endpoints: readonly string[]
   readonly rack: string | null
+  /** When it registered, by ZooKeeper's clock. */
+  readonly since?: Instant | undefined
 }
 
 export interface ZooKeeperResponses {
@@ -194,7 +197,13 @@ const parseRegistration = (id: number, node: ZNode): BrokerRegistration => {
     const [, host, port] = LISTENER_PATTERN.exec(listener) ?? []
     return host === undefined || port === undefined ? [] : [formatHostPort(host, port)]
   })
-  return { id, czxid: node.czxid, endpoints, rack: typeof data.rack === 'string' ? data.rack : null }
+  return {
+    id,
+    czxid: node.czxid,
+    endpoints,
+    rack: typeof data.rack === 'string' ? data.rack : null,
+    since: node.modified?.at,
+  }
 }
 
 const readRegistrations = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<readonly BrokerRegistration[]> => {

@@ -170,6 +170,8 @@ export class SimCluster {
   /** ZooKeeper's active controller, a broker. */
   controller: number | null = null
   controllerEpoch = 0
+  /** Why that controller no longer acts: ZooKeeper refuses its writes, or its thread hangs. */
+  controllerStall: 'fenced' | 'deadlocked' | null = null
   /** Brokers in controlled shutdown: they get no leadership. */
   readonly leaving = new Set<number>()
   /** Replicas that are catching up, by `broker/topic id/partition`. */
@@ -250,7 +252,8 @@ export class SimCluster {
     return (
       this.ensemble.serving &&
       !this.ensemble.emptied &&
-      (this.mode === 'kraft' || (this.controller !== null && this.isUp(this.controller)))
+      (this.mode === 'kraft' ||
+        (this.controller !== null && this.isUp(this.controller) && this.controllerStall === null))
     )
   }
 

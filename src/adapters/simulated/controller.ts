@@ -88,6 +88,7 @@ const electController = (cluster: SimCluster): void => {
   if (cluster.controller !== null && cluster.registrations.has(cluster.controller)) return
   const next = cluster.registeredIds.find((id) => cluster.isLive(id))
   cluster.controller = next ?? null
+  cluster.controllerStall = null
   if (next !== undefined) cluster.controllerEpoch += 1
 }
 

@@ -19,10 +19,12 @@ import {
   PARTITION_FAULTS,
   type PartitionFault,
   REGISTRY_FAULTS,
+  RUNNING_FAULTS,
   STATEFULSET_FAULTS,
 } from '../../ports/faults.ts'
 import { minutes, seconds } from '../../units.ts'
-import type { SimCluster } from './cluster.ts'
+import { sleepVirtual } from './clock.ts'
+import { SIM_SESSION_TIMEOUT_MS, type SimCluster } from './cluster.ts'
 import {
   appendToLeader,
   createSimTopic,
@@ -34,8 +36,15 @@ import {
 import { listSimKafkaNodes } from './deployment.ts'
 import { damageSimFiles, fillSimDisk } from './disks.ts'
 import { waitForSimState } from './kafka-client.ts'
-import { killSimNode, pauseSimNode, startSimNode, terminateSimNode } from './lifecycle.ts'
-import { CLEANER_DIED_LOG, formatFailedFetcherLog, formatUncleanableLog } from './log-lines.ts'
+import {
+  expireSimSession,
+  killSimNode,
+  pauseSimNode,
+  renewSimSession,
+  startSimNode,
+  terminateSimNode,
+} from './lifecycle.ts'
+import { CLEANER_DIED_LOG, formatFailedFetcherLog, formatUncleanableLog, OPEN_FILES_LOG } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { createSimSchemasTopic, electRegistryLeader, listSimRegistries } from './registry.ts'
 import { isNodeUp, type SimNode, type SimPartition } from './state.ts'
@@ -317,6 +326,36 @@ const injectPartitionFault = async (
   return fault === 'damage-leader-copy' ? [leader, victim] : [victim]
 }
 
+const injectRunningFault = async (
+  cluster: SimCluster,
+  fault: (typeof RUNNING_FAULTS)[number],
+  brokerId: number | undefined,
+  signal: AbortSignal,
+): Promise<readonly SimNode[]> => {
+  if (cluster.mode !== 'zookeeper' && (fault === 'stall-controller' || fault === 'lose-broker-id'))
+    throw impossibleFaultError(`${cluster.name} has no ZooKeeper`, 'no-such-role')
+  const nodes = chooseBrokers(cluster, fault === 'stall-controller' ? (cluster.controller ?? undefined) : brokerId, 1)
+  for (const node of nodes) {
+    if (fault === 'stall-controller') cluster.controllerStall = 'fenced'
+    if (fault === 'expire-certificate') node.refusing = { cause: 'certificate', since: cluster.now }
+    if (fault === 'exhaust-files') {
+      node.refusing = { cause: 'open-files', since: cluster.now }
+      node.log.push(...OPEN_FILES_LOG)
+    }
+    if (fault === 'lose-broker-id') {
+      injectWipe(cluster, node)
+      node.idLost = true
+    }
+    for (let flap = 0; fault === 'flap-broker' && flap < 3 && cluster.ensemble.serving; flap += 1) {
+      expireSimSession(cluster, node)
+      await sleepVirtual(cluster.time, SIM_SESSION_TIMEOUT_MS, signal)
+      renewSimSession(cluster, node)
+      await sleepVirtual(cluster.time, SIM_SESSION_TIMEOUT_MS, signal)
+    }
+  }
+  return nodes
+}
+
 const injectFault = async (
   cluster: SimCluster,
   fault: Fault,
@@ -331,6 +370,8 @@ const injectFault = async (
   if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
   if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
   if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
+  const running = RUNNING_FAULTS.find((each) => each === fault)
+  if (running !== undefined) return injectRunningFault(cluster, running, brokerId, signal)
   const recipe = getFaultRecipe(fault)
   if (recipe.hits === 'one' || recipe.hits === 'quorum') return injectQuorumFault(cluster, recipe)
   const act = recipe.hits === 'brokers' ? BROKER_ACTIONS[recipe.action] : undefined
@@ -375,6 +416,7 @@ export const createSimFaults = ({ cluster, call }: SimPortContext): FaultInjecto
     ...DATA_FAULTS,
     ...PARTITION_FAULTS,
     ...DISK_FAULTS,
+    ...RUNNING_FAULTS,
     'lose-everything',
     ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),
     ...(cluster.statefulSets.length === 0 ? [] : STATEFULSET_FAULTS),

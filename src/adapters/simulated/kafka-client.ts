@@ -26,7 +26,7 @@ export const waitForClientTimeout = async (cluster: SimCluster, signal: AbortSig
 
 /** A broker that answers. Throws `no-broker-answered`, like a client that has tried all of them. */
 export const connectToAnyBroker = async (cluster: SimCluster, signal: AbortSignal): Promise<SimNode> => {
-  const up = cluster.brokers.find(isNodeUp)
+  const up = cluster.brokers.find((broker) => isNodeUp(broker) && broker.refusing === undefined)
   if (up !== undefined) return up
   if (cluster.brokers.some((broker) => broker.state === 'paused')) await waitForClientTimeout(cluster, signal)
   throw new KdrError(`no broker of ${cluster.name} answered`, { code: 'no-broker-answered', hint: 'see kdr diagnose' })
@@ -39,7 +39,8 @@ export const findConnectError = async (
   signal: AbortSignal,
 ): Promise<string | null> => {
   const node = cluster.broker(id)
-  if (node === undefined || node.state === 'stopped' || node.misadvertised) return `broker ${id} refused the connection`
+  if (node === undefined || node.state === 'stopped' || node.misadvertised || node.refusing !== undefined)
+    return `broker ${id} refused the connection`
   if (node.state === 'paused') {
     await waitForClientTimeout(cluster, signal)
     return `broker ${id} did not answer in time`

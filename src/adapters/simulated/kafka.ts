@@ -170,7 +170,15 @@ const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSi
   const node = cluster.brokers.find((broker) => broker.address === endpoint)
   if (node === undefined || node.state === 'stopped' || (node.state === 'running' && !node.serving))
     return { endpoint, answer: 'refused', id: null, detail: `connect ECONNREFUSED ${endpoint}` }
-  if (node.state === 'paused' || cluster.hooks.pingIsLost()) {
+  if (node.refusing?.cause === 'certificate')
+    return {
+      endpoint,
+      answer: 'silent',
+      id: null,
+      detail: 'certificate has expired',
+      certificateExpiredAt: node.refusing.since,
+    }
+  if (node.state === 'paused' || node.refusing !== undefined || cluster.hooks.pingIsLost()) {
     await waitForClientTimeout(cluster, signal)
     return { endpoint, answer: 'silent', id: null, detail: 'no answer to ApiVersions in time' }
   }
@@ -352,7 +360,7 @@ const produce = async (
     await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => leader.state !== 'paused')
     throw new KdrError(`${what}: broker ${leader.id} did not answer in time`, { code: 'broker-silent' })
   }
-  if (!cluster.isUp(partition.leader) || leader?.misadvertised === true)
+  if (!cluster.isUp(partition.leader) || leader?.misadvertised === true || leader?.refusing !== undefined)
     throw new KdrError(`${what}: broker ${partition.leader} refused the connection`, { code: 'broker-refused' })
   const pending = appendToLeader(cluster, partition, inputs)
   const status = await waitForAppend(cluster, pending, signal)

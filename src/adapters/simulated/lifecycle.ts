@@ -12,6 +12,7 @@ import {
   formatNoQuorumLog,
   formatNoZooKeeperLog,
   formatScriptedExitLog,
+  formatSessionEndLog,
   formatUnformattedLog,
   formatWrongClusterIdLog,
   KRAFT_BROKER_LOG,
@@ -215,6 +216,7 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
   node.state = 'stopped'
   node.serving = false
   node.voting = false
+  node.refusing = undefined
   node.startedAt = null
   node.boot += 1
   node.lastExit = lastExit
@@ -257,6 +259,19 @@ const scheduleSessionExpiry = (cluster: SimCluster, registration: SimRegistratio
     cluster.registrations.delete(registration.broker)
     reconcileCluster(cluster)
   })
+}
+
+/** The session of a running broker ends, as in a long garbage collection. */
+export const expireSimSession = (cluster: SimCluster, node: SimNode): void => {
+  cluster.registrations.delete(node.id)
+  const leader = cluster.ensemble.nodes.find(({ id }) => id === cluster.ensemble.leader)
+  appendLog(cluster, cluster.mode === 'kraft' ? (leader ?? node) : node, [formatSessionEndLog(cluster.mode, node.id)])
+  reconcileCluster(cluster)
+}
+
+export const renewSimSession = (cluster: SimCluster, node: SimNode): void => {
+  if (isNodeUp(node) && !cluster.registrations.has(node.id)) addRegistration(cluster, node, cluster.now)
+  reconcileCluster(cluster)
 }
 
 /** A new leader of the quorum gives every session its full time again. */

@@ -199,6 +199,17 @@ export const CLEANER_DIED_LOG = [
 ] as const
 export const CLEANER_STARTED_LOG = 'INFO Starting the log cleaner'
 
+/** With ZooKeeper the broker logs it, with KRaft the leading controller. */
+export const formatSessionEndLog = (mode: 'zookeeper' | 'kraft', id: number): string =>
+  mode === 'zookeeper'
+    ? 'INFO [ZooKeeperClient Kafka server] Session expired. (kafka.zookeeper.ZooKeeperClient)'
+    : `INFO Fencing broker ${id} because its session has timed out. (org.apache.kafka.controller.ReplicationControlManager)`
+
+export const OPEN_FILES_LOG = [
+  'ERROR Error while accepting connection (kafka.network.DataPlaneAcceptor)',
+  'java.io.IOException: Too many open files',
+]
+
 /** For the scripted exit, which a restart cures. */
 export const formatScriptedExitLog = (id: number): readonly string[] => [
   `ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`,

@@ -13,7 +13,7 @@ import { createPortContext } from './port-calls.ts'
 import { createSimRegistryReader, createSimRegistryWriter } from './registry-api.ts'
 import { createSimFileReader, createSimLock, createSimRunStore, SimLockTable, type SimStoredRun } from './run-store.ts'
 import type { SimNode } from './state.ts'
-import { createSimZooKeeperReader } from './zookeeper.ts'
+import { createSimZooKeeperReader, createSimZooKeeperWriter } from './zookeeper.ts'
 
 export interface SimWorldOptions extends SimClusterOverrides {
   /** When virtual time begins; default: always the same moment. */
@@ -64,6 +64,7 @@ export const startProcessLife = (world: SimWorld) => {
     restore: createSimRestoreWriter(context),
     registry: createSimRegistryWriter(context),
     services: createSimServiceProbe(context),
+    ...(cluster.mode === 'zookeeper' && { coordination: createSimZooKeeperWriter(context) }),
   }
   return {
     life,

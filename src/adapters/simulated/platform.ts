@@ -90,6 +90,7 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   name: node.name,
   roles: listSimRoles(node),
   id:
+    node.idLost === true ||
     isDiskUninspected(cluster, life, node) ||
     (cluster.findStatefulSet(node) !== null && hasNoPod(node) && node.disk === 'blank')
       ? unknown(SIM_NO_POD_REASON, SIM_PLATFORM_SOURCE)

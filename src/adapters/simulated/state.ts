@@ -125,6 +125,10 @@ export interface SimNode {
   startupFault: { readonly kind: string; readonly lines: readonly string[] } | null
   /** It advertises an address where no program listens. */
   misadvertised: boolean
+  /** Why it accepts no new connection until its next start. Its old ones, those of replication too, still work. */
+  refusing?: { readonly cause: 'certificate' | 'open-files'; readonly since: Instant } | undefined
+  /** Neither its settings nor its disk have its id. */
+  idLost?: boolean
   /** The second log directory: `broken` now, `offline` since the process noticed it (KIP-112: until its next start). */
   secondLogDir: { broken: boolean; offline: boolean }
   /** Its disk has all its data but is not mounted: the node finds an empty folder there. */

@@ -4,16 +4,17 @@ import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
-import type { ZNode, ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
+import type { ZNode, ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { applyChroot } from '../zookeeper/open-zookeeper.ts'
 import { encodeJuteBytes, encodeJuteInt } from '../zookeeper/protocol.ts'
 import type { SimCluster } from './cluster.ts'
+import { reconcileCluster } from './controller.ts'
 import { requestEach, waitForClientTimeout } from './kafka-client.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { getAdvertisedAddress, isNodeUp, type SimNode } from './state.ts'
 
 type SimZnode =
-  | { readonly data: string; readonly czxid: bigint; readonly version?: number }
+  | { readonly data: string; readonly czxid: bigint; readonly version?: number; readonly modified?: ZNode['modified'] }
   | { readonly children: readonly string[] }
 
 const STATIC_ZNODES: Readonly<Record<string, readonly string[]>> = {
@@ -55,7 +56,11 @@ const buildBrokerZnode = (cluster: SimCluster, id: number): SimZnode | null => {
     timestamp: String(registration.since),
     ...(rack === null ? {} : { rack }),
   }
-  return { data: JSON.stringify(data), czxid: registration.czxid }
+  return {
+    data: JSON.stringify(data),
+    czxid: registration.czxid,
+    modified: { zxid: registration.czxid, at: registration.since },
+  }
 }
 
 const buildControllerZnode = (cluster: SimCluster): SimZnode | null =>
@@ -126,7 +131,15 @@ const findKafkaZnode = (cluster: SimCluster, path: string): SimZnode | null => {
     return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
   if (path === '/controller') return buildControllerZnode(cluster)
   if (path === '/controller_epoch')
-    return { data: String(cluster.controllerEpoch), czxid: 0x100000019n, version: cluster.controllerEpoch }
+    return {
+      data: String(cluster.controllerEpoch),
+      czxid: 0x100000019n,
+      version: cluster.controllerEpoch,
+      modified: {
+        zxid: BigInt(cluster.controllerEpoch + Number(cluster.controllerStall === 'fenced')),
+        at: cluster.now,
+      },
+    }
   if (path === '/config/brokers')
     return {
       children: ['', ...cluster.brokers.map(({ id }) => `${id}`)].flatMap((name) => listConfigZnode(cluster, name)),
@@ -211,7 +224,12 @@ const waitForSession = async (cluster: SimCluster, signal: AbortSignal): Promise
 const toZNode = (node: SimZnode): ZNode =>
   'children' in node
     ? { data: Buffer.alloc(0), czxid: 0x100000005n, version: 0 }
-    : { data: Buffer.from(node.data), czxid: node.czxid, version: node.version ?? 0 }
+    : {
+        data: Buffer.from(node.data),
+        czxid: node.czxid,
+        version: node.version ?? 0,
+        ...(node.modified && { modified: node.modified }),
+      }
 
 /** In the format of all servers from 3.5 on (QuorumMaj.toString). */
 const buildEnsembleConfig = ({ ensemble }: SimCluster): SimZnode => {
@@ -264,6 +282,16 @@ export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): Zoo
     close: async () => undefined,
   }
 }
+
+export const createSimZooKeeperWriter = ({ cluster, call, record }: SimPortContext): ZooKeeperWriter => ({
+  deleteController: (signal) =>
+    call('coordination.deleteController', signal, async () => {
+      await waitForSession(cluster, signal)
+      record('elect', 'controller')
+      cluster.controller = null
+      reconcileCluster(cluster)
+    }),
+})
 
 // Writes the simulated ZooKeeper data as a real snapshot file (FileSnap), and reads it back. So a test
 // that copies a disk, keeps the copy and restores it uses real bytes.

@@ -1,10 +1,11 @@
-// The coordination port over a ZooKeeper ensemble, read only: four-letter words, TLS, and failover between servers.
+// The coordination port over a ZooKeeper ensemble: four-letter words, TLS, and failover between servers.
 // Most of what brokers write can be read without a login. Of the znodes that kdr reads, only /config/brokers needs one
 // where zookeeper.set.acl is on.
 import type { Duplex } from 'node:stream'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import type { ZNodeReader, ZooKeeperReader } from '../../ports/services.ts'
+import { CONTROLLER_ZNODE } from '../../model/zookeeper-data.ts'
+import type { ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames, type TlsSettings } from '../system/tls.ts'
 import { ANONYMOUS_ZK_LOGIN, ZK_LOGIN_ERROR_CODE, type ZooKeeperLogin } from './login.ts'
@@ -228,7 +229,7 @@ export const applyChroot = (
  * Reads from any server that serves. After a lost connection, it tries once more on another server. Throws
  * `zookeeper-unreachable`, `zookeeper-login`, `zookeeper-no-auth`, `zookeeper-error`, or the signal's reason.
  */
-export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader => {
+export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader & ZooKeeperWriter => {
   const { tls = null, chroot = null } = given
   const settings = tls === null ? given : { ...given, dial: wrapDialInTls(given.dial, tls) }
   const shared = createSharedSession(settings)
@@ -246,8 +247,13 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader => {
     get: (path, signal) => read((session) => session.get(path, signal), signal),
     children: (path, signal) => read((session) => session.children(path, signal), signal),
   }
+  const own = applyChroot(all, chroot)
   return {
-    ...applyChroot(all, chroot),
+    ...own,
+    // Not repeated on another server: the second request could end the controller that the first one has brought.
+    deleteController: async (signal) => {
+      await (await shared.get(signal)).delete(`${own.ensemble?.chroot ?? ''}${CONTROLLER_ZNODE}`, signal)
+    },
     fourLetterWord: async (word, servers, signal) => {
       const answers = servers.map(
         async (server) =>

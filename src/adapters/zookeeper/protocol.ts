@@ -1,4 +1,4 @@
-// ZooKeeper's wire format (jute, from zookeeper.jute of ZooKeeper 3.6), as far as kdr needs it for reading, and request
+// ZooKeeper's wire format (jute, from zookeeper.jute of ZooKeeper 3.6), as far as kdr needs it, and request
 // pipelining. Frames have a length and a body. Integers are big-endian. Strings and buffers have their length before
 // them (-1 is null).
 import type { Duplex } from 'node:stream'
@@ -7,7 +7,7 @@ import type { ZNode } from '../../ports/services.ts'
 import { formatDuration, MIB, type Millis } from '../../units.ts'
 
 /** ZooDefs.OpCode. */
-const OP_CODES = { getData: 4, sync: 9, getChildren2: 12, auth: 100, sasl: 102, closeSession: -11 } as const
+const OP_CODES = { delete: 2, getData: 4, sync: 9, getChildren2: 12, auth: 100, sasl: 102, closeSession: -11 } as const
 
 /** KeeperException.Code: the errors that a reader can get. */
 export const ZK_ERROR_NAMES: Readonly<Record<number, string>> = {
@@ -68,6 +68,9 @@ export const encodeGetDataRequest = (xid: number, path: string): Buffer =>
   encodeRequest(xid, 'getData', encodeJuteBytes(path), FALSE)
 export const encodeGetChildrenRequest = (xid: number, path: string): Buffer =>
   encodeRequest(xid, 'getChildren2', encodeJuteBytes(path), FALSE)
+/** Whatever its version. */
+export const encodeDeleteRequest = (xid: number, path: string): Buffer =>
+  encodeRequest(xid, 'delete', encodeJuteBytes(path), encodeJuteInt(-1))
 export const encodeSyncRequest = (xid: number): Buffer => encodeRequest(xid, 'sync', encodeJuteBytes('/'))
 export const encodeCloseRequest = (xid: number): Buffer => encodeRequest(xid, 'closeSession')
 /** AuthPacket of type 0. */
@@ -134,8 +137,10 @@ export const readReplyHeader = (
 export const readGetDataResponse = (reader: JuteReader): ZNode => {
   const data = reader.buffer()
   const czxid = reader.int64()
-  for (let skipped = 0; skipped < 3; skipped += 1) reader.int64()
-  return { data, czxid, version: reader.int32() }
+  const zxid = reader.int64()
+  reader.int64()
+  const at = Number(reader.int64())
+  return { data, czxid, version: reader.int32(), modified: { zxid, at } }
 }
 
 /** Cuts a stream into frame bodies. Throws RangeError for a length that no server sends. */

@@ -1,4 +1,4 @@
-// One ZooKeeper session over one connection, for reading only.
+// One ZooKeeper session over one connection.
 import type { Duplex } from 'node:stream'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { ZNode } from '../../ports/services.ts'
@@ -9,6 +9,7 @@ import {
   createZkPipeline,
   encodeCloseRequest,
   encodeConnectRequest,
+  encodeDeleteRequest,
   encodeGetChildrenRequest,
   encodeGetDataRequest,
   encodeSyncRequest,
@@ -61,6 +62,8 @@ export interface ZkSession {
   readonly busy: boolean
   get(path: string, signal: AbortSignal): Promise<ZNode | null>
   children(path: string, signal: AbortSignal): Promise<readonly string[] | null>
+  /** Succeeds also if there is no such znode. */
+  delete(path: string, signal: AbortSignal): Promise<unknown>
   close(): Promise<void>
 }
 
@@ -69,13 +72,13 @@ const SESSION_TIMEOUT_MS: Millis = 10_000
 /** A sync within this time covers the next read, too. */
 const SYNC_MAX_AGE_MS: Millis = 100
 
-const readRefusedError = (path: string, error: number): KdrError =>
+const refusedError = (verb: 'read' | 'delete', path: string, error: number): KdrError =>
   error === ZK_NO_AUTH
-    ? new KdrError(`ZooKeeper does not let kdr read ${path}`, {
+    ? new KdrError(`ZooKeeper does not let kdr ${verb} ${path}`, {
         code: 'zookeeper-no-auth',
         hint:
           'This znode has an ACL (zookeeper.set.acl): ' +
-          'log in as a user that may read it, with zookeeper.sasl or zookeeper.digest of the configuration',
+          `log in as a user that may ${verb} it, with zookeeper.sasl or zookeeper.digest of the configuration`,
       })
     : new KdrError(`ZooKeeper answered ${describeErrorCode(error)} for ${path}`, { code: 'zookeeper-error' })
 
@@ -99,7 +102,7 @@ const createSyncer = (server: string, { send, end }: ZkPipeline) => {
   }
 }
 
-/** Reads one znode; null when there is none. */
+/** Sends one request about a znode; null when there is none. */
 const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
   const onAbort = createAbortDispatcher()
   const sync = createSyncer(server, pipeline)
@@ -118,7 +121,7 @@ const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
       const settle = (error: number, reader: JuteReader) => {
         unsubscribe()
         if (error === ZK_NO_NODE) return resolve(null)
-        if (error !== 0) return reject(readRefusedError(path, error))
+        if (error !== 0) return reject(refusedError(encode === encodeDeleteRequest ? 'delete' : 'read', path, error))
         try {
           resolve(parse(reader))
         } catch (error) {
@@ -157,6 +160,7 @@ const createSession = (socket: Duplex, server: string, pipeline: ZkPipeline): Zk
     },
     get: (path, signal) => read(path, encodeGetDataRequest, readGetDataResponse, signal),
     children: (path, signal) => read(path, encodeGetChildrenRequest, (reader) => reader.strings(), signal),
+    delete: (path, signal) => read(path, encodeDeleteRequest, () => null, signal),
     close: () => closeSession(socket, server, pipeline),
   }
 }

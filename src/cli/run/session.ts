@@ -22,7 +22,7 @@ import {
 } from '../output/renderers.ts'
 import { formatPlannedCalls, formatRunEnding, type RunEventOfType } from '../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
-import { loadCommandConfig } from '../wiring/cluster-names.ts'
+import { addClusterArgs, formatKdrCommand, loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
 import { inspectStateFolder, type LocalState, openLocalState, openRunNotifier } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
@@ -253,6 +253,8 @@ export const buildRunDeps = async <Options>(
     takeOver: invocation.options.takeOver ?? null,
     config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
+    formatCommand: (words) =>
+      formatKdrCommand(addClusterArgs(words, { flags: world.flags, config: invocation.globals.config })),
     reason: invocation.options.reason ?? null,
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, identity),
     pace: RUN_PACE,

@@ -36,6 +36,7 @@ export interface LabLookup {
     readonly settings: PlatformSettings
     readonly bootstrap: readonly string[]
     readonly zookeeper: readonly string[]
+    readonly tls?: { readonly bootstrap: readonly string[]; readonly ca: string }
   } | null
 }
 
@@ -108,7 +109,7 @@ export const DEFAULT_CLUSTER_SETTINGS = {
 
 export const buildLabSettings = (
   name: string,
-  { settings: platform, bootstrap, zookeeper }: NonNullable<ReturnType<LabLookup['find']>>,
+  { settings: platform, bootstrap, zookeeper, tls }: NonNullable<ReturnType<LabLookup['find']>>,
 ): ClusterSettings => {
   return {
     ...DEFAULT_CLUSTER_SETTINGS,
@@ -116,6 +117,7 @@ export const buildLabSettings = (
     platform,
     bootstrap,
     zookeeper,
+    ...(tls && { bootstrap: tls.bootstrap, tls: { ca: tls.ca, cert: null, key: null } }),
     stabilityInterval: LAB_STABILITY_INTERVAL_MS,
   }
 }

@@ -40,6 +40,7 @@ import {
   pickRegistryReader,
   pickRegistryWriter,
   pickRestoreWriter,
+  pickZooKeeperReader,
 } from './port-halves.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
@@ -294,7 +295,7 @@ export const composeWorld = async (
         : platform,
     kafka: pickKafkaReader(kafka),
     backup: pickBackupReader(backupKafka),
-    coordination,
+    coordination: coordination && pickZooKeeperReader(coordination),
     connect: settings.connect?.urls.length === 0 ? null : connect,
     registry: pickRegistryReader(registry),
     files: createFileReader(),
@@ -324,6 +325,7 @@ export const composeWorld = async (
           restore: pickRestoreWriter(backupKafka),
           registry: pickRegistryWriter(registry),
           services: openServiceProbe({ dial, ca: null, auth: null, timeout }),
+          ...(coordination && { coordination: { deleteController: coordination.deleteController } }),
         }
   return {
     ...chosen,

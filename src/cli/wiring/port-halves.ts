@@ -4,7 +4,12 @@ import { pick } from '../../collections.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter } from '../../ports/services.ts'
+import type {
+  SchemaRegistryProbe,
+  SchemaRegistryReader,
+  SchemaRegistryWriter,
+  ZooKeeperReader,
+} from '../../ports/services.ts'
 
 /**
  * Replaces the platform's name for the cluster by the operator's: prompts and hints show that name. Hides secrets in
@@ -75,6 +80,9 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'sizes',
   ]),
 })
+
+export const pickZooKeeperReader = (zookeeper: ZooKeeperReader): ZooKeeperReader =>
+  pick(zookeeper, ['get', 'children', 'ensemble', 'fourLetterWord', 'close'])
 
 export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
   pick(platform, [

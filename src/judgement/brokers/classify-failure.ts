@@ -1,6 +1,7 @@
 // Why one broker failed, and whether a restart helps: a restart prolongs or hides some failures.
 // Source of the classes: kafka-operations.md §1 scenario 1; the log lines behind them are the survey's `LogSignal`s.
 import { compact } from '../../collections.ts'
+import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -19,7 +20,7 @@ import {
   findLogSignal,
   getLogSource,
 } from './failure-rules.ts'
-import { getBrokerStatus, hasQuorum, isBrokerUp, listFailedLogDirs } from './status.ts'
+import { findConnectionFailure, getBrokerStatus, hasQuorum, isBrokerUp, listFailedLogDirs } from './status.ts'
 
 // Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the
 // platform waits for.
@@ -180,6 +181,27 @@ const classifyByMemory: FailureRule = (facts) => {
   return buildFailure('oom', isJustStarted ? 'wait' : 'yes', because, instead, lastExit.by)
 }
 
+const CONNECTION_FAILURE_ADVICE = {
+  certificate: 'renew its certificate before the restart: otherwise it may not start again',
+  'open-files': 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again',
+} as const
+
+const classifyByConnections: FailureRule = ({ survey, broker }) => {
+  const found = findConnectionFailure(survey, broker.id)
+  return (
+    found &&
+    buildFailure(found.cause, 'yes', found.because, CONNECTION_FAILURE_ADVICE[found.cause], broker.reachable.by)
+  )
+}
+
+export const SESSION_LOSS_ADVICE = 'look for long garbage collections, a CPU limit, and its network to the quorum'
+
+/** The broker's process stays the same, so only a restart changes anything. */
+const classifyBySessionLosses: FailureRule = ({ broker: { flaps, registered } }) =>
+  flaps?.kind === 'session'
+    ? buildFailure('flapping', 'yes', flaps.because, `if it goes on, ${SESSION_LOSS_ADVICE}`, registered.by)
+    : null
+
 const classifyByPause: FailureRule = ({ node, status }) =>
   isKnownAs(node.state, 'paused') ? buildFailure('hung', 'yes', status.because, null, node.state.by) : null
 
@@ -202,7 +224,8 @@ const classifyRunning: FailureRule = (facts) => {
       'unknown',
       'no',
       status.because,
-      'try again when its registration has expired, or from another machine',
+      'check the network, TLS and login between kdr and the broker: kdr doctor. ' +
+        'If the broker hangs, its registration soon expires, and kdr diagnose names its recovery',
       node.state.by,
     )
   // It serves requests, so it is past the recovery of its logs.
@@ -287,6 +310,8 @@ const FAILURE_RULES: readonly FailureRule[] = [
   classifyByPause,
   classifyByDiskSpace,
   classifyByVolume,
+  classifyByConnections,
+  classifyBySessionLosses,
   skipWhileStarting(classifyByLog),
   classifyByEmptyDisk,
   classifyByOldRegistration,
@@ -296,7 +321,7 @@ const FAILURE_RULES: readonly FailureRule[] = [
 ]
 
 const buildUnknownFailure = (because: string, source: string): BrokerFailure =>
-  buildFailure('unknown', 'no', because, 'try again, or from another machine', source)
+  buildFailure('unknown', 'no', because, DOCTOR_HINT, source)
 
 /**
  * The first rule that answers wins. A healthy broker may be restarted if the guards allow it and it can start again.
@@ -326,7 +351,10 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
     everStarted: started >= 0,
   }
   if (status.status === 'up') {
-    const serving = classifyServingBroker(facts) ?? buildFailure('healthy', 'yes', status.because, null, node.state.by)
+    const serving =
+      classifyServingBroker(facts) ??
+      classifyBySessionLosses(facts) ??
+      buildFailure('healthy', 'yes', status.because, null, node.state.by)
     return { ...serving, evidence: [...serving.evidence, ...status.evidence] }
   }
   for (const rule of FAILURE_RULES) {

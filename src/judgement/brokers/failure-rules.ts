@@ -6,7 +6,7 @@ import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.t
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
-import { type BrokerStatus, listFailedLogDirs } from './status.ts'
+import { type BrokerStatus, listFailedLogDirs, OPEN_FILES_PATTERN } from './status.ts'
 
 export type BrokerFailureKind =
   | 'exited'
@@ -17,6 +17,9 @@ export type BrokerFailureKind =
   | 'damaged-file'
   | 'log-recovery'
   | 'hung'
+  | 'certificate'
+  | 'open-files'
+  | 'flapping'
   | 'image'
   | 'scheduling'
   | 'scaled-down'
@@ -155,7 +158,9 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
       : `volume ${name} (${path}) is ${lost}: the broker starts without its data`
   const id = findGeneratedBrokerId(facts)
   if (id !== null && facts.node.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
-    const instead = `set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again`
+    const instead =
+      `set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again; ` +
+      `or give the broker up: kdr recover multi-broker --gone ${id}`
     return buildFailure(
       'blank-disk',
       'no',
@@ -170,9 +175,12 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
 /** ZooKeeper generates ids above reserved.broker.max.id, whose default this is (broker.id.generation.enable). */
 const RESERVED_BROKER_MAX_ID = 1000
 
-const findGeneratedBrokerId = ({ broker, node: { configured }, survey }: FailureFacts): number | null => {
-  if (getZooKeeperView(survey) === null || broker.id <= RESERVED_BROKER_MAX_ID || configured?.known !== true)
-    return null
+const findGeneratedBrokerId = (facts: FailureFacts): number | null => {
+  const { broker, node, survey } = facts
+  const { configured } = node
+  // Elsewhere, a start script may compute an id that the settings lack.
+  const isGenerated = broker.id > RESERVED_BROKER_MAX_ID || (isLocalPlatform(facts) && !node.id.known)
+  if (getZooKeeperView(survey) === null || !isGenerated || configured?.known !== true) return null
   return /^\d+$/.test(configured.value['broker.id'] ?? configured.value['node.id'] ?? '') ? null : broker.id
 }
 
@@ -287,8 +295,6 @@ const checkPort = (facts: FailureFacts, line: string): RepairStatus => {
   const listener = /failed to bind to /.test(line) && isLocalPlatform(facts) && isKnownFalse(facts.broker.reachable)
   return listener ? { repaired: true, detail: 'the port is free now' } : REPAIR_UNKNOWN
 }
-
-const OPEN_FILES_PATTERN = /Too many open files/
 
 /** The platform would have reported locks and missing permissions on this machine. */
 const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {

@@ -3,17 +3,18 @@
 // registered. Everything else is unknown.
 import { isFullVolume } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
-import type { ClusterNode, NodeVolume } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, type NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import {
   type DiagnosisClue,
   findBrokerById,
   findBrokerNode,
   isQuorumHidden,
+  listSurveyedBrokerIds,
   type Survey,
   type SurveyedBroker,
 } from '../../model/survey.ts'
-import { formatDuration, minutes } from '../../units.ts'
+import { formatDuration, formatInstant, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { describeLoggedDamage, listNodesWithoutBroker } from '../survey-views.ts'
 
@@ -138,8 +139,40 @@ const describeMissingNodeState = ({ member }: SurveyedBroker, node: ClusterNode 
   return node.state.known ? '' : node.state.why
 }
 
+export const OPEN_FILES_PATTERN = /Too many open files/
+
+interface ConnectionFailure {
+  readonly cause: 'certificate' | 'open-files'
+  readonly because: string
+}
+
+/**
+ * Why a broker that runs accepts no new connection; null: kdr has no proof of that. Its old connections still work, so
+ * it stays registered and in its ISRs, and waiting changes nothing.
+ */
+export const findConnectionFailure = (survey: Survey, id: number): ConnectionFailure | null => {
+  const [broker, node] = [findBrokerById(survey, id), findBrokerNode(survey, id)]
+  if (broker === undefined || (node !== undefined && isNodeDown(node))) return null
+  const name = `broker ${id}${node === undefined ? '' : ` (${node.name})`} runs, but accepts no new connection`
+  if (broker.certificateExpiredAt !== undefined) {
+    const because = `${name}: its certificate has expired, at ${formatInstant(broker.certificateExpiredAt)}`
+    return { cause: 'certificate', because }
+  }
+  const isOutOfFiles =
+    node !== undefined &&
+    isKnownAs(node.state, 'running') &&
+    !isKnownTrue(broker.reachable) &&
+    valueOr(node.signals, []).some(({ line }) => OPEN_FILES_PATTERN.test(line))
+  return isOutOfFiles ? { cause: 'open-files', because: `${name}: its log says "Too many open files"` } : null
+}
+
+export const listExpiredCertificates = (survey: Survey): readonly number[] =>
+  listSurveyedBrokerIds(survey).filter((id) => findConnectionFailure(survey, id)?.cause === 'certificate')
+
 const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode | undefined): BrokerStateReason => {
   const name = `broker ${broker.id}${node === undefined ? '' : ` (${node.name})`}`
+  const useless = findConnectionFailure(survey, broker.id)
+  if (useless !== null) return { status: 'hung', because: useless.because }
   // If the platform reports no state, the registration in a quorum and the broker's own answer are the two sources.
   if (
     node?.state.known === false &&
@@ -176,7 +209,7 @@ export const findMissingMetadataReason = (survey: Survey, id: number): string | 
 
 /**
  * Two sources must agree on up or down. A registered broker that runs but does not answer stays unknown until its
- * registration expires.
+ * registration expires, unless its certificate or its log shows why.
  */
 export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
   if (!survey.brokers.known)

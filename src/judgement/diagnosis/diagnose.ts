@@ -16,7 +16,7 @@ import {
   type Survey,
 } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
+import { findConnectionFailure, getBrokerStatus, isOutOfService } from '../brokers/status.ts'
 import { evidenceAgainst, evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
 import {
@@ -238,8 +238,12 @@ const buildProblemDiagnosis = (
     survey,
   )
   // The layer on which the others depend comes first, even if another rule matched first.
-  const first = incidents.find(({ next }) => next.length > 0)
   const own = toIncident(match, survey, table)
+  // The recovery of a service refuses while brokers wait for a repair by hand.
+  const isKafkaFirst = own.layer === 'brokers' && own.verdict !== 'at-risk'
+  const first = incidents.find(
+    ({ next, layer }) => next.length > 0 && (!isKafkaFirst || layer === 'quorum' || layer === 'brokers'),
+  )
   return {
     ...own,
     evidence: collectEvidence(evaluated, match),
@@ -463,7 +467,9 @@ export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary)
   const table = survey.partitions.value
   const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
   const unreached = new Set(
-    valueOr(survey.brokers, []).flatMap((broker) => (isMisadvertised(broker) ? [broker.id] : [])),
+    valueOr(survey.brokers, []).flatMap((broker) =>
+      isMisadvertised(broker) || findConnectionFailure(survey, broker.id) !== null ? [broker.id] : [],
+    ),
   )
   const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
   const counts = new Map<PartitionProblem, number>()

@@ -8,13 +8,20 @@ import {
   type DependencyLayer,
   type DiagnosisClue,
   findBrokerById,
+  listIdlessStoppedNodes,
   listSurveyedBrokerIds,
   listUnmatchedBrokerNodes,
   type ProblemVerdict,
   type Survey,
   type Verdict,
 } from '../../model/survey.ts'
-import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode } from '../brokers/status.ts'
+import {
+  type BrokerStatus,
+  findConnectionFailure,
+  getBrokerStatus,
+  isBrokerWithoutNode,
+  listExpiredCertificates,
+} from '../brokers/status.ts'
 import {
   type CheckOutcome,
   evidenceAgainst,
@@ -200,6 +207,37 @@ export const listBrokerEvidence = (
       ),
     ]
   })
+
+/** What a person has to do first for brokers that run and accept no connection, and the recovery that follows. */
+export const adviseBeforeRestart = (
+  { survey, ids }: DiagnosisFacts,
+  recovery: readonly string[],
+): Partial<RuleResult> => {
+  const command = ['recover', ...recovery]
+  // A restart helps only with a new certificate, and kdr cannot see the files from which a broker would load it.
+  const expired = listExpiredCertificates(survey)
+  if (expired.length > 0)
+    return { advice: `renew the certificate of broker ${joinTruncated(expired)}, then restart with`, command }
+  // No broker starts before kdr has seen the ISRs, and only such a broker could show them.
+  const last = survey.partitions.known ? undefined : ids.find((id) => findConnectionFailure(survey, id) !== null)
+  const advice = `raise the limit of open files of the running broker ${last} (prlimit --pid PID --nofile=1000000), then`
+  return last === undefined ? {} : { advice, command }
+}
+
+/** One broker is missing and one stopped node has no id. kdr does not guess that they belong together. */
+export const diagnoseIdlessNode = (facts: DiagnosisFacts): RuleResult | null => {
+  const { down, unknown, unmatched } = groupBrokersNotUp(facts)
+  const [broker] = down
+  const [node] = listIdlessStoppedNodes(facts.survey)
+  if (broker === undefined || node === undefined || down.length + unknown.length + unmatched.length !== 2) return null
+  if (findBrokerById(facts.survey, broker)?.member.known !== false) return null
+  const because = `broker ${broker} is down, and ${node.name} is stopped and shows no broker id`
+  return {
+    ...ruleMatches('single-broker', because, facts.survey.members.by, down),
+    advice: `if ${node.name} ran broker ${broker}`,
+    command: ['recover', 'single-broker', '--broker', `${broker}`],
+  }
+}
 
 export const describeNodelessBrokers = (ids: readonly number[]): string =>
   `no node runs broker ${joinTruncated(ids)} any more, but topics still have replicas on it`

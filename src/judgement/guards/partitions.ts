@@ -18,7 +18,14 @@ import {
   listUnmatchedBrokerNodes,
   type Survey,
 } from '../../model/survey.ts'
-import { getBrokerStatus, hasQuorum, isBrokerUp, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
+import {
+  findConnectionFailure,
+  getBrokerStatus,
+  hasQuorum,
+  isBrokerUp,
+  isOutOfService,
+  listHostedPartitions,
+} from '../brokers/status.ts'
 import {
   type BrokerTarget,
   buildRefusal,
@@ -105,10 +112,23 @@ const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | nul
   return buildUnknownRefusal('G1', because, labelBroker(target), 'kdr diagnose lists the known brokers')
 }
 
+/**
+ * A broker that accepts no new connection needs its restart, also while others are down or replicas move. Its old
+ * connections keep it in its ISRs, so they still count. The operator may accept a pause in writes: no record is lost.
+ */
+const checkUselessBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  const refusal = now.partitions.known
+    ? checkMinIsr(now.partitions.value, target)
+    : buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
+  // A broker that has just been restarted needs a moment to be in sync.
+  return refusal && { ...refusal, lacksData: true, force: { as: 'stop', partitions: [] } }
+}
+
 const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null) return unreadable
   if (isOutOfService(now, target.broker)) return null
+  if (findConnectionFailure(now, target.broker) !== null) return checkUselessBrokerStop(now, target)
   if (!now.partitions.known)
     return buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
   const missing = checkOtherBrokersUp(now, now.partitions.value, target)
@@ -144,6 +164,7 @@ export const checkCombinedNodeMinIsr = (
 export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isOutOfService(now, target.broker)) return unreadable
+  if (findConnectionFailure(now, target.broker) !== null) return checkUselessBrokerStop(now, target)
   const names = now.partitions.known
     ? listHostedPartitions(now.partitions.value, target.broker).map(formatPartition)
     : []

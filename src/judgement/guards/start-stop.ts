@@ -41,7 +41,7 @@ const OTHER_VOTER_ADVICE =
   `bring another node of the quorum back first: ${formatQuorumCommand('kraft')}; ` +
   'if there is none, restart this one by hand'
 const RETRY_ADVICE =
-  'try again in a few seconds, when a controller has been elected; kdr diagnose shows what the quorum lacks'
+  'if an election is under way, try again when it has ended; kdr diagnose shows what the quorum lacks'
 
 /** A quorum that has lost the metadata has a leader too. A broker that starts then gives up its own copy. */
 const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRefusal | null => {

@@ -11,7 +11,7 @@ import {
 import { findBrokerNode, listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { isBrokerUp } from '../brokers/status.ts'
+import { findConnectionFailure, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
@@ -213,6 +213,9 @@ export const planStartOrder = (
     if (because === null) left.add(broker)
     else held.push({ broker, because })
   }
+  // Their old connections still replicate. They are stopped only when the others are back.
+  const useless = [...left].filter((broker) => findConnectionFailure(survey, broker) !== null)
+  for (const broker of useless) left.delete(broker)
   const whole = [...left].filter((broker) => getDiskFitness(findBrokerNode(survey, broker)).fit)
   const atRisk: string[] = []
   for (const { broker, because, lacked } of pickBestBrokers(state, whole)) {
@@ -235,6 +238,8 @@ export const planStartOrder = (
       order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
     else held.push({ broker, because: `${disk}, and ${risk}` })
   }
+  const last = blank === 'held' ? held : order
+  for (const broker of useless) last.push({ broker, because: 'it accepts no new connection: kdr restarts it last' })
   return { order, held, atRisk }
 }
 

@@ -1,6 +1,7 @@
 // The nodes of the metadata quorum (ZooKeeper or KRaft): which of them run, serve, and still have the cluster's
 // metadata on their disks, and which recovery follows from that.
 import { compact, unique } from '../../collections.ts'
+import { DOCTOR_HINT } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -23,6 +24,7 @@ import {
   passCheck,
   unknownCheck,
 } from '../findings.ts'
+import { getZooKeeperView } from '../survey-views.ts'
 import {
   explainForgetfulQuorum,
   type ForeignEnsemble,
@@ -354,10 +356,13 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (unreadable.length > 0)
     return {
       unknown: `kdr cannot tell whether ${joinTruncatedNames(unreadable)} runs`,
-      hint: 'try again in a few seconds',
+      hint: DOCTOR_HINT,
     }
   const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
   if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
+  const stalled = getZooKeeperView(now)?.stalled
+  if (broken.length === 0 && stalled !== undefined)
+    return { target: { kind: quorum.kind, case: 'held', because: stalled.because, broken } }
   if (broken.length === 0)
     return {
       blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`,
@@ -366,7 +371,7 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (broken.every(({ serves }) => serves === null))
     return {
       unknown: `kdr cannot tell whether ${joinTruncatedNames(broken)} serves`,
-      hint: 'try again in a few seconds',
+      hint: DOCTOR_HINT,
     }
   const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
   if (own.length === 0) return deferToBrokerRecovery(now, broken)

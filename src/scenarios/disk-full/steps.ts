@@ -43,7 +43,7 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
     leaveHealthy: true,
     serving: (now) => listServingWithFullDisk(now, diskUsed),
   })
-  const { from, inspections, verify } = prepareBrokerRecovery(failed, options)
+  const { from, inspections, verify, watched } = prepareBrokerRecovery(failed, options)
   const measured = measureBrokerDisk({ ...from, diskUsed })
   const full = { ...from, measured, diskUsed }
   const clearing = deleteBrokerLeftovers(from)
@@ -59,19 +59,25 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
       growBrokerVolume(full),
       freeSpace.step,
     ),
-    phase(
-      'restore',
-      'Bring the broker back',
-      stopFailedBroker({ ...from, from: restarted }),
-      waitForRegistrationExpiry(from),
-      inspectBrokerDisks(from),
-      ...compareReplicasAndElect(from),
-      ...repairBrokerFiles(from),
-      failWhenDiskFull(startFailedBroker(from), failed),
-      failWhenDiskFull(waitForBrokerRejoin(from), failed),
+    ...watched(
+      phase(
+        'restore',
+        'Bring the broker back',
+        stopFailedBroker({ ...from, from: restarted }),
+        waitForRegistrationExpiry(from),
+        inspectBrokerDisks(from),
+        ...compareReplicasAndElect(from),
+        ...repairBrokerFiles(from),
+        failWhenDiskFull(startFailedBroker(from), failed),
+        failWhenDiskFull(waitForBrokerRejoin(from), failed),
+      ),
+      phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
+      phase(
+        'replicas',
+        'Bring its replicas back in sync',
+        ...waitForIsr(from, (now) => describeFullAgain(now, failed)),
+      ),
+      verify,
     ),
-    phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
-    phase('replicas', 'Bring its replicas back in sync', ...waitForIsr(from, (now) => describeFullAgain(now, failed))),
-    verify,
   ]
 }

@@ -1,13 +1,16 @@
 // Runbook page 2: several brokers are down, and partitions have no leader.
 import {
+  adviseBeforeRestart,
   type DiagnosisFacts,
   type DiagnosisRule,
   describeNodelessBrokers,
   describeUnknownBrokers,
+  diagnoseIdlessNode,
   diagnoseNodelessBrokers,
   groupBrokersNotUp,
   listBrokerEvidence,
   listUnidentifiedDeadNodes,
+  RULE_NOT_APPLICABLE,
   ruleExcluded,
   ruleMatches,
   ruleUnknown,
@@ -51,7 +54,9 @@ const severalBrokersDownRule: DiagnosisRule = {
         because: describeBrokersDown(down, facts),
         evidence: listBrokerEvidence(facts, 'multi-broker', down),
         brokers: down,
+        ...adviseBeforeRestart(facts, ['multi-broker']),
       }
+    if (diagnoseIdlessNode(facts) !== null) return RULE_NOT_APPLICABLE
     if (
       down.length + unknown.length + unmatched.length >= 2 ||
       (down.length === 0 && unknown.length + unmatched.length > 0)

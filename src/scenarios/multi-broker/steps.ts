@@ -7,6 +7,7 @@ import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { identifyOutage } from '../../steps/brokers/outage.ts'
 import { allowParallelPodStart, checkPodOrder, restoreOrderedPodStart } from '../../steps/brokers/pod-order.ts'
 import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
+import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import {
   checkNoLogTruncated,
   createLossMeter,
@@ -69,7 +70,8 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
   }
   // The run also covers brokers that were given up: at its end their replicas are on other brokers.
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
-  return [
+  return endWhenNodesFail(
+    { brokers: () => (outage.valueOrNull() === null ? null : proof.through()), gone, priorProblems },
     buildInspectionPhase(
       inspectBrokerDisks(),
       outage.step,
@@ -137,5 +139,5 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       requirePartitionLeaders(judged, electionInputs, 'demand-lost'),
     ),
     buildVerifyPhase({ ...proof, priorProblems }, () => null, stability),
-  ]
+  )
 }

@@ -16,7 +16,8 @@ import {
 import { valueOr } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
-import { findCoordinationProblem, formatNextCommand } from '../../steps/brokers/failed-broker.ts'
+import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
+import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { TRANSACTION_RECHECK_DELAY_MS } from '../../steps/partitions/leaderless.ts'
@@ -57,7 +58,7 @@ const identifyStuckPartitions = () =>
         return { unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`, hint: 'kdr doctor' }
       return {
         blocked: 'no partition is stuck: there is nothing to recover',
-        hint: formatNextCommand(world.diagnose(now)),
+        hint: 'kdr diagnose',
       }
     },
     summary: ({ because }) => because,
@@ -218,6 +219,9 @@ export const buildPartitionsSteps = ({ thresholds, stability }: RecoveryOptions)
       ...repairStuckReplicas(priorProblems),
       requireCleanersWork(),
     ),
-    buildVerifyPhase({ ...proof, priorProblems }, () => null, stability),
+    ...endWhenNodesFail(
+      { brokers: () => [], priorProblems },
+      buildVerifyPhase({ ...proof, priorProblems }, () => null, stability),
+    ),
   ]
 }

@@ -4,6 +4,7 @@
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { checkRegistryHealth } from '../../judgement/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
+import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
@@ -40,7 +41,8 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
     extraAspects: ['registry', 'schemas'] as const,
   }
   const priorProblems = recordPriorProblems(proof)
-  return [
+  return endWhenNodesFail(
+    { brokers: () => [], registries: true, priorProblems },
     buildInspectionPhase(
       from.step,
       priorProblems.step,
@@ -73,5 +75,5 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
       verifyRecovery({ ...proof, priorProblems }),
       checkStability({ ...proof, priorProblems, interval: stability }),
     ),
-  ]
+  )
 }

@@ -1,14 +1,19 @@
 // Runbook page 1: one broker is down, the others serve.
 import {
+  adviseBeforeRestart,
   type DiagnosisRule,
   describeUnknownBrokers,
+  diagnoseIdlessNode,
   diagnoseNodelessBrokers,
   groupBrokersNotUp,
   listBrokerEvidence,
+  RULE_NOT_APPLICABLE,
   ruleExcluded,
+  ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
+import { valueOr } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows } from '../../model/survey.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
@@ -26,7 +31,8 @@ export const oneBrokerDownRule: DiagnosisRule = {
   evaluate: (facts) => {
     const { down, unknown, unmatched } = groupBrokersNotUp(facts)
     const [broker] = down
-    if (unknown.length + unmatched.length > 0) return ruleUnknown(describeUnknownBrokers(facts))
+    if (unknown.length + unmatched.length > 0)
+      return diagnoseIdlessNode(facts) ?? ruleUnknown(describeUnknownBrokers(facts))
     if (broker === undefined && facts.nodeless.length > 0) return diagnoseNodelessBrokers('single-broker', facts)
     if (broker === undefined) return ruleExcluded('single-broker', 'every broker is up', facts.survey.brokers.by)
     if (down.length > 1)
@@ -44,12 +50,30 @@ export const oneBrokerDownRule: DiagnosisRule = {
       because,
       evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more],
       brokers: [broker],
+      ...adviseBeforeRestart(facts, ['single-broker', '--broker', `${broker}`]),
     }
     // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares
     // the disks first.
     return leaderless.some((row) => findCrashedLastLeader(row) !== null)
       ? { ...answer, scenario: 'multi-broker' }
       : answer
+  },
+}
+
+/** Every broker is up at this moment, but one of them will not stay. */
+const flappingBrokerRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'at-risk',
+  serves: true,
+  doNot: ['do not restart any other broker, and do not elect preferred leaders, until this one stays up'],
+  evaluate: ({ survey, status }) => {
+    const broker = valueOr(survey.brokers, []).find(({ flaps }) => flaps !== undefined)
+    if (broker?.flaps === undefined || [...status.values()].some((each) => each.status !== 'up'))
+      return RULE_NOT_APPLICABLE
+    const match = ruleMatches('at-risk', broker.flaps.because, 'logs', [broker.id])
+    return broker.flaps.kind === 'session'
+      ? match
+      : { ...match, advice: `repair what ends broker ${broker.id}: its previous log shows it. A restart does not help` }
   },
 }
 
@@ -60,7 +84,7 @@ export const singleBrokerScenario: Scenario = {
   symptoms: ['One Kafka broker is down', 'Under-replicated partitions alerts', 'Some topics may be unavailable'],
   objectives: { rto: minutes(10), rpoRecords: 0 },
   flags: { broker: 'the broker to recover, if kdr cannot tell' },
-  diagnosis: [oneBrokerDownRule],
+  diagnosis: [oneBrokerDownRule, flappingBrokerRule],
   example: (now, broker) => projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
   need: () => 'recover',
   drill: {
@@ -74,6 +98,7 @@ export const singleBrokerScenario: Scenario = {
       'disconnect-broker': {},
       'remove-broker': {},
       'oom-broker': {},
+      'exhaust-files': {},
     },
     usual: 'kill-broker',
     revived: 'stop-broker',

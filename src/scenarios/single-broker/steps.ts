@@ -14,23 +14,25 @@ import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
-  const { from, inspections, verify } = prepareBrokerRecovery(identifyFailedBroker(options), options)
+  const { from, inspections, verify, watched } = prepareBrokerRecovery(identifyFailedBroker(options), options)
   return [
     buildInspectionPhase(...inspections, classifyBrokerFailure(from)),
-    phase(
-      'restore',
-      'Bring the broker back',
-      reconnectBroker(from),
-      repairFailedLogDirs(from),
-      stopFailedBroker(from),
-      waitForRegistrationExpiry(from),
-      inspectBrokerDisks(from),
-      ...compareReplicasAndElect(from),
-      ...repairBrokerFiles(from),
-      startFailedBroker(from),
-      waitForBrokerRejoin(from),
-      ...waitForIsr(from),
+    ...watched(
+      phase(
+        'restore',
+        'Bring the broker back',
+        reconnectBroker(from),
+        repairFailedLogDirs(from),
+        stopFailedBroker(from),
+        waitForRegistrationExpiry(from),
+        inspectBrokerDisks(from),
+        ...compareReplicasAndElect(from),
+        ...repairBrokerFiles(from),
+        startFailedBroker(from),
+        waitForBrokerRejoin(from),
+        ...waitForIsr(from),
+      ),
+      verify,
     ),
-    verify,
   ]
 }

@@ -181,7 +181,10 @@ const quorumLostRule: DiagnosisRule = {
           (node) =>
             node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
         )
-      if (blank && view.kind === 'kraft')
+      const mayHaveCopy = filterNodesByRole(survey.members, 'broker').some(
+        ({ volumes }) => volumes.length === 0 || volumes.some(({ state }) => !state.known || state.value === 'intact'),
+      )
+      if (blank && view.kind === 'kraft' && mayHaveCopy)
         return ruleMatches('zookeeper', `the ${what} is lost with every disk; ${BROKER_COPY_NOTE}`, view.quorum.by)
       const data = describeQuorumData(blank, intact)
       return {
@@ -207,6 +210,19 @@ const quorumLostRule: DiagnosisRule = {
         survey.members.by,
       )
     return ruleUnknown(`the ${what}: ${view.quorum.why}`)
+  },
+}
+
+/** ZooKeeper is well, but the broker that it has elected as controller does no work. */
+const stalledControllerRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: ['do not stop or restart brokers: no partition gets a new leader until a controller acts'],
+  evaluate: ({ survey }) => {
+    const stalled = getZooKeeperView(survey)?.stalled
+    return stalled === undefined
+      ? RULE_NOT_APPLICABLE
+      : ruleMatches('zookeeper', stalled.because, 'ZooKeeper, Metadata')
   },
 }
 
@@ -295,13 +311,21 @@ export const zookeeperScenario: Scenario = {
       "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: " +
       'folders or .tar.gz files, separated by commas',
   },
-  diagnosis: [clusterIdChangedRule, metadataLostRule, quorumLostRule, quorumNodeDownRule, brokerDetachedRule],
+  diagnosis: [
+    clusterIdChangedRule,
+    metadataLostRule,
+    quorumLostRule,
+    stalledControllerRule,
+    quorumNodeDownRule,
+    brokerDetachedRule,
+  ],
   example: (now) => projectQuorumLost(now),
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),
   drill: {
     faults: {
       'stop-zookeeper': {},
       'stop-controllers': {},
+      'stall-controller': {},
       'kill-zookeeper': { verdict: 'at-risk' },
       'kill-controller': { verdict: 'at-risk' },
       'damage-controller-files': { verdict: 'at-risk' },

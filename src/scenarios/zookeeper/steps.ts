@@ -4,6 +4,7 @@
 import { choose, forEach, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
+import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
@@ -28,6 +29,7 @@ import {
 } from '../../steps/quorum/failed-quorum.ts'
 import { rebuildKraftQuorum } from '../../steps/quorum/rebuild-quorum.ts'
 import { repairQuorumNode, waitForQuorum } from '../../steps/quorum/repair-node.ts'
+import { replaceStalledController } from '../../steps/quorum/replace-controller.ts'
 import { inspectStoppedDisks, scaleDownStatefulSets } from '../../steps/quorum/scale-down.ts'
 import {
   chooseSnapshotNode,
@@ -224,6 +226,11 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     thresholds,
     extraChecks: checkQuorumHealth,
   }
+  const subjects = {
+    brokers: () => outage.valueOrNull()?.dead.map(({ broker }) => broker) ?? null,
+    voters: () => (quorum.valueOrNull()?.broken ?? []).map(({ name }) => name),
+    priorProblems,
+  }
   return [
     buildInspectionPhase(quorum.step, captureQuorumEvidence(from).step, recorded.step),
     phase(
@@ -232,27 +239,31 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
       repairing,
       repairExitedNodes(from),
       ...replaceVotersOfLostDisks(from),
-      waitForQuorum(from),
+      ...endWhenNodesFail(subjects, waitForQuorum(from)),
     ),
-    phase(
-      'brokers',
-      'Bring the brokers back',
-      checkQuorumClusterId(from),
-      waitForSnapshotSessions(plan),
-      startBrokersInOrder(plan, disks),
-      waitForReregistration(from),
-      inspectBrokerDisks(),
-      outage.step,
-      priorProblems.step,
-      again.step,
-      revived.each,
-    ),
-    phase(
-      'verify',
-      'Verify',
-      sendCanaryRecords(proof),
-      verifyRecovery(proof),
-      checkStability({ ...proof, interval: stability }),
+    ...endWhenNodesFail(
+      subjects,
+      phase(
+        'brokers',
+        'Bring the brokers back',
+        checkQuorumClusterId(from),
+        waitForSnapshotSessions(plan),
+        startBrokersInOrder(plan, disks),
+        waitForReregistration(from),
+        replaceStalledController(),
+        inspectBrokerDisks(),
+        outage.step,
+        priorProblems.step,
+        again.step,
+        revived.each,
+      ),
+      phase(
+        'verify',
+        'Verify',
+        sendCanaryRecords(proof),
+        verifyRecovery(proof),
+        checkStability({ ...proof, interval: stability }),
+      ),
     ),
   ]
 }

@@ -1,15 +1,23 @@
 // Decides once, from a survey, which broker a single-broker recovery is about. Later steps get the decision with what
 // they need to tell the new incarnation from the failed one.
-import { describeRefusal } from '../../engine/approval.ts'
+import { DOCTOR_HINT, describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
-import { type Diagnosis, findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { hasUninspectedDisks } from '../../model/node.ts'
+import {
+  type Diagnosis,
+  findBrokerNode,
+  listIdlessStoppedNodes,
+  listUnmatchedBrokerNodes,
+  type Survey,
+} from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
-import { observeNode } from '../nodes.ts'
+import { isAutoRestarting, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 
@@ -63,16 +71,18 @@ const resolveFailedBroker = (
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: 'kdr diagnose' }
   if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)
-  const hint = 'try again in a few seconds, or name the broker with --broker'
+  const hint = `name the broker with --broker; ${DOCTOR_HINT}`
   const unreadable = down.find(({ status }) => status === 'unknown')
   if (unreadable !== undefined)
     return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint }
   const unmatched = listUnmatchedBrokerNodes(now)
   if (unmatched.length > 0)
-    return {
-      unknown: `kdr cannot tell which broker runs in ${unmatched.join(', ')}: it may be the one that is down`,
-      hint,
-    }
+    return (
+      explainIdlessNodes(now) ?? {
+        unknown: `kdr cannot tell which broker runs in ${unmatched.join(', ')}: it may be the one that is down`,
+        hint,
+      }
+    )
   const candidates = down.length > 0 ? down.map(({ id }) => id) : (serving?.(now) ?? [])
   const [first, second] = candidates
   if (first === undefined) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
@@ -81,11 +91,25 @@ const resolveFailedBroker = (
     return { blocked: `brokers ${candidates.join(' and ')} need it: name one of them`, hint: `--broker ${first}` }
   return {
     blocked: `brokers ${candidates.join(' and ')} are down: single-broker recovers one broker only`,
-    hint: formatNextCommand(diagnosis),
+    hint: 'kdr diagnose',
   }
 }
 
-export const formatNextCommand = ({ next }: Diagnosis): string => `kdr ${next.join(' ') || 'diagnose'}`
+/** Stopped nodes that have lost their id do not get it back by waiting; null: other nodes are unmatched. */
+export const explainIdlessNodes = (now: Survey): StepResolution<never> | null => {
+  const nodes = listIdlessStoppedNodes(now).filter((node) => !isAutoRestarting(node) && !hasUninspectedDisks(node))
+  const missing = valueOr(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
+  if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return null
+  const names = joinTruncatedNames(nodes)
+  const blocked = `kdr cannot tell which broker ran in ${names}: neither disks nor settings show an id`
+  const setId = `set the broker id in the settings of ${names}, then run this again`
+  if (missing.length === 0) return { blocked, hint: setId }
+  const named =
+    nodes.length === 1
+      ? 'name its broker: kdr recover single-broker --broker ID'
+      : `give their ${nodes.length} brokers up: kdr recover multi-broker --gone IDS`
+  return { blocked: `${blocked}. No node has broker ${joinTruncated(missing)}`, hint: `${setId}; or ${named}` }
+}
 
 /**
  * Without a quorum, registrations, ISRs and leaders may be stale. During a migration to KRaft neither quorum knows
@@ -123,13 +147,15 @@ const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResol
   if (node === undefined && isBrokerWithoutNode(now, broker))
     return {
       blocked: `no node runs broker ${broker} any more, but topics still have replicas on it`,
-      hint: `kdr recover multi-broker --gone ${broker}`,
+      hint: `if it will never come back: kdr recover multi-broker --gone ${broker}`,
     }
   if (node === undefined)
-    return {
-      unknown: `kdr cannot see which node runs broker ${broker}${describeUnreadableWorkload(now)}`,
-      hint: 'kdr doctor',
-    }
+    return (
+      explainIdlessNodes(now) ?? {
+        unknown: `kdr cannot see which node runs broker ${broker}${describeUnreadableWorkload(now)}`,
+        hint: 'kdr doctor',
+      }
+    )
   if (!node.uid.known) {
     const { kind, because, instead } = classifyFailure(now, broker)
     const text = kind === 'node' ? because : `kdr cannot see which incarnation of ${node.name} runs: ${node.uid.why}`

@@ -1,6 +1,7 @@
 // Decides once, for a recovery of several brokers, which are down, which survive, and which have no node any more.
 // kdr never touches the survivors, and every later step is about one of the dead brokers.
 import { compact } from '../../collections.ts'
+import { DOCTOR_HINT } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -16,7 +17,7 @@ import {
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { decideIncident, type IncidentDecision, surveyUntil } from '../polling.ts'
-import { type FailedBroker, findCoordinationProblem, formatNextCommand, toFailedBrokers } from './failed-broker.ts'
+import { explainIdlessNodes, type FailedBroker, findCoordinationProblem, toFailedBrokers } from './failed-broker.ts'
 
 export interface BrokerOutage {
   readonly dead: readonly FailedBroker[]
@@ -33,8 +34,6 @@ export interface BrokerOutage {
  */
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
-const RETRY_HINT = 'try again in a few seconds; kdr doctor shows what kdr cannot reach'
-
 const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<BrokersByFate> => {
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
   const ids = now.brokers.value.map(({ id }) => id)
@@ -50,11 +49,16 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
   if (unreadable !== undefined)
     return {
       unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`,
-      hint: RETRY_HINT,
+      hint: DOCTOR_HINT,
     }
   const unmatched = listUnmatchedBrokerNodes(now)
   if (unmatched.length > 0)
-    return { unknown: `kdr cannot tell which broker runs in ${joinTruncated(unmatched)}`, hint: RETRY_HINT }
+    return (
+      explainIdlessNodes(now) ?? {
+        unknown: `kdr cannot tell which broker runs in ${joinTruncated(unmatched)}`,
+        hint: DOCTOR_HINT,
+      }
+    )
   const dead = statuses.filter(({ status }) => status !== 'up').map(({ id }) => id)
   const alive = gone.filter((id) => !dead.includes(id) && !unrun.includes(id))
   if (alive.length > 0)
@@ -73,7 +77,7 @@ const resolveBrokerOutage = (
 ): StepResolution<BrokerOutage> => {
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
-    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: formatNextCommand(diagnosis) }
+    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: 'kdr diagnose' }
   const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
   if (!('target' in found)) return found
   const { dead, survivors, unrun } = found.target
@@ -95,7 +99,7 @@ const explainNotMultiBroker = (
       blocked:
         `no node runs broker ${joinTruncated(unrun)} any more, but topics still have replicas on it; ` +
         'every other broker is up',
-      hint: formatGoneCommand(unrun),
+      hint: `if it will never come back: ${formatGoneCommand(unrun)}`,
     }
   if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
   const leaderless = listPartitionRows(now).some(({ leader }) => leader < 0)

@@ -155,8 +155,11 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       if (left.length === 0) return { nothing: 'every expected broker is back' }
       const brokers = left.map(describeStart)
       if (isProjected(now)) return { target: { brokers } }
+      const blocked = `not back yet: ${brokers.join('; ')}`
+      // kdr can make that repair itself.
+      if (world.diagnose(now).next[1] === 'disk-full') return { blocked }
       return {
-        blocked: `not back yet: ${brokers.join('; ')}`,
+        blocked,
         hint:
           'repair it and resume the run; ' +
           `if it will never come back, start a new run with --gone ${left.map(({ broker }) => broker).join(',')}`,

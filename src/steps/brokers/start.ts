@@ -3,7 +3,7 @@
 import { omitUndefined } from '../../collections.ts'
 import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
+import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
@@ -43,6 +43,10 @@ export const getLastLogSignal = (node: ClusterNode | undefined): string | undefi
 export const findLogRecoveryActivity = ({ signals }: ClusterNode): { readonly activity?: string } =>
   omitUndefined({ activity: valueOr(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
 
+/** A broker without an id in its settings or on its disk gets a new one from ZooKeeper. */
+const describeOtherId = ({ name, id }: ClusterNode, broker: number): string | null =>
+  id.known && id.value !== broker ? `${name} has started as broker ${id.value}, not as broker ${broker}` : null
+
 /**
  * The broker runs, is registered and answers. The old registration lasts until its session ends, so kdr also needs an
  * answer.
@@ -63,6 +67,10 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
       ? { state: 'under-way', detail }
       : { state: 'not-started', detail, fatalReason: `${name} exited again: ${classifyFailure(now, broker).because}` }
   }
+  // Only the certificate counts: the log may still end with the lines of the last process.
+  const failure = findConnectionFailure(now, broker)
+  const useless = failure?.cause === 'certificate' ? failure.because : describeOtherId(node, broker)
+  if (useless !== null) return { state: 'under-way', detail: useless, fatalReason: useless }
   const recovery = findLogRecoveryActivity(node)
   if (!now.brokers.known)
     return {

@@ -28,6 +28,8 @@ interface StopBrokerTarget extends NodeTarget {
   readonly status: string
   /** The platform restarts the node after every exit. */
   readonly revives: boolean
+  /** Its certificate has expired. */
+  readonly expired: boolean
 }
 
 /** kdr does not stop a serving broker that G2 would not let it start again. */
@@ -65,8 +67,10 @@ export const stopFailedBroker = ({
       if (observed === null) return { unknown: `kdr cannot tell whether ${name} still runs` }
       if (observed.state === 'stopped') return { nothing: `${name} does not run` }
       const { status, because } = getBrokerStatus(now, broker)
-      if (status === 'up' && !healthy) return { nothing: `kdr leaves it running, because it serves again: ${because}` }
       const failure = classifyFailure(now, broker)
+      const flaps = failure.kind === 'flapping'
+      if (status === 'up' && !healthy && !flaps)
+        return { nothing: `kdr leaves it running, because it serves again: ${because}` }
       if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
       if (failure.restart === 'no')
         return {
@@ -75,14 +79,19 @@ export const stopFailedBroker = ({
         }
       const revives = observed.node.revives === 'always'
       if (revives) await disks.refresh(world, now, [broker])
-      return { target: { broker, member: name, uid: observed.uid, status, revives } }
+      const expired = failure.kind === 'certificate'
+      return {
+        target: { broker, member: name, uid: observed.uid, status: flaps ? 'flapping' : status, revives, expired },
+      }
     },
-    describe: ({ broker, member, status, revives }) => ({
+    describe: ({ broker, member, status, revives, expired }) => ({
       sentence: `stop ${member} (broker ${broker})${revives ? '; the platform then starts it again' : ''}`,
       changes: compact([
         revives
           ? `the platform starts ${member} again on the same disk`
           : `${member} stays stopped until kdr starts it`,
+        expired &&
+          'kdr cannot see whether its certificate was renewed. Approve only if it was: otherwise it may not start again',
         status === 'up' &&
           `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
       ]),
@@ -90,6 +99,7 @@ export const stopFailedBroker = ({
     expect: (now, { broker, member, revives }) =>
       projectBroker(withNodeStopped(now, member, revives ? 'pending' : 'stopped'), broker, {
         reachable: known(false, 'projected'),
+        certificateExpiredAt: undefined,
       }),
     done: (now, { member, uid }) => {
       const observed = observeNode(now, member)

@@ -1,6 +1,7 @@
 // Verifies a recovery: the RTO clock stops here, and only here. Unknown never becomes PASS.
 import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { type HealthCheck, type HealthThresholds, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth } from '../../judgement/health.ts'
 import {
@@ -149,7 +150,7 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
     title: `Check that the cluster stays healthy for ${formatDuration(interval)}`,
     why: 'A node that comes back and fails again has not recovered.',
     proves: 'stability',
-    aspects: ['members', 'brokers', 'coordination', 'partitions', 'reassigning', ...extraAspects],
+    aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...extraAspects],
     budget: { expected: interval, deadline: interval + minutes(2), scalesWithCluster: true },
     resolve: async (world) => {
       const listUnreadable = (now: Survey) =>
@@ -184,7 +185,15 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
         return {
           state: 'under-way',
           detail,
-          fatalReason: `broker ${joinTruncated(restarted)} restarted during the check`,
+          fatalReason: `broker ${joinTruncated(restarted)} restarted or lost its session during the check`,
+        }
+      // With KRaft, a broker that is fenced for a while keeps its incarnation.
+      const fenced = brokers.map(({ id }) => id).filter((id) => isOutOfService(now, id))
+      if (fenced.length > 0)
+        return {
+          state: 'under-way',
+          detail,
+          fatalReason: `broker ${joinTruncated(fenced)} left the cluster during the check`,
         }
       return { state: settled ? 'done' : 'under-way', detail }
     },

@@ -5,6 +5,7 @@
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
@@ -14,11 +15,12 @@ import {
   needsDiskSpace,
   planMovesOffFullDisk,
 } from '../../judgement/plans/reassignment.ts'
+import { isMeasured, listVolumeSizes } from '../../judgement/survey-views.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { findBrokerNode, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { VolumeClaimSize } from '../../ports/platform.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, GIB, minutes } from '../../units.ts'
@@ -103,7 +105,9 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member } = from.value()
-      if (!needsDiskSpace(now, broker, diskUsed)) return { nothing: 'there is room enough' }
+      // A pod that crashes shows neither its disk nor the cause while it starts again.
+      const isUnseen = !isBrokerUp(now, broker) && !listVolumeSizes(findBrokerNode(now, broker)).some(isMeasured)
+      if (!isUnseen && !needsDiskSpace(now, broker, diskUsed)) return { nothing: 'there is room enough' }
       const names = selectClaimsToGrow(now, member)
       if ((world.platform.disks?.claim ?? null) === null || names.length === 0)
         return { nothing: 'kdr cannot grow this disk: grow it by hand' }

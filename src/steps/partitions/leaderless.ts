@@ -137,12 +137,15 @@ const REQUIRE_LEADER_TEXTS = {
 } as const
 
 /** Partitions without a leader that have no replica on any other broker. */
-const findPartitionsLostWith = (now: Survey, gone: readonly number[]): ReadonlySet<string> =>
-  new Set(
+const findPartitionsLostWith = (now: Survey, { gone, unrun }: BrokerOutage): ReadonlySet<string> => {
+  // Brokers without a node cannot come back in this run either.
+  const absent = gone.length === 0 ? [] : [...gone, ...unrun]
+  return new Set(
     listPartitionRows(now).flatMap((row) =>
-      row.leader < 0 && row.replicas.every((each) => gone.includes(each)) ? [formatPartition(row)] : [],
+      row.leader < 0 && row.replicas.every((each) => absent.includes(each)) ? [formatPartition(row)] : [],
     ),
   )
+}
 
 /** A run with lost partitions stops before its verification, and so before the election that follows it. */
 export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { outage }: LeaderlessInputs): Step =>
@@ -152,7 +155,7 @@ export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { 
     getBroker: () => null,
     skipReason: async (world) =>
       judged.value().stuck.length > 0 &&
-      findPartitionsLostWith(await world.survey(['partitions']), outage.value().gone).size > 0
+      findPartitionsLostWith(await world.survey(['partitions']), outage.value()).size > 0
         ? null
         : 'kdr elects them after the verification',
   })
@@ -174,7 +177,7 @@ export const requirePartitionLeaders = (
       const now = await world.survey(LEADERLESS_ASPECTS)
       if (!now.partitions.known && isProjected(now)) return { nothing: 'kdr reads the leaders once the brokers answer' }
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
-      const lost = findPartitionsLostWith(now, inputs.outage.value().gone)
+      const lost = findPartitionsLostWith(now, inputs.outage.value())
       const all = judgePartitions(now, inputs).filter(
         (each) => lost.has(getVerdictName(each)) === (id === 'demand-lost'),
       )

@@ -14,7 +14,7 @@ import {
 import { createStallDetector, type ReplicaStall, reportStalls } from '../../judgement/plans/stalled-replicas.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
-import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import { listIdlessStoppedNodes, listPartitionRows, type Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
@@ -185,9 +185,14 @@ export const excludeGoneBrokers =
     const gone = outage.valueOrNull()?.gone ?? []
     if (gone.length === 0) return now
     const brokers = valueOr(now.brokers, [])
-    const names = new Set(
-      brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])),
-    )
+    // A node without an id matches no broker once its replicas are moved.
+    const idless = new Set(listIdlessStoppedNodes(now).map(({ name }) => name))
+    const names = new Set([
+      ...brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])),
+      ...outage
+        .value()
+        .dead.flatMap(({ broker, member }) => (gone.includes(broker) && idless.has(member) ? [member] : [])),
+    ])
     return {
       ...now,
       brokers: mapKnown(now.brokers, (all) => all.filter(({ id }) => !gone.includes(id))),

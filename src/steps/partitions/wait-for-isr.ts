@@ -14,6 +14,7 @@ import {
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import {
   describeLogDirRepair,
+  findConnectionFailure,
   findMissingMetadataReason,
   formatFailedLogDirs,
   getBrokerStatus,
@@ -228,8 +229,10 @@ export const repairStuckReplicas = (priorProblems: Decision<PreexistingProblems>
 const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): StepProgress => {
   if (!now.partitions.known)
     return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  // No replica can begin to copy from these. A later step restarts them.
+  const useless = listSurveyedBrokerIds(now).filter((id) => findConnectionFailure(now, id) !== null)
   const silent = valueOr(now.brokers, []).filter(
-    ({ registered, reachable }) => isKnownTrue(registered) && !isKnownTrue(reachable),
+    ({ id, registered, reachable }) => isKnownTrue(registered) && !isKnownTrue(reachable) && !useless.includes(id),
   )
   if (silent.length > 0)
     return {
@@ -238,7 +241,8 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
     }
   const rows = [...now.partitions.value.rows()]
   const waited = rows
-    .map((row) => (wasBrokenBefore(row) ? [] : listAwaitedBrokers(now, row)))
+    .map((row) => (wasBrokenBefore(row) || useless.includes(row.leader) ? [] : listAwaitedBrokers(now, row)))
+    .map((ids) => ids.filter((id) => !useless.includes(id)))
     .filter((ids) => ids.length > 0)
   const waiting = waited.length
   const leaderless = rows.filter(({ leader }) => leader < 0).length

@@ -298,8 +298,11 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       if (left.length === 0) return { nothing: 'every broker is back' }
       if (isProjected(now)) return { target: { left } }
       const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
+      const blocked = `the quorum is back, but not every broker: ${left.join('; ')}`
+      // These recoveries have steps that this one lacks: they make room, or elect leaders.
+      if (['disk-full', 'multi-broker'].includes(world.diagnose(now).next[1] ?? '')) return { blocked }
       return {
-        blocked: `the quorum is back, but not every broker: ${left.join('; ')}`,
+        blocked,
         hint:
           'repair it and resume the run; if it will never come back: ' +
           `kdr recover multi-broker --gone ${ids.join(',')}`,

@@ -1,6 +1,7 @@
 // The first steps of a Schema Registry recovery. kdr decides once what it is about: the instances, the schemas that
 // must be there at the end, and the manifest that they come from. Then it saves evidence and checks for lost schemas.
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
+import { DOCTOR_HINT } from '../../engine/approval.ts'
 import {
   type ChoicePart,
   choose,
@@ -34,7 +35,6 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
-import { formatNextCommand } from '../brokers/failed-broker.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 
 /** A manifest that the operator named. A resumed run compares the digest. */
@@ -124,7 +124,7 @@ const resolveRegistryIncident = async (
   if (isKafkaFailing(diagnosis))
     return {
       blocked: `recover Kafka first (${diagnosis.verdict}): ${diagnosis.because}`,
-      hint: formatNextCommand(diagnosis),
+      hint: 'kdr diagnose',
     }
   if (!now.registry.known)
     return { unknown: `the schema registry could not be read: ${now.registry.why}`, hint: 'kdr doctor' }
@@ -166,7 +166,7 @@ const resolveRegistryIncident = async (
     }
   }
   if (row.holds === null && missing.length === 0)
-    return { unknown: `kdr cannot tell whether the registry fails: ${row.because}`, hint: 'try again in a few seconds' }
+    return { unknown: `kdr cannot tell whether the registry fails: ${row.because}`, hint: DOCTOR_HINT }
   const lost =
     missing.length > 0
       ? `${missing.length} schemas of the manifest are missing (${describeSchemas(missing)})`

@@ -136,8 +136,12 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
   if (node === undefined || !node.state.known || !node.uid.known)
     return { state: 'unknown', detail: `${name} could not be read` }
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
-  if (node.state.value === 'stopped')
-    return { state: revives ? 'under-way' : 'not-started', detail: `${name} does not run` }
+  if (node.state.value === 'stopped') {
+    const detail = `${name} does not run`
+    return node.revives === 'never'
+      ? { state: 'not-started', detail, fatalReason: detail }
+      : { state: revives ? 'under-way' : 'not-started', detail }
+  }
   if (!isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey')))
     return { state: 'under-way', detail: `${name} runs and does not answer yet` }
   // The next instance may restart only when the advertised URLs can be read again.

@@ -1,5 +1,5 @@
 // Queries to each single broker: pings, log directories, and the release and certificate that a connection shows.
-import { errorCode, errorMessage, hasCode, unlessAborted } from '../../../errors.ts'
+import { errorCode, errorMessage, hasCode, KdrError, unlessAborted } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { LogDir } from '../../../model/survey.ts'
 import type { BrokerPing, BrokerServerInfo } from '../../../ports/kafka.ts'
@@ -33,6 +33,17 @@ interface PingAttempt {
 
 /** A broker does not report its own id; it is the broker that advertises this endpoint. */
 const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<PingAttempt> => {
+  const link = cluster.link(endpoint, PING_LANE)
+  const findExpiry = () => {
+    const until = link.certificateUntil
+    return until !== null && until < Date.now() ? { certificateExpiredAt: until } : null
+  }
+  // A connection outlives its certificate. Only a new one shows what clients get now.
+  if (findExpiry() !== null) {
+    const error = new KdrError(`the certificate of ${endpoint} has expired`, { code: 'broker-unreachable' })
+    link.destroy(error)
+    return { ping: { ...toFailedPing(endpoint, error), ...findExpiry() }, broke: true }
+  }
   try {
     const { brokers, controllerId } = await cluster.request(endpoint, PING_LANE, Metadata, [], signal)
     const id = brokers.find((broker) => formatBrokerEndpoint(broker) === endpoint)?.id ?? null
@@ -44,7 +55,10 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     }
   } catch (error) {
     signal.throwIfAborted()
-    return { ping: toFailedPing(endpoint, error), broke: hasCode(error, 'broker-refused', 'broker-unreachable') }
+    return {
+      ping: { ...toFailedPing(endpoint, error), ...findExpiry() },
+      broke: hasCode(error, 'broker-refused', 'broker-unreachable'),
+    }
   }
 }
 

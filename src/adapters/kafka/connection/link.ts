@@ -74,6 +74,7 @@ export class BrokerLink {
   #connection: KafkajsConnection | null = null
   #ready: Promise<ApiVersionRanges> | null = null
   #broken: KdrError | null = null
+  #certificateUntil: Instant | null = null
   /** Callers that wait. A race with one promise that lives as long as the link would keep every answer in memory. */
   readonly #waiting = new Set<(reason: KdrError) => void>()
 
@@ -102,10 +103,9 @@ export class BrokerLink {
     return versions
   }
 
-  /** When the certificate of the server expires, once connected; null: without TLS. */
+  /** When the certificate of the server expires, also if kdr has refused it; null: there was no TLS handshake. */
   get certificateUntil(): Instant | null {
-    const secure = this.#streams.find((stream): stream is TLSSocket => stream instanceof TLSSocket)
-    return toInstantOrNull(secure?.getPeerCertificate().valid_to)
+    return this.#certificateUntil
   }
 
   /** Whether the broker offers the message in kdr's version. */
@@ -294,6 +294,11 @@ export class BrokerLink {
       else this.#onConnectionLost(reason)
     }
     for (const stream of streams) {
+      // Before Node verifies the certificate: a refused one can no longer be read.
+      if (stream instanceof TLSSocket)
+        stream.prependOnceListener('secure', () => {
+          this.#certificateUntil = toInstantOrNull(stream.getPeerCertificate().valid_to)
+        })
       stream.on('error', (error) => lose(toConnectionError(this.endpoint, error)))
       stream.on('close', () => lose(brokerHungUpError(this.endpoint)))
       if (this.#broken !== null) stream.destroy(this.#broken)

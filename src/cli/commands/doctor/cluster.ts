@@ -3,7 +3,7 @@
 // healthy.
 import { compact } from '../../../collections.ts'
 import { errorMessage } from '../../../errors.ts'
-import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
+import { getBrokerStatus, listExpiredCertificates } from '../../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { findClusterMismatch, findUnfollowedQuorum } from '../../../judgement/quorum/identity.ts'
 import {
@@ -148,8 +148,14 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
   const summary = `${answering} of ${brokers.value.length} answer`
   const unreached = unresponsive.filter(({ status }) => status === 'unknown').map(({ because }) => because)
   const why = unreached.length === 0 ? '' : `; ${joinTruncated(unreached, 3)}`
-  if (why.includes('certificate has expired'))
-    return [check.fail(`${summary}${why}`, 'renew the certificate, then restart that broker')]
+  const expired = listExpiredCertificates(survey).map((id) => getBrokerStatus(survey, id).because)
+  if (expired.length > 0)
+    return [
+      check.fail(
+        `${summary}; ${joinTruncated(expired, 3)}`,
+        'renew the certificate, then restart that broker: kdr diagnose names the command',
+      ),
+    ]
   if (answering === 0) return [check.fail(`${summary}${why}`, fix)]
   if (unreached.length > 0) return [check.unknown(`${summary}${why}`, fix)]
   const reached = toEvidence(answering, 'broker')

@@ -38,6 +38,8 @@ export const spec = defineCommand({
 /** What is left to do, with its command; null: nothing. */
 export const formatNextAction = (summary: RunSummary): string | null => {
   const { started, finished, run } = summary
+  // Another failure has ended the run.
+  if (finished?.hint?.startsWith('kdr recover ')) return finished.hint
   if (isResumable(summary)) return `Finish the recovery: kdr runs resume ${shellQuote(run)}`
   if (started?.platform === 'store' && getRunKind(started) !== 'call' && finished?.exitCode !== 0)
     return formatResumeCommand(started)

@@ -63,6 +63,7 @@ describe('answers, byte by byte', () => {
       data: Buffer.from('hi'),
       czxid: 0x100000020n,
       version: 3,
+      modified: { zxid: 0x100000021n, at: 2 },
     })
     expect(
       readGetDataResponse(new JuteReader(hex(`ffffffff ${'0000000000000000'.repeat(4)} 00000000`))).data,

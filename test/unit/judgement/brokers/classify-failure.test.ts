@@ -211,7 +211,7 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
     changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }),
     'unknown',
     'no',
-    /again/,
+    /kdr doctor/,
   ],
   ['healthy', makeHealthySurvey(), 'healthy', 'yes'],
   ['image', waits('ImagePullBackOff', 'Back-off pulling image'), 'image', 'no', /image/],

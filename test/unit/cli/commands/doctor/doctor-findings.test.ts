@@ -83,6 +83,7 @@ it('needs every broker that runs to answer, and names those that are down', () =
     checkBrokersReachable(
       changeBroker(makeHealthySurvey(), 3, {
         reachable: unknown('kafka3:9093 does not answer: certificate has expired', 'test'),
+        certificateExpiredAt: 1,
       }),
     ),
   ).toMatchObject([

@@ -1,0 +1,181 @@
+// Faults in the process or the settings of a broker. They need its files and its process id: a lab of processes.
+import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { readNodeProcess } from '../adapters/process/control.ts'
+import { type ProcessNode, type ProcessState, writeProcessState } from '../adapters/process/state-file.ts'
+import { readNodeProperties } from '../adapters/process/volumes.ts'
+import { systemClock } from '../adapters/system/clock.ts'
+import { runProgramOrThrow } from '../adapters/system/programs.ts'
+import { impossibleFaultError, type RUNNING_FAULTS } from '../ports/faults.ts'
+import { hours, seconds } from '../units.ts'
+import { chooseFaultTargets, type FaultPlatform, nothingToBreakError, waitForFaultEffect } from './fault-targets.ts'
+import { getLabCertificatesFile, getLabStateFile } from './labs.ts'
+import { probeBrokerIds } from './probe.ts'
+import { LAB_LOOPBACK, type LabProperties, renderLabProperties } from './properties.ts'
+
+type ProcessLab = FaultPlatform<ProcessNode>
+type ProcessFault = (state: ProcessState, lab: ProcessLab, victim: ProcessNode) => Promise<unknown>
+
+/** Later lines of a properties file win. */
+const addProperties = ({ file }: ProcessNode, properties: LabProperties): void =>
+  writeFileSync(file, `${readFileSync(file, 'utf8')}${renderLabProperties(properties)}`)
+
+const getPlainAddress = ({ listeners }: ProcessNode): string => listeners.at(-1) ?? ''
+
+const waitForBrokerCount = (lab: ProcessLab, node: ProcessNode, count: number): Promise<void> =>
+  waitForFaultEffect(
+    `a list of ${count} brokers from ${node.name}`,
+    async () => (await probeBrokerIds(getPlainAddress(node)))?.length === count,
+    lab.signal,
+  )
+
+const listRunningBrokers = async (lab: ProcessLab): Promise<readonly ProcessNode[]> =>
+  (await lab.listBrokers()).flatMap(({ state, target }) => (state === 'running' ? [target] : []))
+
+const restartBroker = async (lab: ProcessLab, node: ProcessNode): Promise<void> => {
+  const { length } = await listRunningBrokers(lab)
+  await lab.actions.stop?.(node, '')
+  await lab.actions.start?.(node, '')
+  await waitForBrokerCount(lab, node, length)
+}
+
+const getProcessId = async (node: ProcessNode): Promise<number> => {
+  const running = await readNodeProcess(node)
+  if (running === null || running.shell) throw nothingToBreakError(`${node.name} does not run`)
+  return running.pid
+}
+
+const requireZooKeeper = ({ mode, cluster }: ProcessState): void => {
+  if (mode !== 'zookeeper')
+    throw impossibleFaultError(`${cluster} has no ZooKeeper: it runs with KRaft`, 'no-such-role')
+}
+
+/** It protects nothing: the keys are made for one lab, which listens on loopback. */
+const KEY_STORE_PASSWORD = 'kdr-lab'
+/** The ports of a lab leave room for this after those of its brokers. */
+const TLS_PORT_OFFSET = 5
+
+/** Makes a key store with a self-signed certificate, and returns the certificate as PEM. */
+const createKeyStore = async (java: string, file: string, name: string, validity: readonly string[]) => {
+  const keytool = existsSync(join(dirname(java), 'keytool')) ? join(dirname(java), 'keytool') : 'keytool'
+  const store = ['-keystore', file, '-storetype', 'PKCS12', '-storepass', KEY_STORE_PASSWORD, '-alias', name]
+  const subject = ['-dname', `CN=${name}`, '-ext', `san=ip:${LAB_LOOPBACK}`]
+  rmSync(file, { force: true })
+  await runProgramOrThrow(keytool, ['-genkeypair', '-keyalg', 'EC', ...store, ...subject, ...validity])
+  return runProgramOrThrow(keytool, ['-exportcert', '-rfc', ...store])
+}
+
+const getKeyStoreFile = ({ home }: ProcessNode): string => join(home, 'keystore.p12')
+
+/** Returns the node with its TLS listener first: kdr uses that one, and the brokers and other clients the old one. */
+const addTlsListener = async (node: ProcessNode): Promise<ProcessNode> => {
+  const address = getPlainAddress(node).replace(/\d+$/, (port) => `${Number(port) + TLS_PORT_OFFSET}`)
+  const old = await readNodeProperties(node)
+  const extend = (key: string, more: string) => (old.has(key) ? { [key]: `${old.get(key)},${more}` } : {})
+  addProperties(node, {
+    ...extend('listeners', `SSL://${address}`),
+    ...extend('advertised.listeners', `SSL://${address}`),
+    ...extend('listener.security.protocol.map', 'SSL:SSL'),
+    'ssl.keystore.type': 'PKCS12',
+    'ssl.keystore.location': getKeyStoreFile(node),
+    'ssl.keystore.password': KEY_STORE_PASSWORD,
+  })
+  return { ...node, listeners: [address, ...node.listeners] }
+}
+
+/** A broker reads its key store only when it starts, and checks it only for connections between brokers. */
+const expireCertificate: ProcessFault = async (state, lab, victim) => {
+  const folder = dirname(victim.home)
+  const [valid, expired] = [join(folder, 'valid.p12'), join(folder, 'expired.p12')]
+  const certificates = getLabCertificatesFile(folder)
+  const isFirst = !existsSync(certificates)
+  if (isFirst) {
+    const java = victim.argv[0] ?? ''
+    const pems = await Promise.all([
+      createKeyStore(java, valid, 'valid', ['-startdate', '-1d', '-validity', '365']),
+      createKeyStore(java, expired, 'expired', ['-startdate', '-2d', '-validity', '1']),
+    ])
+    const addTls = async (node: ProcessNode) => {
+      if (!node.roles.includes('broker')) return node
+      copyFileSync(valid, getKeyStoreFile(node))
+      return addTlsListener(node)
+    }
+    writeProcessState(getLabStateFile(folder), { ...state, nodes: await Promise.all(state.nodes.map(addTls)) })
+    writeFileSync(certificates, pems.join(''))
+  }
+  copyFileSync(expired, getKeyStoreFile(victim))
+  for (const node of isFirst ? await listRunningBrokers(lab) : [victim]) await restartBroker(lab, node)
+  copyFileSync(valid, getKeyStoreFile(victim))
+}
+
+/** A broker that cannot open one of these checkpoints exits. */
+const NO_CHECKPOINTS: LabProperties = {
+  'replica.high.watermark.checkpoint.interval.ms': hours(24),
+  'log.flush.offset.checkpoint.interval.ms': hours(24),
+  'log.flush.start.offset.checkpoint.interval.ms': hours(24),
+}
+
+const exhaustFiles: ProcessFault = async (_, lab, victim) => {
+  await runProgramOrThrow('prlimit', ['--version']).catch(() => {
+    throw impossibleFaultError('this fault needs prlimit, which Linux has in util-linux', 'not-on-this-platform')
+  })
+  const settings = readFileSync(victim.file, 'utf8')
+  addProperties(victim, NO_CHECKPOINTS)
+  await restartBroker(lab, victim).finally(() => writeFileSync(victim.file, settings))
+  // It opens files while it rejoins its ISRs.
+  await systemClock.sleep(seconds(5), lab.signal)
+  await runProgramOrThrow('prlimit', ['--pid', `${await getProcessId(victim)}`, '--nofile=3:'])
+}
+
+const FLAPS = 3
+
+const flapBroker: ProcessFault = async (_, lab, victim) => {
+  const running = await listRunningBrokers(lab)
+  const other = running.find(({ name }) => name !== victim.name)
+  if (other === undefined) throw nothingToBreakError('only 1 broker runs; 2 are needed')
+  const pid = await getProcessId(victim)
+  for (let flap = 0; flap < FLAPS; flap += 1) {
+    process.kill(pid, 'SIGSTOP')
+    await waitForBrokerCount(lab, other, running.length - 1).finally(() => process.kill(pid, 'SIGCONT'))
+    await waitForBrokerCount(lab, other, running.length)
+  }
+}
+
+/** Writes the controller's epoch again, unchanged. The controller then has an outdated version of that znode. */
+const stallController = async (state: ProcessState, lab: ProcessLab): Promise<readonly ProcessNode[]> => {
+  requireZooKeeper(state)
+  const brokers = await lab.listBrokers()
+  const servers = brokers[0] && (await readNodeProperties(brokers[0].target)).get('zookeeper.connect')
+  const shell = (...words: readonly string[]) =>
+    runProgramOrThrow(join(state.tools, 'zookeeper-shell'), [servers ?? '', ...words], { signal: lab.signal })
+  const [epoch, controller] = await Promise.all([shell('get', '/controller_epoch'), shell('get', '/controller')])
+  const [value] = /^\d+$/m.exec(epoch) ?? []
+  if (value === undefined) throw nothingToBreakError(`${state.cluster} has no controller`)
+  await shell('set', '/controller_epoch', value)
+  return brokers.flatMap(({ id, target }) => (new RegExp(`"brokerid":${id}\\b`).test(controller) ? [target] : []))
+}
+
+const loseBrokerId: ProcessFault = async (state, lab, victim) => {
+  requireZooKeeper(state)
+  await lab.actions.wipe?.(victim, '')
+  writeFileSync(victim.file, readFileSync(victim.file, 'utf8').replace(/^broker\.id=.*\n/gm, ''))
+}
+
+export const listProcessFaults = (
+  state: ProcessState,
+  getLab: () => ProcessLab,
+): Record<(typeof RUNNING_FAULTS)[number], (broker: number | undefined) => Promise<readonly ProcessNode[]>> => {
+  const hitOne = (fault: ProcessFault) => async (broker: number | undefined) => {
+    const lab = getLab()
+    const chosen = chooseFaultTargets(lab.cluster, await lab.listBrokers(), { count: 1, broker, from: ['running'] })
+    for (const { target } of chosen) await fault(state, lab, target)
+    return chosen.map(({ target }) => target)
+  }
+  return {
+    'expire-certificate': hitOne(expireCertificate),
+    'exhaust-files': hitOne(exhaustFiles),
+    'flap-broker': hitOne(flapBroker),
+    'stall-controller': () => stallController(state, getLab()),
+    'lose-broker-id': hitOne(loseBrokerId),
+  }
+}

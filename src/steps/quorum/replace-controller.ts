@@ -1,0 +1,56 @@
+// With ZooKeeper, one broker is the controller. If it no longer acts, kdr deletes its znode: the brokers then elect a
+// controller, which reads everything from ZooKeeper again. No broker is stopped.
+import { act, type Step } from '../../engine/step.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { getZooKeeperView } from '../../judgement/survey-views.ts'
+import { known, valueOr } from '../../model/known.ts'
+import { CONTROLLER_ZNODE } from '../../model/zookeeper-data.ts'
+import { minutes, seconds } from '../../units.ts'
+
+interface StalledController {
+  readonly election: string
+  /** The full path of its znode. */
+  readonly path: string
+}
+
+export const replaceStalledController = (): Step =>
+  act<StalledController>({
+    id: 'replace-controller',
+    title: 'Make the brokers elect a controller that acts',
+    why: 'Only the controller elects leaders and changes ISRs. A restart of its broker would take down more replicas.',
+    effect: 'change',
+    aspects: ['members', 'brokers', 'coordination', 'partitions'],
+    budget: { expected: seconds(5), deadline: minutes(2), scalesWithCluster: true },
+    guards: [hasQuorumGuard()],
+    resolve: async (world) => {
+      const view = getZooKeeperView(await world.survey())
+      return view?.stalled === undefined
+        ? { nothing: 'kdr sees no controller that has stopped acting' }
+        : { target: { election: view.stalled.election, path: `${view.chroot ?? ''}${CONTROLLER_ZNODE}` } }
+    },
+    preview: ({ path }, commands) => ({
+      sentence: `delete ${path} in ZooKeeper`,
+      changes: ['the brokers elect a controller, which gives leaders to the partitions that wait for one'],
+      commands: [commands.kafka('zookeeper-shell', ['delete', CONTROLLER_ZNODE])],
+    }),
+    act: async ({ change }, _, signal) => {
+      if (change.coordination === undefined) throw new Error('this cluster has no ZooKeeper')
+      await change.coordination.deleteController(signal)
+    },
+    expect: (now) => {
+      const view = getZooKeeperView(now)
+      if (view === null) return now
+      const { stalled: _, ...acting } = view
+      return { ...now, coordination: known(acting, 'projected') }
+    },
+    done: (now, { election }) => {
+      const view = getZooKeeperView(now)
+      if (view?.controller.known !== true) return { state: 'unknown', detail: 'the controller could not be read' }
+      if (view.stalled?.election === election) return { state: 'not-started', detail: view.stalled.because }
+      const controller = valueOr(view.controller, null)
+      // The verification shows whether it acts.
+      return controller === null
+        ? { state: 'under-way', detail: 'the brokers have not elected a controller yet' }
+        : { state: 'done', detail: `broker ${controller} is the controller` }
+    },
+  })

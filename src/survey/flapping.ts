@@ -1,0 +1,129 @@
+// Finds brokers that leave the cluster and come back, again and again. Between two absences they look healthy, and only
+// logs show the history. kdr reads a log for this only where a broker has lately been away.
+import { isKnownAs, isKnownFalse, known, valueOr } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
+import type { Survey, SurveyedBroker } from '../model/survey.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import { formatDuration, type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
+import type { DiscoveryResult } from './discovery.ts'
+import { parseLogSignals } from './log-signals.ts'
+import { readInWave, type SurveyContext } from './requests.ts'
+
+/** So many absences within the window are flapping, until the broker has stayed for the calm time. */
+const MIN_FLAPS = 3
+const FLAP_WINDOW_MS: Millis = minutes(10)
+const CALM_MS: Millis = minutes(3)
+const TAIL_LINES = 5000
+
+const TIMESTAMP_PATTERN = /(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)/
+/** In the broker's own log, and in that of the leading KRaft controller. */
+const ZOOKEEPER_SESSION_PATTERN = /\[ZooKeeperClient Kafka server\] Session expired/
+const FENCING_PATTERN = /Fencing broker (\d+) .*session has timed out/
+
+/** Log4j writes no time zone. Containers have UTC, and processes the zone of this machine. */
+const parseLogTimes = (line: string): readonly Instant[] => {
+  const [, day, time] = TIMESTAMP_PATTERN.exec(line) ?? []
+  return day === undefined ? [] : [parseInstant(`${day}T${time}Z`), parseInstant(`${day}T${time}`)]
+}
+
+const readLog = async (context: SurveyContext, { name }: ClusterNode, previous: boolean) => {
+  const read = (signal: AbortSignal) => context.ports.platform.logs(name, { tail: TAIL_LINES, previous }, signal)
+  return valueOr(await readInWave(context, 'last', `log of ${name}`, read), [])
+}
+
+/** `lines`: one for each end of a session. Those before the start of this process do not count. */
+const judgeSessionLosses = (
+  lines: readonly string[],
+  id: number,
+  startedAt: Instant,
+  now: Instant,
+): SurveyedBroker['flaps'] => {
+  const since = Math.max(startedAt, now - FLAP_WINDOW_MS)
+  const times = lines.flatMap((line) => parseLogTimes(line).find((at) => at >= since && at < now + minutes(1)) ?? [])
+  if (times.length < MIN_FLAPS || now - Math.max(...times) > CALM_MS) return undefined
+  const because = `broker ${id} flaps: its session ended ${times.length} times within ${formatDuration(FLAP_WINDOW_MS)}`
+  return { kind: 'session', because }
+}
+
+/** A broker that never came up failed to start. One that has outlived its last process may have been repaired. */
+const judgeCrashes = (
+  previous: readonly string[],
+  id: number,
+  restarts: number,
+  uptime: Millis,
+): SurveyedBroker['flaps'] => {
+  const signals = parseLogSignals(previous)
+  const started = signals.find(({ kind }) => kind === 'started')
+  if (started === undefined || signals.some(({ kind }) => kind === 'controlled-shutdown')) return undefined
+  const [from] = parseLogTimes(started.line)
+  const [to] = parseLogTimes(previous.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? '')
+  if (from === undefined || to === undefined) return undefined
+  const life = to - from
+  if (life > FLAP_WINDOW_MS || uptime > life + seconds(90)) return undefined
+  const last = signals.at(-1)
+  const cause = last === undefined || last === started ? '' : `, and ended with: ${last.line}`
+  const because = `broker ${id} flaps: it was restarted ${restarts} times. Its last process had come up${cause}`
+  return { kind: 'crashes', because }
+}
+
+/** Brokers that do not lead a partition that prefers them, as after every absence. */
+const listDisplacedBrokers = (partitions: Survey['partitions']): ReadonlySet<number> => {
+  const ids = new Set<number>()
+  for (const { replicas, leader } of valueOr(partitions, null)?.rows() ?? [])
+    if (replicas[0] !== undefined && replicas[0] !== leader) ids.add(replicas[0])
+  return ids
+}
+
+/** Returns a function that reads the log lines about the ended sessions of one broker. */
+const createSessionLogReader = (context: SurveyContext, first: DiscoveryResult, partitions: Survey['partitions']) => {
+  const view = valueOr(first.coordination, null)
+  if (view?.kind !== 'kraft') {
+    const registrations = first.zookeeper === null ? [] : valueOr(first.zookeeper.registrations, [])
+    return async ({ id, registered }: SurveyedBroker, node: ClusterNode, startedAt: Instant) => {
+      const since = registrations.find((each) => each.id === id)?.since ?? 0
+      const wasAway =
+        isKnownFalse(registered) || (context.clock.now() - since < CALM_MS && since > startedAt + seconds(15))
+      return wasAway ? (await readLog(context, node, false)).filter((line) => ZOOKEEPER_SESSION_PATTERN.test(line)) : []
+    }
+  }
+  const leaderId = valueOr(view.leaderId, null)
+  const leader = filterNodesByRole(first.members, 'controller').find(
+    ({ id }) => leaderId !== null && isKnownAs(id, leaderId),
+  )
+  const displaced = listDisplacedBrokers(partitions)
+  let log: Promise<readonly string[]> | undefined
+  return async ({ id }: SurveyedBroker) => {
+    if (leader === undefined || !displaced.has(id)) return []
+    log ??= readLog(context, leader, false)
+    return (await log).filter((line) => FENCING_PATTERN.exec(line)?.[1] === `${id}`)
+  }
+}
+
+/** The brokers, with `flaps` where a log shows that. */
+export const findFlappingBrokers = async (
+  context: SurveyContext,
+  first: DiscoveryResult,
+  brokers: Survey['brokers'],
+  partitions: Survey['partitions'],
+): Promise<Survey['brokers']> => {
+  if (!brokers.known || context.quick || !context.wants('signals') || !context.wants('brokers')) return brokers
+  const now = context.clock.now()
+  const readSessionLosses = createSessionLogReader(context, first, partitions)
+  const judge = async (broker: SurveyedBroker): Promise<SurveyedBroker> => {
+    const node = filterNodesByRole(first.members, 'broker').find(({ name }) => isKnownAs(broker.member, name))
+    const startedAt = node === undefined ? null : valueOr(node.startedAt, null)
+    if (node === undefined || startedAt === null) return broker
+    const [restarts, uptime] = [valueOr(node.restarts, 0), now - startedAt]
+    const crashes =
+      restarts >= MIN_FLAPS && uptime < FLAP_WINDOW_MS
+        ? judgeCrashes(await readLog(context, node, true), broker.id, restarts, uptime)
+        : undefined
+    const flaps =
+      crashes ?? judgeSessionLosses(await readSessionLosses(broker, node, startedAt), broker.id, startedAt, now)
+    return flaps === undefined ? broker : { ...broker, flaps }
+  }
+  const judged = await mapConcurrently(brokers.value, 8, judge)
+  // If all of them lose their sessions, the cause is the quorum or the network.
+  const isShared = judged.length > 1 && judged.every(({ flaps }) => flaps?.kind === 'session')
+  return isShared ? brokers : known(judged, brokers.by)
+}

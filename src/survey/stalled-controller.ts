@@ -1,0 +1,160 @@
+// Finds out whether the controller of a cluster with ZooKeeper still acts. One that does not looks like any other broker,
+// and Metadata goes on to show the cluster as it was. So kdr compares Metadata with the changes that ZooKeeper knows of.
+import { parseJsonObject } from '../collections.ts'
+import { isKnownFalse, isKnownTrue, known, valueOr } from '../model/known.ts'
+import { formatPartition, type PartitionRow } from '../model/partitions.ts'
+import type { ZooKeeperView } from '../model/quorum.ts'
+import type { Survey, SurveyedBroker } from '../model/survey.ts'
+import { CONTROLLER_ZNODE } from '../model/zookeeper-data.ts'
+import type { MetadataView } from '../ports/kafka.ts'
+import { poll } from '../ports/retry.ts'
+import type { ZNode, ZooKeeperReader } from '../ports/services.ts'
+import { type Instant, type Millis, seconds } from '../units.ts'
+import type { DiscoveryResult } from './discovery.ts'
+import { readInWave, type SurveyContext } from './requests.ts'
+import type { BrokerRegistration } from './zookeeper-tree.ts'
+
+/** How long a controller may take for a change, and for each partition of its cluster. */
+const REACTION_MS: Millis = seconds(30)
+const REACTION_MS_PER_PARTITION: Millis = 1
+/** ZooKeeper has no time for the end of a session, so kdr watches. Only a small cluster must have reacted by then. */
+const WATCH_MS: Millis = seconds(3)
+const MAX_WATCHED_PARTITIONS = 2000
+/** A new controller first reads the whole cluster. */
+const TAKEOVER_MS: Millis = seconds(10)
+const MAX_CHECKED_TOPICS = 5
+
+interface ControllerFacts {
+  readonly context: SurveyContext
+  readonly zk: ZooKeeperReader
+  readonly view: ZooKeeperView
+  readonly metadata: MetadataView
+  readonly brokers: readonly SurveyedBroker[]
+  readonly registrations: readonly BrokerRegistration[]
+  readonly controller: number
+  readonly znode: ZNode
+  readonly signal: AbortSignal
+}
+
+type StallCheck = (facts: ControllerFacts) => Promise<string | null> | string | null
+
+const isOverdue = ({ context, metadata }: ControllerFacts, since: Instant | undefined): boolean =>
+  since !== undefined &&
+  context.clock.now() - since > REACTION_MS + metadata.partitions.size * REACTION_MS_PER_PARTITION
+
+const isRegistered = ({ registrations }: ControllerFacts, broker: number): boolean =>
+  registrations.some(({ id }) => id === broker)
+
+/**
+ * A broker becomes controller and sets the epoch in one transaction. Each of its writes then requires that version of
+ * the epoch (KafkaZkClient), and it does not resign when they fail.
+ */
+const checkEpoch: StallCheck = async ({ zk, znode, signal }) => {
+  const changed = (await zk.get('/controller_epoch', signal))?.modified?.zxid
+  return changed !== undefined && changed > znode.czxid
+    ? '/controller_epoch was changed after its election, so ZooKeeper refuses its writes'
+    : null
+}
+
+const checkAnnounced: StallCheck = (facts) =>
+  facts.metadata.controllerId !== facts.controller && isOverdue(facts, facts.znode.modified?.at)
+    ? 'the brokers have not heard of its election'
+    : null
+
+/** A controller that acts takes this role from a broker that it has seen leave. */
+const isInService = (facts: ControllerFacts, { leader, isr }: PartitionRow, broker: number): boolean =>
+  isr.includes(broker) && (leader === broker || isr.some((id) => id !== broker && isRegistered(facts, id)))
+
+const findRowInService = (facts: ControllerFacts, broker: number): PartitionRow | undefined => {
+  for (const row of facts.metadata.partitions.rows()) if (isInService(facts, row, broker)) return row
+  return undefined
+}
+
+/** If the controller only cannot reach a broker, the others know that broker, and it is in no ISR with them. */
+const checkNewBrokers: StallCheck = (facts) => {
+  const ignored = facts.registrations.find(
+    ({ id, since }) =>
+      isOverdue(facts, since) &&
+      facts.brokers.some((broker) => broker.id === id && broker.uninformed === true) &&
+      (!facts.metadata.brokers.some((broker) => broker.id === id) ||
+        (findRowInService(facts, id)?.isr.length ?? 0) > 1),
+  )
+  return ignored === undefined ? null : `it has not reacted to the start of broker ${ignored.id}`
+}
+
+const checkNewTopics: StallCheck = async (facts) => {
+  for (const topic of (facts.view.unservedTopics ?? []).slice(0, MAX_CHECKED_TOPICS)) {
+    const path = `/brokers/topics/${topic}`
+    if ((await facts.zk.children(path, facts.signal))?.length !== 0) continue
+    const node = await facts.zk.get(path, facts.signal)
+    if (node === null || !isOverdue(facts, node.modified?.at)) continue
+    const replicas = Object.values(parseJsonObject(node.data)?.partitions ?? {}).flat()
+    if (replicas.length > 0 && replicas.every((id) => isRegistered(facts, Number(id))))
+      return `it has given the new topic ${topic} no leaders`
+  }
+  return null
+}
+
+const checkLostBrokers: StallCheck = async (facts) => {
+  const { context, metadata, brokers, controller, znode, signal } = facts
+  const isWatchable =
+    metadata.partitions.size <= MAX_WATCHED_PARTITIONS &&
+    metadata.controllerId === controller &&
+    context.clock.now() - (znode.modified?.at ?? 0) > TAKEOVER_MS &&
+    brokers.some(({ id, reachable }) => id === controller && isKnownTrue(reachable))
+  for (const { id } of isWatchable ? brokers.filter(({ registered }) => isKnownFalse(registered)) : []) {
+    const row = findRowInService(facts, id)
+    if (row === undefined) continue
+    const isIgnored = async () => {
+      const { rows } = await context.ports.kafka.partialMetadata([row.topic], signal)
+      return rows.some((each) => each.partition === row.partition && isInService(facts, each, id))
+    }
+    const schedule = { every: seconds(0.25), timeout: WATCH_MS, signal }
+    const ignored = await poll(context.clock, isIgnored, { until: (still) => !still, ...schedule })
+    return ignored && (await facts.zk.get(`/brokers/ids/${id}`, signal)) === null
+      ? `broker ${id} has left the cluster, and is still in the ISR of ${formatPartition(row)}`
+      : null
+  }
+  return null
+}
+
+const STALL_CHECKS = [checkEpoch, checkAnnounced, checkNewBrokers, checkNewTopics, checkLostBrokers]
+
+/** The quorum of the survey, with `stalled` where that is proven. A check that fails or comes late proves nothing. */
+export const checkControllerActs = async (
+  context: SurveyContext,
+  { coordination, metadata, zookeeper }: DiscoveryResult,
+  brokers: Survey['brokers'],
+): Promise<Survey['coordination']> => {
+  const [view, zk] = [valueOr(coordination, null), context.ports.coordination]
+  if (view?.kind !== 'zookeeper' || zk === null || zookeeper?.registrations.known !== true) return coordination
+  const controller = valueOr(view.controller, null)
+  const isUsual = isKnownFalse(view.migrating) && view.forgot === undefined
+  if (context.quick || controller === null || !isUsual || !metadata.known || !brokers.known) return coordination
+  const registrations = zookeeper.registrations.value
+  const found = await readInWave(context, 'last', CONTROLLER_ZNODE, async (signal) => {
+    const znode = await zk.get(CONTROLLER_ZNODE, signal)
+    if (znode === null || parseJsonObject(znode.data)?.brokerid !== controller) return null
+    const facts = {
+      context,
+      zk,
+      view,
+      metadata: metadata.value,
+      brokers: brokers.value,
+      registrations,
+      controller,
+      znode,
+      signal,
+    }
+    for (const check of STALL_CHECKS) {
+      const proof = await check(facts)
+      if (proof === null) continue
+      // An election meanwhile explains any of them.
+      if ((await zk.get(CONTROLLER_ZNODE, signal))?.czxid !== znode.czxid) return null
+      return { because: `the controller, broker ${controller}, no longer acts: ${proof}`, election: `${znode.czxid}` }
+    }
+    return null
+  })
+  const stalled = valueOr(found, null)
+  return stalled === null ? coordination : known({ ...view, stalled }, coordination.by)
+}

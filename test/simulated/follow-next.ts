@@ -1,0 +1,106 @@
+// Follows `Next:` as an operator does: that of `kdr diagnose`, then that at the end of each run.
+import { createGrantApprover } from '../../src/engine/approval.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { RunResult } from '../../src/engine/interaction.ts'
+import { loadRunState, resumeRun, startRun } from '../../src/engine/runner.ts'
+import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { SCENARIOS } from '../../src/scenarios/index.ts'
+import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { seconds } from '../../src/units.ts'
+import { composeRun } from './harness.ts'
+import type { Simulation } from './simulation.ts'
+
+const NO_ABORT = new AbortController().signal
+const SLOW_POLLING = { poll: seconds(5), heartbeat: seconds(60) }
+const LOSSLESS_GRANTS = {
+  allow: ['restart', 'change', 'stop', 'delete'],
+  confirm: 'simulated',
+  acceptLoss: [],
+} as const
+
+const MAX_COMMANDS = 4
+/** Advice that begins like this names neither a command nor a repair. */
+const VAGUE_ADVICE_PATTERN = /^(?:try again|look again|run (?:this|the same command) again|kdr doctor)/i
+
+export interface FollowedAdvice {
+  /** Each command with its result, and the last advice. */
+  readonly story: readonly string[]
+  readonly end: 'healthy' | 'by hand' | 'stuck'
+  readonly problems: readonly string[]
+}
+
+const readFlag = (words: readonly string[], flag: string): readonly number[] =>
+  words.includes(flag) ? (words[words.indexOf(flag) + 1] ?? '').split(',').map(Number) : []
+
+/** `words`: those after `kdr`. Each command is a process of its own. */
+export const runCommand = async (
+  world: Simulation,
+  words: readonly string[],
+  events: (event: RunEvent) => void = () => {},
+): Promise<RunResult> => {
+  const simulation = world.beside()
+  const run = words[0] === 'runs' ? (words[2] ?? '') : null
+  const id = run === null ? words[1] : loadRunState(simulation.store.find(run)).scenario
+  const scenario = SCENARIOS.find((each) => each.id === id)
+  if (scenario === undefined) throw new Error(`kdr ${words.join(' ')} is no command`)
+  const [broker] = readFlag(words, '--broker')
+  const { deps } = composeRun(simulation, {
+    scenario: await loadRunbook(scenario),
+    approver: createGrantApprover(LOSSLESS_GRANTS, 'simulated'),
+    pace: SLOW_POLLING,
+    gone: readFlag(words, '--gone'),
+    events,
+    ...(broker === undefined ? {} : { broker }),
+  })
+  return run === null ? startRun(deps) : resumeRun(deps, run)
+}
+
+export const diagnoseNow = async (simulation: Simulation) =>
+  diagnoseCluster(await composeRun(simulation.beside()).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT))
+
+/** A rebuild needs a backup, and the operator's choice of it. */
+const isCommand = (advice: string): boolean =>
+  /^kdr (?:recover (?!complete-loss)[\w-]+|runs resume \S+)(?: --\S+ \S+)*$/.test(advice)
+
+/** `meanwhile` gets the events of the first run, and may break more. */
+export const followNext = async (
+  simulation: Simulation,
+  meanwhile: (event: RunEvent) => void = () => {},
+): Promise<FollowedAdvice> => {
+  const story: string[] = []
+  const problems: string[] = []
+  const results = new Set<string>()
+  const finish = (end: FollowedAdvice['end'], ...more: string[]) => ({ story, end, problems: [...problems, ...more] })
+  let advice: string | null = null
+  for (let commands = 0; ; commands += 1) {
+    // A person needs time to read and to type.
+    await simulation.clock.sleep(seconds(15))
+    if (advice === null || advice.startsWith('kdr diagnose')) {
+      const { verdict, because, next, instead } = await diagnoseNow(simulation)
+      story.push(`diagnose: ${verdict}, ${because}`)
+      if (verdict === 'healthy') return finish('healthy')
+      advice = next.length > 0 ? `kdr ${next.join(' ')}` : (instead ?? '')
+    }
+    if (!isCommand(advice)) {
+      story.push(`by hand: ${advice}`)
+      return advice === '' || VAGUE_ADVICE_PATTERN.test(advice)
+        ? finish('stuck', 'no repair is named')
+        : finish('by hand')
+    }
+    if (commands === MAX_COMMANDS) return finish('stuck', `${MAX_COMMANDS} commands were not enough: next is ${advice}`)
+    const watch = (event: RunEvent): void => {
+      if (event.type === 'step.failed' && event.kind === 'deadline') problems.push(`a wait without hope: ${event.why}`)
+      if (commands === 0) meanwhile(event)
+    }
+    const { outcome, why, hint, exit }: RunResult = await runCommand(simulation, advice.split(' ').slice(1), watch)
+    const result = `${advice}: ${outcome}, ${why}`
+    story.push(result)
+    // Numbers of brokers count. Times do not, nor does a recovery before another failure.
+    const key = result.replaceAll(/[\d.]+ (?:ms|s|min|h)\b/g, '')
+    if (results.has(key)) return finish('stuck', 'the same command had the same result')
+    if (commands > 0 || outcome !== 'recovered') results.add(key)
+    if (hint === null && exit !== 'ok' && exit !== 'breached') return finish('stuck', 'the run names nothing next')
+    advice = hint
+  }
+}

@@ -1,0 +1,161 @@
+// Brokers that run and do not do their work, brokers without an id, and failures in the middle of a run.
+import { describe, expect, it } from 'vitest'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
+import { expireSimSession, renewSimSession } from '../../src/adapters/simulated/lifecycle.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import { startRun } from '../../src/engine/runner.ts'
+import type { Fault } from '../../src/ports/faults.ts'
+import { minutes, seconds } from '../../src/units.ts'
+import { getDisasters } from './disasters.ts'
+import { diagnoseNow, runCommand } from './follow-next.ts'
+import { composeRun, listViolations, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
+
+const inject = (simulation: Simulation, fault: Fault, broker?: number) =>
+  simulation.faults.inject(fault, broker === undefined ? {} : { broker }, new AbortController().signal)
+
+const run = (simulation: Simulation, command: string, events?: (event: RunEvent) => void) =>
+  runCommand(simulation, command.split(' '), events)
+
+const listStops = ({ world }: Simulation) =>
+  world.effects.flatMap(({ by, what, target }) => (by === 'kdr' && what === 'stop' ? [target] : []))
+
+const expectRecovery = async (simulation: Simulation, command: string): Promise<void> => {
+  const { outcome, why } = await run(simulation, command)
+  expect(outcome, why).toBe('recovered')
+  expect([...listViolations(simulation), ...simulation.world.harms]).toEqual([])
+  expect((await diagnoseNow(simulation)).verdict).toBe('healthy')
+}
+
+const atStep = (step: string, act: () => void) => (event: RunEvent) => {
+  if (event.type === 'step.started' && event.step === step) act()
+}
+
+describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
+  it('asks for a new certificate first, then restarts the broker', async () => {
+    const simulation = openSimulation({ mode })
+    await inject(simulation, 'expire-certificate', 1)
+    expect(await diagnoseNow(simulation)).toMatchObject({
+      verdict: 'single-broker',
+      next: [],
+      instead: expect.stringMatching(/^renew the certificate of broker 1.*kdr recover single-broker --broker 1/),
+    })
+    await expectRecovery(simulation, 'recover single-broker --broker 1')
+  })
+
+  it('restarts several such brokers one at a time, after it has started a dead one', async () => {
+    const simulation = openSimulation({ mode })
+    await inject(simulation, 'wipe-broker', 3)
+    await inject(simulation, 'expire-certificate', 1)
+    await simulation.clock.sleep(seconds(15))
+    await expectRecovery(simulation, 'recover multi-broker')
+    await inject(simulation, 'exhaust-files', 2)
+    await inject(simulation, 'expire-certificate', 3)
+    await expectRecovery(simulation, 'recover multi-broker')
+    expect(listStops(simulation)).toEqual(['kafka1', 'kafka2', 'kafka3'])
+  })
+
+  it('stops such a broker below min ISR only by force', async () => {
+    const topics = [{ name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '3' } }]
+    const simulation = openSimulation({ mode, topics })
+    await inject(simulation, 'exhaust-files', 3)
+    expect(await run(simulation, 'recover single-broker')).toMatchObject({
+      outcome: 'refused',
+      hint: expect.stringContaining('--force=min-isr'),
+    })
+    expect(listStops(simulation)).toEqual([])
+    expect((await startRun(composeRun(simulation, { force: ['G1'] }).deps)).outcome).toBe('recovered')
+  })
+
+  it('calls a broker flapping until it has stayed for a while', async () => {
+    const simulation = openSimulation({ mode })
+    await inject(simulation, 'flap-broker', 2)
+    expect(await diagnoseNow(simulation)).toMatchObject({ verdict: 'at-risk', brokers: [2] })
+    await simulation.clock.sleep(minutes(4))
+    expect((await diagnoseNow(simulation)).verdict).toBe('healthy')
+  })
+
+  it('does not call a cluster stable whose broker was away during the check', async () => {
+    const simulation = openSimulation({ mode })
+    const node = getSimNode(simulation.state, 'kafka3')
+    await inject(simulation, 'kill-broker', 3)
+    const flap = atStep('check-stability', () => {
+      simulation.state.time.after(seconds(1), () => expireSimSession(simulation.state, node))
+      simulation.state.time.after(seconds(8), () => renewSimSession(simulation.state, node))
+    })
+    expect((await run(simulation, 'recover single-broker', flap)).why).toContain('during the check')
+  })
+
+  it('ends at once when a second broker dies, and names its recovery', async () => {
+    const simulation = openSimulation({ mode, faults: { slowCatchUp: { by: minutes(30), probability: 1 } } })
+    await inject(simulation, 'kill-broker', 3)
+    const kill = atStep('await-isr', () => getDisasters(simulation).cutPower(['kafka2']))
+    expect(await run(simulation, 'recover single-broker --broker 3', kill)).toMatchObject({
+      exit: 'stopped',
+      why: expect.stringContaining('a second failure: broker 2 (kafka2) is stopped'),
+      hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+    })
+    expect(simulation.state.time.now()).toBeLessThan(minutes(1))
+  })
+})
+
+it('names a broker that the platform restarts after every crash, and no restart', async () => {
+  const simulation = openSimulation({ revives: 'always', faults: { exitAfterStart: { after: seconds(20), times: 3 } } })
+  await inject(simulation, 'kill-broker', 3)
+  await simulation.clock.sleep(minutes(3))
+  expect(await diagnoseNow(simulation)).toMatchObject({
+    verdict: 'at-risk',
+    because: expect.stringContaining('restarted 3 times'),
+    next: [],
+  })
+})
+
+it('advises no bare resume for a broker that dies at every start', async () => {
+  const simulation = openSimulation()
+  getDisasters(simulation).ail('kafka3', 'bad-keystore')
+  const first = await run(simulation, 'recover single-broker')
+  expect(first.hint).toBe(`repair the cause above, then kdr runs resume ${first.run}`)
+  expect((await run(simulation, `runs resume ${first.run}`)).hint).toContain('has ended like this before')
+})
+
+it.each(['fenced', 'deadlocked'] as const)(
+  'replaces a controller that is %s, and starts the dead broker',
+  async (how) => {
+    const simulation = openSimulation({ chroot: '/kafka' })
+    simulation.state.controllerStall = how
+    await inject(simulation, 'kill-broker', 3)
+    await simulation.clock.sleep(seconds(15))
+    expect(await diagnoseNow(simulation)).toMatchObject({
+      because: expect.stringContaining('the controller, broker 1, no longer acts'),
+      next: ['recover', 'zookeeper', '--cluster', 'simulated'],
+    })
+    await expectRecovery(simulation, 'recover zookeeper')
+    expect(listStops(simulation)).toEqual([])
+  },
+)
+
+describe('nodes without an id', () => {
+  const loseIds = async (...ids: readonly number[]) => {
+    const simulation = openSimulation({ brokers: 5 })
+    for (const id of ids) await inject(simulation, 'lose-broker-id', id)
+    await simulation.clock.sleep(seconds(15))
+    return simulation
+  }
+
+  it('are matched by --gone', async () => {
+    const simulation = await loseIds(2, 4)
+    expect((await run(simulation, 'recover multi-broker')).hint).toContain('--gone')
+    const { outcome, why } = await run(simulation, 'recover multi-broker --gone 2,4')
+    expect(outcome, why).toBe('recovered')
+    expect(simulation.world.partitions().flatMap(({ replicas }) => replicas)).not.toContain(2)
+  })
+
+  it('is matched by --broker, and does not start before it has its id', async () => {
+    const topics = [{ name: 'old', partitions: 1, assignments: [[1, 2, 9]] }]
+    const simulation = openSimulation({ topics })
+    await inject(simulation, 'lose-broker-id', 2)
+    await simulation.clock.sleep(seconds(15))
+    expect((await run(simulation, 'recover multi-broker')).hint).toContain('--broker')
+    expect((await run(simulation, 'recover single-broker --broker 2')).hint).toContain('set broker.id=2')
+  })
+})

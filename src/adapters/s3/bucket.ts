@@ -196,6 +196,8 @@ const createClient = async (
     retryMode: 'standard',
     // Archives contain their own SHA-256, and answers to ranges have no checksum anyway.
     responseChecksumValidation: 'WHEN_REQUIRED',
+    // To wait for "100 Continue" before a large upload, the SDK takes a new agent without the system's authorities.
+    ...(findEndpoint(options)?.startsWith('https:') ? { expectContinueHeader: false } : {}),
     requestHandler: {
       connectionTimeout: CONNECT_TIMEOUT_MS,
       socketTimeout,

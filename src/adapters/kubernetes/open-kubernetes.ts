@@ -207,8 +207,7 @@ const createKubeWriter = (
     return execInPod(client, ref.name, container.name, argv, signal)
   }
   return {
-    stop: async (ref, options, signal) =>
-      stopNodePod(client, ref, (await find(ref.name, signal)).roles, options, signal),
+    stop: async (ref, options, signal) => stopNodePod(client, ref, await find(ref.name, signal), options, signal),
     start: (ref, signal) => startNodePod(client, () => find(ref.name, signal), ref, signal),
     reconnect: async ({ name }) => {
       throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, {

@@ -64,6 +64,11 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
   const wipeStopped = async (nodes: readonly ClusterNode[]) => {
     scaled.clear()
     for (const claim of listNodeClaims(nodes)) await deleteLabClaim(cluster, claim)
+    // A claim that is still being deleted is no proof of loss, and a new pod would wait for it forever.
+    const hasClaim = ({ name, volumes }: ClusterNode) =>
+      nodes.some((node) => node.name === name) && volumes.some(({ backing }) => backing?.phase === 'Terminating')
+    const areGone = async () => !(await cluster.listNodes()).some(hasClaim)
+    await waitForFaultEffect('the deletion of the claims', areGone, signal)
   }
 
   const platform: FaultPlatform<ClusterNode> = {
@@ -107,14 +112,6 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
     },
     wipeStopped,
     startFormatted: async (nodes) => {
-      // A pod that is created while its old claim is still being deleted would wait for that claim forever.
-      const hasClaim = ({ name, volumes }: ClusterNode) =>
-        nodes.some((node) => node.name === name) && volumes.some(({ backing }) => backing?.phase === 'Terminating')
-      await waitForFaultEffect(
-        'the deletion of the claims',
-        async () => !(await cluster.listNodes()).some(hasClaim),
-        signal,
-      )
       for (const { kind, name, replicas } of nodes.map(requireNodeStatefulSet))
         await scaleLabWorkload(cluster, { kind, name }, replicas)
     },

@@ -1,6 +1,6 @@
 // A short-lived pod of kdr's own that mounts the volume claims of a node whose own pod does not run. kdr runs commands
 // in it and then removes it. There is no other way to read, clear or write such a volume claim.
-import type { V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
+import type { V1Affinity, V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import type { LogDirEntries, LogDirFiles } from '../../../model/damaged-files/formats.ts'
@@ -22,8 +22,10 @@ import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress, podChangedError } from '../pod-writes.ts'
 import { getPodIncarnation, getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
 import { buildClaimName, type ExpectedPod, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
+import { takeKubeSnapshot } from '../read/snapshot.ts'
 import { listResources, requestPodDeletion } from '../resources.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
+import { buildNewVolumeAffinity } from './affinity.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput, readPodMetadataLog } from './contents.ts'
 import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
 
@@ -94,7 +96,11 @@ const INHERITED_FIELDS = [
 /**
  * Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod.
  */
-const buildDiskPod = ({ name, pod, container, statefulSet }: ExpectedPod, request: DiskPodRequest): V1Pod => {
+const buildDiskPod = (
+  { name, pod, container, statefulSet }: ExpectedPod,
+  request: DiskPodRequest,
+  affinity: V1Affinity | undefined,
+): V1Pod => {
   const template: Partial<V1PodSpec> = statefulSet?.spec?.template?.spec ?? {}
   const spec: V1PodSpec = {
     ...pick(template, INHERITED_FIELDS),
@@ -102,6 +108,7 @@ const buildDiskPod = ({ name, pod, container, statefulSet }: ExpectedPod, reques
     ...omitUndefined({ nodeName: pod?.spec?.nodeName }),
     // The first pod that mounts a new claim may decide the volume's Kubernetes node, so the affinity must hold, too.
     ...(request.purpose === 'place-copy' ? pick(template, ['affinity']) : {}),
+    ...omitUndefined({ affinity }),
     restartPolicy: 'Never',
     activeDeadlineSeconds: MAX_LIFETIME_MS / 1000,
     terminationGracePeriodSeconds: 1,
@@ -213,7 +220,12 @@ export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
   const spared = new Set<string>()
   const enqueue = createSerialQueue()
   return async (entry, request, work, signal) => {
-    const body = buildDiskPod(entry, request)
+    // Only controllers get new volumes while no other pod of their StatefulSet runs.
+    const affinity =
+      entry.pod === null && entry.roles.includes('controller')
+        ? buildNewVolumeAffinity(entry, await takeKubeSnapshot(client, signal))
+        : undefined
+    const body = buildDiskPod(entry, request, affinity)
     const name = getPodName(body)
     // One after the other: between the search for leftovers and the creation of a pod, no other search may run.
     await enqueue(async () => {

@@ -70,7 +70,7 @@ export const listDataMounts = ({ name, pod, container, statefulSet }: ExpectedPo
 }
 
 /** Local and zonal disks name their Kubernetes node in the node affinity, by host name or by node name. */
-const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nodes }: KubeSnapshot): string | null => {
+export const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nodes }: KubeSnapshot): string | null => {
   const terms = volume?.spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
   const [host, ...others] = terms.flatMap(({ matchExpressions = [], matchFields = [] }) =>
     [...matchExpressions, ...matchFields].flatMap(({ key, operator, values = [] }) =>

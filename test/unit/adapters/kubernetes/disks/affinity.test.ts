@@ -1,0 +1,61 @@
+// Where the new volumes of a stopped StatefulSet may be created.
+import type { V1Affinity, V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import { expect, it } from 'vitest'
+import { buildNewVolumeAffinity } from '../../../../../src/adapters/kubernetes/disks/affinity.ts'
+import { known } from '../../../../../src/model/known.ts'
+import { makeSnapshot, makeStatefulSet, makeVolumeClaim } from '../../../../helpers/kubernetes-objects.ts'
+
+const HOST = 'kubernetes.io/hostname'
+const labels = { app: 'kafka' }
+const container = { name: 'kafka', volumeMounts: [{ name: 'data', mountPath: '/data' }] }
+const selected = (name: string, node: string): V1PersistentVolumeClaim => ({
+  ...makeVolumeClaim(name),
+  metadata: { name, annotations: { 'volume.kubernetes.io/selected-node': node } },
+})
+const onNode1 = { nodeSelectorTerms: [{ matchExpressions: [{ key: HOST, operator: 'In', values: ['node1'] }] }] }
+const SNAPSHOT = makeSnapshot({
+  claims: known(
+    [
+      makeVolumeClaim('data-kafka-0'),
+      selected('data-kafka-1', 'node2'),
+      makeVolumeClaim('data-kafka-2', 'Pending'),
+      selected('data-other-0', 'node3'),
+    ],
+    'test',
+  ),
+  volumes: known([{ metadata: { name: 'pv-of-data-kafka-0' }, spec: { nodeAffinity: { required: onNode1 } } }], 'test'),
+})
+const AWAY = { key: HOST, operator: 'NotIn', values: ['node1', 'node2'] }
+
+const build = (name: string, affinity: V1Affinity) => {
+  const statefulSet = makeStatefulSet({
+    template: { metadata: { labels }, spec: { containers: [container], affinity } },
+  })
+  const entry = { name, roles: [], pod: null, container, statefulSet, deployment: null, absent: null }
+  return buildNewVolumeAffinity(entry, SNAPSHOT)
+}
+
+it('keeps a new volume off the Kubernetes nodes on which its pod could not run beside the others', () => {
+  const pool = { key: 'pool', operator: 'In', values: ['kafka'] }
+  const affinity = build('kafka-2', {
+    nodeAffinity: {
+      requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [{ matchExpressions: [pool] }] },
+    },
+    podAntiAffinity: {
+      requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: HOST, labelSelector: { matchLabels: labels } }],
+    },
+  })
+  expect(affinity?.nodeAffinity?.requiredDuringSchedulingIgnoredDuringExecution).toEqual({
+    nodeSelectorTerms: [{ matchExpressions: [pool, AWAY] }],
+  })
+})
+
+it('only prefers that where the pods may share a Kubernetes node', () => {
+  expect(build('kafka-2', {})?.nodeAffinity).toEqual({
+    preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, preference: { matchExpressions: [AWAY] } }],
+  })
+})
+
+it('leaves a volume that has its place', () => {
+  expect(build('kafka-1', {})).toBeUndefined()
+})

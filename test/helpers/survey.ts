@@ -19,7 +19,7 @@ const CLUSTER_ID = 'tc9Wt3pXQ2-simulated'
 export const asKnown = <T>(value: T): Known<T> => known(value, TEST_SOURCE)
 export const UNKNOWN_VALUE: Known<never> = unknown('the port timed out', TEST_SOURCE)
 
-const makeVolume = (name: string, change: Partial<NodeVolume> = {}): NodeVolume => ({
+export const makeVolume = (name: string, change: Partial<NodeVolume> = {}): NodeVolume => ({
   name: `${name}-data`,
   path: `/var/lib/kafka/${name}`,
   state: asKnown('intact'),

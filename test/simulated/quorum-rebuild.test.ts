@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { unknown } from '../../src/model/known.ts'
+import { unknown, valueOr } from '../../src/model/known.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { seconds } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
@@ -77,6 +77,18 @@ describe('controllers that came back empty', () => {
   })
 })
 
+it('starts no controller with the log of the empty quorum beside two that have the copy', async () => {
+  const simulation = await broken('reformat-controllers')
+  getDisasters(simulation).cutPower(['ctl1', 'ctl2', 'ctl3'])
+  const seal = { epoch: 1001, offset: 5000, at: 0, nextProducerId: 0n, corrections: [], uncleanOff: [] }
+  const copy = { files: [], seal, identity: null, formatsAll: false }
+  for (const name of ['ctl1', 'ctl2'])
+    await simulation.write.platform.installMetadataLog({ name, uid: null }, copy, never)
+  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  expect(result.outcome, result.why).toBe('recovered')
+  expect(listTouched(simulation).filter((effect) => effect.endsWith('ctl3'))).toEqual(['place ctl3', 'start ctl3'])
+})
+
 it('refuses while a controller is only unreachable', async () => {
   const simulation = await broken('wipe-controller-majority')
   const { platform } = simulation.ports
@@ -104,6 +116,22 @@ it('lets no wiped combined node lead', async () => {
   for (const broker of [2, 3]) await simulation.faults.inject('wipe-broker', { broker }, never)
   const result = await startRun(composeRun(simulation, GRANTED).deps)
   expect(result.outcome, result.why).toBe('recovered')
+  expect(listViolations(simulation)).toEqual([])
+})
+
+it('rebuilds the quorum of combined pods whose claims are gone, so that they show no id', async () => {
+  const simulation = openSimulation({ mode: 'kraft', combined: 3, set: true })
+  const [set] = (await simulation.ports.platform.members(never)).flatMap(
+    ({ workload }) => valueOr(workload, null) ?? [],
+  )
+  getDisasters(simulation).cutPower(['kafka-0', 'kafka-1', 'kafka-2'])
+  const change = { podManagementPolicy: 'Parallel', replicas: 0 } as const
+  if (set !== undefined) await simulation.write.platform.workloads?.recreate(set, change, () => '', never)
+  for (const name of ['kafka-1', 'kafka-2']) getDisasters(simulation).release(name)
+  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  // No pod showed the records when the run began, so it cannot prove that none is lost.
+  expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('could not read all its disks') })
+  expect(listTouched(simulation)).toContain('place kafka-2')
   expect(listViolations(simulation)).toEqual([])
 })
 

@@ -40,6 +40,7 @@ export const readSimMetadataLog = (cluster: SimCluster, node: SimNode): Metadata
     end,
     electionEpoch: epoch,
     hasBrokers: true,
+    voters: ensemble.voters.map(({ id, name }) => ({ id, directoryId: null, hosts: [name] })),
     topics: new Map(partitions.map(({ topicId, topic }) => [topicId, topic])),
     content: { files, partitions, uncleanElection: new Map(), nextProducerId: 1000n },
   }

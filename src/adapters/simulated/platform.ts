@@ -334,6 +334,7 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
       call('platform.place', signal, () => {
         const node = getUnchangedNode(cluster, ref)
         record('place', node.name)
+        life.inspectedDisks.set(node.name, { boot: node.boot, replicas: false })
         return installSimMetadataLog(cluster, node, install)
       }),
     mountMetadataLog: (ref, signal) =>

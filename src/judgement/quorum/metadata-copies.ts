@@ -63,18 +63,39 @@ export const hasForgottenCluster = (now: Survey, { identity, damage, topics, end
   return end === 0 || (onDisks.size > 0 && ![...topics.values()].some((name) => onDisks.has(name)))
 }
 
+/** The node has not run with this log: kdr installs one without `quorum-state`. */
+export const isInstalledCopy = ({ epoch, electionEpoch }: MetadataLogCopy): boolean => electionEpoch < epoch
+
+/**
+ * One of these controllers has records of an empty quorum. Kafka compares logs by epoch and offset only, so it could keep
+ * them and append those of this cluster.
+ */
+export const hasSecondHistory = (now: Survey, controllers: readonly NodeCopy[]): boolean => {
+  const isHalfRebuilt = controllers.some(({ copy }) => isInstalledCopy(copy))
+  return controllers.some(
+    ({ copy }) => copy.end > 0 && hasForgottenCluster(now, copy) && (isHalfRebuilt || !copy.hasBrokers),
+  )
+}
+
 const compareCopies = ({ copy: a }: NodeCopy, { copy: b }: NodeCopy): number => b.epoch - a.epoch || b.end - a.end
 
 /** kdr reads one node after the other, while a running quorum writes on. */
 const RECENT_BATCHES = 64
 
-/** Copies of another history. A broker that has followed an empty quorum may still have its own first records. */
+/**
+ * Copies of another history. A broker that has followed an empty quorum may still have its own first records, and
+ * topics that were created there. So this cluster's topics are those of the copy that knows most replicas.
+ */
 const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy[], clusterId: string) => {
   const replicas = listReplicas(all).map(({ replica }) => replica)
   const written = replicas.filter(({ end }) => end > 0)
-  const topicIds = unique(compact((written.length > 0 ? written : replicas).map(({ topicId }) => topicId)))
+  const onDisks = compact((written.length > 0 ? written : replicas).map(({ topicId }) => topicId))
+  const [widest = []] = used
+    .map(({ copy }) => onDisks.filter((id) => copy.topics.has(id)))
+    .sort((a, b) => b.length - a.length)
+  const topicIds = unique(widest)
   const knowsCluster = ({ topics, hasBrokers }: MetadataLogCopy): boolean =>
-    topicIds.length > 0 ? topicIds.some((id) => topics.has(id)) : hasBrokers
+    onDisks.length > 0 ? topicIds.some((id) => topics.has(id)) : hasBrokers
   const strangers = used.filter(
     ({ copy }) =>
       (copy.identity !== null && copy.identity.clusterId !== clusterId) ||
@@ -85,6 +106,19 @@ const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy
     (each) =>
       strangers.includes(each) || each.copy.lastBatches.slice(-RECENT_BATCHES).some((batch) => batches.has(batch)),
   )
+}
+
+/** Also works while some copies are not read yet: then `diverged` may name too many. */
+export const rankMetadataCopies = (
+  all: readonly NodeMetadata[],
+  clusterId: string,
+): Pick<ChosenCopy, 'own' | 'diverged'> => {
+  const used = listReadCopies(all).filter(({ copy }) => copy.end > 0)
+  const foreign = findForeignCopies(all, used, clusterId)
+  const own = used.filter((each) => !foreign.includes(each) && each.copy.damage === null).sort(compareCopies)
+  const [best] = own
+  const isDiverged = (each: NodeCopy) => foreign.includes(each) || best === undefined || compareCopies(each, best) < 0
+  return { own, diverged: used.filter((each) => !isController(each.node) && isDiverged(each)).map(({ node }) => node) }
 }
 
 /** A broker that may still serve has applied its copy: the rebuilt log must not be shorter. */
@@ -126,8 +160,7 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
       blocked: `the disk of ${joinTruncatedNames(other.map(({ node }) => node))} has the metadata of another cluster`,
       hint: 'attach its own disk, or an empty one; then run this again',
     }
-  const foreign = findForeignCopies(all, used, clusterId)
-  const own = used.filter((each) => !foreign.includes(each) && each.copy.damage === null).sort(compareCopies)
+  const { own, diverged } = rankMetadataCopies(all, clusterId)
   const [best] = own
   const isForgotten = best?.copy.topics.size === 0 && listBrokerFolders(now).some(isStrayFolder)
   if (best === undefined || isForgotten)
@@ -137,9 +170,6 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
         (used.length === 0 ? '' : `: ${joinTruncated(used.map(describeUnusable), 3)}`),
       hint: `attach an old disk of a controller or a broker. If there is none, ${REBUILD_ON_NEW_DISKS_ADVICE}`,
     }
-  const diverged = used
-    .filter((each) => !isController(each.node) && (foreign.includes(each) || compareCopies(each, best) < 0))
-    .map(({ node }) => node)
   return { target: { ...best, clusterId, own, diverged } }
 }
 
@@ -168,7 +198,9 @@ export const checkCopyAgainstDisks = (
   if (unknown.length > 0)
     return {
       blocked: `${older}: it does not know ${describe(unknown)}`,
-      hint: 'attach the disk of a node with a later copy. If those topics were deleted, move their folders away',
+      hint:
+        'attach the disk of a node with a later copy. ' +
+        'If those topics were deleted, or were created after the loss, move their folders away',
     }
   const later = replicas.filter(({ replica, row }) => row !== undefined && (replica.epoch ?? -1) > row.leaderEpoch)
   if (later.length > 0)

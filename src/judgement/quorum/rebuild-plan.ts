@@ -2,7 +2,8 @@
 // identity, what kdr appends to it, and what it may lack.
 import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
-import { METADATA_LOG_DIR, type ReplicaOnDisk } from '../../model/disks.ts'
+import { METADATA_LOG_DIR, mayBeUnmounted, type ReplicaOnDisk } from '../../model/disks.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import type {
   IsrCorrection,
@@ -18,7 +19,14 @@ import { countMajority } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../findings.ts'
-import { type ChosenCopy, isController, listReadCopies, type NodeCopy, type NodeMetadata } from './metadata-copies.ts'
+import {
+  type ChosenCopy,
+  isController,
+  isInstalledCopy,
+  listReadCopies,
+  type NodeCopy,
+  type NodeMetadata,
+} from './metadata-copies.ts'
 
 /** The lost controllers may have held elections that no other node has heard of. */
 const EPOCH_MARGIN = 1000
@@ -26,7 +34,10 @@ const EPOCH_MARGIN = 1000
 const PRODUCER_ID_MARGIN = 1_000_000n
 
 export interface QuorumRebuildPlan {
-  /** In the order of installation. The source is last, so that its copy stays until the others have it. */
+  /**
+   * In the order of installation. Brokers are first: once most controllers have the copy, a new run only starts them.
+   * The source is last, so that its copy stays until the others have it.
+   */
   readonly nodes: readonly (Pick<MetadataLogInstall, 'identity' | 'formatsAll'> & { readonly name: string })[]
   readonly seal: Omit<MetadataLogSeal, 'at'>
   /** What the copy may lack; empty: every majority had one of the controllers whose logs kdr has read. */
@@ -70,10 +81,16 @@ const planIdentity = (target: NodeCopy, clusterId: string, voters: readonly Meta
 /** Why this node cannot get the copy; null: it can. */
 export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<never> | null => {
   const [unseen] = node.volumes.flatMap(({ state }) => (state.known ? [] : [state.why]))
-  if (unseen !== undefined && copy.identity === null)
+  if (unseen !== undefined && (copy.identity === null || node.volumes.some(({ state }) => mayBeUnmounted(state))))
     return {
       blocked: `the disk of ${node.name} is not proven lost: ${unseen}`,
       hint: 'mount it. If it is lost, format the new one with kafka-storage, do not start the node, and run this again',
+    }
+  const [lost] = compact(node.volumes.map(({ backing }) => backing?.phase === 'Lost' && backing.claim))
+  if (lost !== undefined)
+    return {
+      blocked: `the volume of claim ${lost} no longer exists, so no pod can mount it`,
+      hint: `kubectl delete pvc ${shellQuote(lost)}; then run this again`,
     }
   return copy.unwritable === null
     ? null
@@ -83,16 +100,47 @@ export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<ne
       }
 }
 
-/** Voters that kdr can neither stop nor give the copy. They could come back with a log of their own. */
-const findAbsentVoters = (controllers: readonly NodeCopy[], voters: readonly MetadataVoter[]) => {
-  const ids = controllers.map((each) => findNodeId(each, voters))
-  const unmatched = voters.filter(({ id }) => !ids.includes(id))
-  // The image of a node without an id formats its disk, which is enough only for fixed voters.
-  const isCovered =
-    unmatched.every(({ directoryId }) => directoryId === null) &&
-    unmatched.length <= ids.filter((id) => id === null).length
-  return isCovered ? [] : unmatched
+/**
+ * Without its id, kdr can neither format a node nor take it out of an ISR. A voter without a node could come back with a
+ * log of its own.
+ */
+const findUnmatchedVoter = (
+  controllers: readonly NodeCopy[],
+  voters: readonly MetadataVoter[],
+): StepResolution<never> | null => {
+  const nameless = controllers.filter((each) => findNodeId(each, voters) === null).map(({ node }) => node)
+  if (nameless.length > 0)
+    return {
+      blocked: `kdr cannot tell the node id of ${joinTruncatedNames(nameless)}`,
+      hint: 'format its disk with kafka-storage and the old cluster id, do not start the node, and run this again',
+    }
+  const absent = voters.filter(({ id }) => !controllers.some((each) => findNodeId(each, voters) === id))
+  return absent.length === 0
+    ? null
+    : {
+        blocked: `kdr sees no node for voter ${joinTruncatedIds(absent)}, which could come back with a log of its own`,
+        hint: 'add its node to the platform in the configuration; if its machine is lost, set up a new one first',
+      }
 }
+
+/**
+ * Whether every majority of the old quorum had a controller whose log kdr has read. A log that kdr has installed proves
+ * nothing. Nor do the logs of a majority: the old one is lost, so some of these were fetched afterwards.
+ */
+const hasEveryMajority = ({ own }: ChosenCopy, voters: readonly MetadataVoter[]): boolean => {
+  const { length } = own.filter(
+    (each) =>
+      isController(each.node) &&
+      !isInstalledCopy(each.copy) &&
+      voters.some(({ id }) => id === findNodeId(each, voters)),
+  )
+  const majority = countMajority(voters.length)
+  return voters.length > 0 && length > voters.length - majority && length < majority
+}
+
+/** Its folder may also look empty because its disk is not mounted. */
+const isUnread = ({ node, copy, replicas }: NodeMetadata): boolean =>
+  !copy.known || !replicas.known || (copy.value.identity === null && node.volumes.some(({ state }) => !state.known))
 
 interface BrokerDisk {
   readonly node: ClusterNode
@@ -172,6 +220,8 @@ const planIsrs = (now: Survey, content: MetadataLogContent, disks: ReadonlyMap<n
 const LAST_CHANGES_RISK =
   'the copy may lack the last changes that only the lost controllers had: topics, settings, ACLs, users, ISRs'
 
+const UNKNOWN_VOTERS_RISK = 'kdr cannot read controller.quorum.voters: no other controller may ever start again'
+
 const listReleasedVolumes = (controllers: readonly NodeCopy[]): readonly string[] =>
   controllers.flatMap(({ node }) =>
     compact(node.volumes.map(({ backing }) => backing?.phase === 'Released' && backing.volume)),
@@ -186,16 +236,10 @@ export const planQuorumRebuild = (
 ): StepResolution<QuorumRebuildPlan> => {
   const copies = listReadCopies(all)
   const controllers = copies.filter(({ node }) => isController(node))
-  const targets = [...controllers, ...copies.filter(({ node }) => chosen.diverged.includes(node))]
-  const [obstacle] = compact(targets.map(findInstallObstacle))
-  if (obstacle !== undefined) return obstacle
+  const targets = [...copies.filter(({ node }) => chosen.diverged.includes(node)), ...controllers]
   const voters = chosen.copy.voters ?? listConfiguredVoters(all)
-  const absent = findAbsentVoters(controllers, voters)
-  if (absent.length > 0)
-    return {
-      blocked: `kdr sees no node for voter ${joinTruncatedIds(absent)}, which could come back with a log of its own`,
-      hint: 'add its node to the platform in the configuration; if its machine is lost, set up a new one first',
-    }
+  const [obstacle] = compact([...targets.map(findInstallObstacle), findUnmatchedVoter(controllers, voters)])
+  if (obstacle !== undefined) return obstacle
   const { corrections, uncleanOff, lost, outside } = planIsrs(now, content, indexDisks(all, targets, voters))
   if (outside.length > 0)
     return {
@@ -204,14 +248,9 @@ export const planQuorumRebuild = (
         'A combined node would lead without them, and the other replica would delete them',
       hint: 'stop the nodes, copy the folder of that partition to a node of its ISR, and run this again',
     }
-  const votes = voters.length > 0 ? voters.length : controllers.length
-  const witnesses = chosen.own.filter(
-    (each) =>
-      isController(each.node) && (voters.length === 0 || voters.some(({ id }) => id === findNodeId(each, voters))),
-  )
-  const unread = all.filter(({ copy, replicas }) => !copy.known || !replicas.known).map(({ node }) => node)
+  const unread = all.filter(isUnread).map(({ node }) => node)
   const released = listReleasedVolumes(controllers)
-  const isComplete = witnesses.length > votes - countMajority(votes)
+  const isComplete = hasEveryMajority(chosen, voters)
   const doubts = compact([
     lost.length > 0 && `no disk has the records of ${joinTruncated(lost)}: it comes back empty`,
     !isComplete && unread.length > 0 && `kdr could not read ${joinTruncatedNames(unread)}, which may have a later copy`,
@@ -230,6 +269,7 @@ export const planQuorumRebuild = (
       },
       risks: compact([
         !isComplete && LAST_CHANGES_RISK,
+        voters.length === 0 && UNKNOWN_VOTERS_RISK,
         !isComplete && released.length > 0 && `volume ${joinTruncated(released)} is Released and may have a later copy`,
         ...doubts,
       ]),

@@ -2,6 +2,7 @@
 import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findBrokersClusterId, REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
+import { hasForgottenCluster, hasSecondHistory } from '../../judgement/quorum/metadata-copies.ts'
 import {
   classifyQuorumFailure,
   formatQuorumName,
@@ -14,7 +15,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { retryWhileUnknown } from '../polling.ts'
-import { listForgetfulControllers } from './metadata-copies.ts'
+import { readControllerCopies } from './metadata-copies.ts'
 
 interface BrokenQuorumNode {
   readonly name: string
@@ -76,10 +77,11 @@ const checkControllerLogs = async (
   now: Survey,
   quorum: FailedQuorum,
 ): Promise<StepResolution<FailedQuorum>> => {
-  const forgetful = quorum.case === 'kraft' ? await listForgetfulControllers(world, now) : []
+  const copies = quorum.case === 'kraft' ? await readControllerCopies(world, now) : []
+  const forgetful = copies.filter(({ copy }) => hasForgottenCluster(now, copy)).map(({ node }) => node.name)
   const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
   const intact = members.filter(({ name, disk }) => disk === 'intact' && !forgetful.includes(name))
-  if (forgetful.length === 0 || intact.length >= majority) return { target: quorum }
+  if (forgetful.length === 0 || (intact.length >= majority && !hasSecondHistory(now, copies))) return { target: quorum }
   const because = `the controller quorum is lost; ${joinTruncated(forgetful)} has no metadata of this cluster`
   return { target: { ...quorum, case: 'kraft-lost', because, clusterId: findBrokersClusterId(now) } }
 }

@@ -4,7 +4,7 @@ import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
-import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import {
   type ChosenCopy,
   checkCopyAgainstDisks,
@@ -13,7 +13,9 @@ import {
   hasForgottenCluster,
   isController,
   listReadCopies,
+  type NodeCopy,
   type NodeMetadata,
+  rankMetadataCopies,
 } from '../../judgement/quorum/metadata-copies.ts'
 import { findInstallObstacle, planQuorumRebuild, type QuorumRebuildPlan } from '../../judgement/quorum/rebuild-plan.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
@@ -53,15 +55,21 @@ const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal
     (error: unknown) => unknown<T>(errorMessage(error), `the disk of ${name}`),
   )
 
-/** Names of the controllers that are proven to have nothing of this cluster, although their disks are not blank. */
-export const listForgetfulControllers = async (world: ReadWorld, now: Survey): Promise<readonly string[]> => {
+/** Only those that kdr can read now, without their content. */
+export const readControllerCopies = async (world: ReadWorld, now: Survey): Promise<readonly NodeCopy[]> => {
   const controllers = isProjected(now) ? [] : listKraftNodes(now).filter(isController)
-  const check = async (node: ClusterNode) => {
+  const read = async (node: ClusterNode) => {
     const copy = await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal))
-    return copy.known && hasForgottenCluster(now, copy.value) && node.name
+    return copy.known && { node, copy: { ...copy.value, content: null } }
   }
-  return compact(await mapConcurrently(controllers, PARALLEL_READS, check))
+  return compact(await mapConcurrently(controllers, PARALLEL_READS, read))
 }
+
+/** Names of the controllers that are proven to have nothing of this cluster, although their disks are not blank. */
+export const listForgetfulControllers = async (world: ReadWorld, now: Survey): Promise<readonly string[]> =>
+  (await readControllerCopies(world, now)).flatMap(({ node, copy }) =>
+    hasForgottenCluster(now, copy) ? [node.name] : [],
+  )
 
 export interface PreparedRebuild {
   readonly chosen: ChosenCopy
@@ -180,7 +188,8 @@ const findUnstoppableController = (controllers: readonly ClusterNode[]): StepRes
 
 const findMissingPermission = async (world: ReadWorld): Promise<StepResolution<never> | null> => {
   const all = await callWithin(world.clock, minutes(1), (signal) => world.platform.permissions('restore', signal))
-  const denied = all.filter(({ allowed }) => valueOr(allowed, true) === false)
+  // A rebuild works without the permissions outside the namespace.
+  const denied = all.filter(({ allowed, namespace }) => namespace !== null && valueOr(allowed, true) === false)
   return denied.length === 0
     ? null
     : {
@@ -215,7 +224,10 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
       )
       const summary = `kdr chooses a copy when it has mounted the volume claims of ${joinTruncated(unmounted)}`
       const doubt = 'kdr has compared the copies of the metadata log before this run was resumed'
-      return unwritable ?? { target: { members: listNames(controllers), summary, doubt } }
+      // The stop comes before the mount, so it must include every broker that may get the copy.
+      const clusterId = findBrokersClusterId(now)
+      const diverged = clusterId === null ? [] : rankMetadataCopies(all, clusterId).diverged
+      return unwritable ?? { target: { members: listNames([...controllers, ...diverged]), summary, doubt } }
     },
     summary: ({ summary }) => summary,
   })

@@ -3,13 +3,15 @@ import { describe, expect, it } from 'vitest'
 import {
   checkCopyAgainstDisks,
   chooseMetadataCopy,
+  isController,
   type NodeMetadata,
+  rankMetadataCopies,
 } from '../../../../src/judgement/quorum/metadata-copies.ts'
 import { planQuorumRebuild } from '../../../../src/judgement/quorum/rebuild-plan.ts'
-import { buildMissingReplica, type ReplicaOnDisk } from '../../../../src/model/disks.ts'
+import { buildMissingReplica, type ReplicaOnDisk, unknownIfUnmounted } from '../../../../src/model/disks.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogCopy } from '../../../../src/model/metadata-log.ts'
 import type { ClusterNode, NodeRole } from '../../../../src/model/node.ts'
-import { asKnown, makeHealthySurvey, makeNode, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+import { asKnown, makeHealthySurvey, makeNode, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const ROW = {
   topic: 'orders',
@@ -33,6 +35,7 @@ const makeCopy = (epoch: number, end: number, more: Partial<MetadataLogCopy> = {
   ...EMPTY_METADATA_LOG,
   identity: { clusterId: 'C', nodeId: 0, directoryId: 'new' },
   epoch,
+  electionEpoch: epoch,
   end,
   hasBrokers: true,
   topics: new Map([['A', 'orders']]),
@@ -58,7 +61,21 @@ const brokers = (...copies: readonly (MetadataLogCopy | null)[]) =>
   copies.map((copy, at) => on(`kafka${at + 1}`, ['broker'], copy))
 const LOST = controllers(EMPTY_METADATA_LOG, EMPTY_METADATA_LOG, EMPTY_METADATA_LOG)
 
-const rebuild = (all: readonly NodeMetadata[]) => {
+const changeNode = (each: NodeMetadata, change: Partial<ClusterNode>) => ({
+  ...each,
+  node: { ...each.node, ...change },
+})
+const UNMOUNTED = {
+  ...makeVolume('second'),
+  state: unknownIfUnmounted('/second', 'empty', 'test'),
+  clusterId: UNKNOWN_VALUE,
+}
+
+/** Every controller is a voter. */
+const rebuild = (given: readonly NodeMetadata[]) => {
+  const voters = given.filter(({ node }) => isController(node)).map(({ node }) => `${node.name.replace(/\D/g, '')}@h:1`)
+  const configured = asKnown({ 'controller.quorum.voters': voters.join() })
+  const all = given.map((each) => changeNode(each, { configured }))
   const now = { ...makeHealthySurvey(), members: asKnown(all.map(({ node }) => node)) }
   const choice = chooseMetadataCopy(now, all)
   if (!('target' in choice)) return choice
@@ -85,7 +102,39 @@ describe('the best copy', () => {
   it('is not the later log of an empty quorum, nor that of a broker that has followed it', () => {
     const empty = makeForgetful(9, 5000)
     const all = [...controllers(empty, empty, empty), ...brokers(makeCopy(9, 5000), makeCopy(7, 800))]
-    expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['ctl101', 'ctl102', 'ctl103', 'kafka1'] })
+    expect(rebuild(all)).toMatchObject({ source: 'kafka2', names: ['kafka1', 'ctl101', 'ctl102', 'ctl103'] })
+  })
+
+  it('is not that of an empty quorum in which a topic was created and written', () => {
+    const second = makeCopy(9, 5000, { topics: new Map([['B', 'auto']]) })
+    const follower = on('kafka3', ['broker'], second, {
+      replicas: asKnown([{ ...REPLICA, topic: 'auto', topicId: 'B' }]),
+    })
+    const all = [...controllers(second, second, second), ...brokers(makeCopy(7, 800), makeCopy(7, 800)), follower]
+    expect(rebuild(all)).toMatchObject({ blocked: expect.stringMatching(/of kafka1.*not know auto-0 on kafka3$/) })
+  })
+
+  it('need not be read to know which broker has followed an empty quorum', () => {
+    const all = [on('ctl101', ['controller'], null), ...brokers(makeForgetful(9, 5000))]
+    expect(rankMetadataCopies(all, 'C').diverged).toMatchObject([{ name: 'kafka1' }])
+  })
+
+  const installed = makeCopy(1007, 801, { electionEpoch: 0 })
+  it.each([
+    ['an interrupted run has installed it on two of three', [installed, installed, EMPTY_METADATA_LOG]],
+    ['it has installed it on two of four', [installed, installed, EMPTY_METADATA_LOG, EMPTY_METADATA_LOG]],
+    ['empty controllers have fetched it from a survivor', [makeCopy(8, 810), makeCopy(8, 810), makeCopy(8, 810)]],
+  ])('may still lack changes if %s', (_, copies) => {
+    expect(rebuild([...controllers(...copies), ...brokers(makeCopy(7, 800))])).toMatchObject({
+      risks: [expect.stringContaining('may lack the last changes')],
+    })
+  })
+
+  it('leaves a doubt if the disk of a broker may not be mounted', () => {
+    const empty = changeNode(on('kafka2', ['broker'], EMPTY_METADATA_LOG), { volumes: [UNMOUNTED] })
+    expect(rebuild([...LOST, ...brokers(makeCopy(7, 800)), empty])).toMatchObject({
+      doubt: expect.stringContaining('could not read kafka2'),
+    })
   })
 
   it('is not a damaged one, whose broker must not stay ahead of the quorum', () => {
@@ -121,7 +170,18 @@ describe('a rebuild is refused', () => {
   const voters = [101, 102, 103, 104].map((id) => ({ id, directoryId: `old${id}`, hosts: [] }))
   const other = makeCopy(3, 50, { identity: { clusterId: 'other', nodeId: 101, directoryId: null } })
 
+  const withCombined = (copy: MetadataLogCopy, change: Partial<ClusterNode>) => [
+    ...brokers(makeCopy(7, 800)),
+    changeNode(on('kafka2', ['broker', 'controller'], copy), change),
+  ]
+  const backing = { claim: 'data-2', phase: 'Lost', volume: null, reclaim: null, node: null }
+  const lostClaim = { ...makeVolume('kafka2'), clusterId: asKnown(null), backing }
+  const unmounted = [lostClaim, UNMOUNTED].map((volume) => ({ ...volume, clusterId: asKnown('C'), backing: null }))
+
   it.each([
+    ['cannot tell the node id of kafka2', withCombined(EMPTY_METADATA_LOG, { id: UNKNOWN_VALUE })],
+    ['claim data-2 no longer exists', withCombined(EMPTY_METADATA_LOG, { volumes: [lostClaim] })],
+    ['the disk of kafka2 is not proven lost', withCombined(makeCopy(7, 800), { volumes: unmounted })],
     ['kafka2 may have the newest metadata', [...LOST, ...brokers(makeCopy(7, 800), null)]],
     ['no node has a usable copy', [...LOST, ...brokers(makeForgetful(7, 800))]],
     ['it does not know payments-0 on kafka2', withReplica({ topic: 'payments', topicId: 'B' })],

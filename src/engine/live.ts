@@ -16,6 +16,7 @@ import {
   toResolutionFailure,
   toRunHalt,
   toStepFailure,
+  withLoginFailure,
   wrapStepError,
 } from './outcome.ts'
 import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
@@ -92,7 +93,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       throwIfInterrupted(context)
       if (await retakeUnusableDecisions(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
         continue
-      const failure = toStepFailure(error, context.open.has(key))
+      const failure = withLoginFailure(toStepFailure(error, context.open.has(key)), deps.ports.findLoginFailure?.())
       journal.record({
         type: 'step.failed',
         step: step.id,

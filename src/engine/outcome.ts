@@ -121,6 +121,14 @@ export const toStepFailure = (error: unknown, hasOpenIntent: boolean): StepFailu
   return wrapStepError(hasOpenIntent ? 'unknown' : 'failed', errorMessage(error), error)
 }
 
+/** Without a token or ticket, no broker can be read. Most steps only say what they could not read. */
+export const withLoginFailure = (failure: StepFailure, login: KdrError | null = null): StepFailure => {
+  const { kind, message, hint, exit } = failure
+  if (login === null || kind === 'blocked' || kind === 'refused') return failure
+  const why = message.includes(login.message) ? message : `${message}; kdr cannot log in: ${login.message}`
+  return new StepFailure(kind, why, login.hint ?? hint, exit)
+}
+
 export const isFatalRunError = (error: unknown): boolean =>
   error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')
 

@@ -1,5 +1,6 @@
 // The read half and the write half of all ports. Only `act` gets the write half, so a step that writes too early does
 // not compile. A dry run has no write half at all.
+import type { KdrError } from '../errors.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
 import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Clock } from './clock.ts'
@@ -28,6 +29,8 @@ export interface ReadPorts {
   readonly connect: ConnectReader | null
   readonly registry: SchemaRegistryReader
   readonly files: InputFileReader
+  /** Why the latest login to Kafka has got no token or ticket; null: it has got one. */
+  readonly findLoginFailure?: () => KdrError | null
 }
 
 export interface WritePorts {

@@ -259,6 +259,7 @@ export const composeWorld = async (
   const dial = platform.dial
   const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
   const closed = new AbortController()
+  let loginFailure: KdrError | null = null
   const kafkaSettings = {
     bootstrap: endpoints,
     capabilities: { selfRun: settings.platform.kind !== 'none' },
@@ -269,6 +270,9 @@ export const composeWorld = async (
       env,
       endpoints,
       onSecrets: terminal.registerSecrets,
+      onLoginFailure: (failure) => {
+        loginFailure = failure
+      },
       signal: closed.signal,
     }),
     dial,
@@ -299,6 +303,7 @@ export const composeWorld = async (
     connect: settings.connect?.urls.length === 0 ? null : connect,
     registry: pickRegistryReader(registry),
     files: createFileReader(),
+    findLoginFailure: () => loginFailure,
   }
   const close = async (): Promise<void> => {
     closed.abort()

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
 import { choose, forEach, type Guard, phase } from '../../../src/engine/step.ts'
+import { KdrError } from '../../../src/errors.ts'
 import {
   createRoom,
   getLampState,
@@ -163,6 +164,17 @@ describe('a run', () => {
       prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'))).deps,
     )
     expect(result).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+  })
+
+  it('names the token server as the cause of what it could not see', async () => {
+    const room = createRoom('hall')
+    room.visible = false
+    const { deps } = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')))
+    const findLoginFailure = () => new KdrError('the token server is away', { code: 'no-token', hint: 'Check it.' })
+    expect(await startRun({ ...deps, ports: { ...deps.ports, findLoginFailure } })).toMatchObject({
+      exit: 'unknown',
+      why: expect.stringContaining('hall was not seen; kdr cannot log in: the token server is away'),
+    })
   })
 
   it('fails at the deadline and says that it may still be running', async () => {

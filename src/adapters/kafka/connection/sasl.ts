@@ -252,6 +252,24 @@ export class SaslSession {
   }
 }
 
+/** Shorter than a survey, which may end before a silent server has caused an error. */
+const SLOW_CREDENTIALS_MS: Millis = 1000
+
+/** Tells `onLoginFailure` how `pending` ends, and meanwhile that its source is silent. */
+const reportLoginFailure = <T>(
+  pending: Promise<T>,
+  silence: KdrError | null,
+  { onLoginFailure = () => {} }: SaslEnvironment,
+): Promise<T> => {
+  const timer = setTimeout(() => onLoginFailure(silence), SLOW_CREDENTIALS_MS).unref()
+  const settle = (failure: unknown): void => {
+    clearTimeout(timer)
+    onLoginFailure(failure instanceof KdrError ? failure : null)
+  }
+  pending.then(() => settle(null), settle)
+  return pending
+}
+
 /** What all connections of a command log in with. Throws `no-kerberos` (exit 2). */
 export const resolveSaslCredentials = (
   login: KafkaLogin | null,
@@ -259,22 +277,32 @@ export const resolveSaslCredentials = (
 ): SaslCredentials | null => {
   if (login === null || 'password' in login) return login
   const { spelling } = login
-  if (login.mechanism === 'gssapi')
-    return { mechanism: 'gssapi', spelling, begin: createKerberosLogin(login, environment.signal) }
-  const cached = (identity: LoginSetting, fetch: () => Promise<ExpiringToken>): SaslCredentials => {
-    const { token, onRefused } = new TokenCache(fetch, environment)
-    return { mechanism: 'oauthbearer', spelling, identity, token, onRefused }
+  const buildSilence = (source: string, setting: string) =>
+    new KdrError(`${source} does not answer`, { code: 'no-token', hint: `Check ${setting}.` })
+  if (login.mechanism === 'gssapi') {
+    const [begin, silence] = [createKerberosLogin(login, environment.signal), buildSilence('the KDC', 'krb5.conf')]
+    return { mechanism: 'gssapi', spelling, begin: (host) => reportLoginFailure(begin(host), silence, environment) }
+  }
+  const cached = (identity: LoginSetting, silence: KdrError, fetch: () => Promise<ExpiringToken>): SaslCredentials => {
+    const cache = new TokenCache(fetch, environment)
+    const token = () => reportLoginFailure(cache.token(), silence, environment)
+    return { mechanism: 'oauthbearer', spelling, identity, token, onRefused: cache.onRefused }
   }
   if (login.mechanism === 'aws-msk-iam') {
     let sign: (() => Promise<ExpiringToken>) | undefined
-    return cached('awsRole', async () => {
+    return cached('awsRole', buildSilence('AWS', 'that aws sts get-caller-identity works'), async () => {
       sign ??= (await import('./msk-iam.ts')).createMskTokenSigner(login, environment)
       return sign()
     })
   }
   const { token, server, extensions } = login
-  if (server !== undefined)
-    return cached('client', async () => ({ ...(await fetchOAuthToken(server, spelling, environment)), extensions }))
+  if (server !== undefined) {
+    const silence = buildSilence(`the token server ${new URL(server.url).host}`, nameLoginSetting('tokenUrl', spelling))
+    return cached('client', silence, async () => ({
+      ...(await fetchOAuthToken(server, spelling, environment)),
+      extensions,
+    }))
+  }
   const read = async (): Promise<BearerToken> => {
     try {
       return { value: token?.() ?? '', extensions }
@@ -284,5 +312,5 @@ export const resolveSaslCredentials = (
       throw new TransientError(errorMessage(cause), { code: 'no-token', hint, cause })
     }
   }
-  return { mechanism: 'oauthbearer', spelling, token: read }
+  return { mechanism: 'oauthbearer', spelling, token: () => reportLoginFailure(read(), null, environment) }
 }

@@ -22,6 +22,8 @@ export interface SaslEnvironment {
   readonly endpoints: readonly string[]
   /** Receives every token before kdr prints anything, so that it can be redacted. */
   readonly onSecrets: (secrets: readonly string[]) => void
+  /** Learns why a login has got no token or ticket; null: it has got one. */
+  readonly onLoginFailure?: (failure: KdrError | null) => void
   /** Ends all renewals. */
   readonly signal: AbortSignal
 }

@@ -44,11 +44,21 @@ const BUSY: TokenAnswer = [503, 'busy']
 const skipSeconds = (seconds: number) => vi.setSystemTime(Date.now() + seconds * 1000)
 
 const learned: string[] = []
+let loginFailure: Error | null = null
 const open = (login: KafkaLogin) => {
   const closed = new AbortController()
   onTestFinished(() => closed.abort())
   const onSecrets = (secrets: readonly string[]) => void learned.push(...secrets)
-  const sasl = resolveSaslCredentials(login, { env: {}, endpoints: [], onSecrets, signal: closed.signal })
+  const onLoginFailure = (failure: Error | null) => {
+    loginFailure = failure
+  }
+  const sasl = resolveSaslCredentials(login, {
+    env: {},
+    endpoints: [],
+    onSecrets,
+    onLoginFailure,
+    signal: closed.signal,
+  })
   if (sasl === null || !('token' in sasl)) throw new Error('no token')
   return { ...sasl, value: async () => (await sasl.token()).value, close: () => closed.abort() }
 }
@@ -150,6 +160,18 @@ it.each([
     hint: expect.stringContaining(setting),
   })
   expect(await value()).toBe('good')
+})
+
+it('reports a server that fails or is silent, until a login has a token', async () => {
+  answers = [[404, ''], giving('good', 100), [0, '']]
+  const { token } = open(client())
+  await token().catch(() => {})
+  expect(loginFailure?.message).toMatch(/^the token server .* answered 404/)
+  await token()
+  expect(loginFailure).toBeNull()
+  skipSeconds(100)
+  token().catch(() => {})
+  await vi.waitFor(() => expect(loginFailure?.message).toMatch(/^the token server 127.* does not answer/), 8000)
 })
 
 it('stops waiting when the connections are closed', async () => {

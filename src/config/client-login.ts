@@ -237,7 +237,7 @@ const readPasswordLogin = ({ invalid }: ClientPropertiesReader, name: string, ja
 }
 
 /** Other values stay readable: errors name the principal and the keytab. Stores register their own passwords. */
-const SECRET_OPTION_PATTERN = /^(?!(?:oauth\.)?ssl\.).*(?:password|secret|token$|assertion$|AccessKey)/i
+const SECRET_OPTION_PATTERN = /^(?!(?:oauth\.)?ssl\.|.*username$).*(?:password|secret|token$|assertion$|AccessKey)/i
 
 export const readSaslLogin = (properties: ClientPropertiesReader, readTls: ReadTlsSettings): KafkaLogin => {
   const { get, invalid, registerSecrets } = properties

@@ -1,7 +1,7 @@
 // Reads a client.properties file, as Kafka's own tools take it with --command-config: how to log in, and over which
 // connection. Other settings of the file do not concern kdr. Messages name keys, never values that may be secret.
-import { readdirSync, readFileSync, statSync } from 'node:fs'
-import { join, resolve } from 'node:path'
+import { existsSync, readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { errorMessage, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
@@ -52,21 +52,17 @@ const findLibrdkafkaTrustStore = (properties: ClientPropertiesReader): StoreFile
   const setting = 'ssl.ca.location'
   const location = properties.get(setting)
   if (location === undefined || location === 'probe') return null
-  const folder = properties.locateFile(location)
-  if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true)
-    return findStore(properties, [setting], 'ssl.truststore.password')
-  const files = readdirSync(folder)
-    .map((name) => join(folder, name))
-    .filter((file) => statSync(file, { throwIfNoEntry: false })?.isFile())
+  const files = properties.listFolder(location)
+  if (files.length === 0) return findStore(properties, [setting], 'ssl.truststore.password')
   const bytes = Buffer.concat(files.map((file) => properties.readFile(file, setting)))
   return { setting, bytes, password: { setting, value: undefined } }
 }
 
-/** Without a truststore in the file, Kafka's tools use that of their Java. */
-const findJavaTrustStore = ({ javaProperty, readFile }: ClientPropertiesReader): StoreFile | null => {
+/** Without a truststore in the file, Kafka's tools use that of their Java. Java ignores one that is missing. */
+const findJavaTrustStore = ({ javaProperty, locateFile, readFile }: ClientPropertiesReader): StoreFile | null => {
   const [setting, password] = ['javax.net.ssl.trustStore', 'javax.net.ssl.trustStorePassword']
   const location = javaProperty(setting)
-  if (location === undefined) return null
+  if (location === undefined || !existsSync(locateFile(location))) return null
   return { setting, bytes: readFile(location, setting), password: { setting: password, value: javaProperty(password) } }
 }
 
@@ -104,13 +100,21 @@ const readTlsSettings = (properties: ClientPropertiesReader): NonNullable<Cluste
   }
 }
 
+/** A file with one of these ignores the JAAS file of a machine's Java. */
+const LIBRDKAFKA_LOGIN_SETTINGS = [
+  'sasl.username',
+  'sasl.mechanisms',
+  'sasl.kerberos.keytab',
+  'sasl.oauthbearer.client.id',
+]
+
 /** Finds the login where Kafka's tools look for it, or in librdkafka's keys. Errors name that place. */
 const readLogin = (properties: ClientPropertiesReader, librdkafka: boolean): KafkaLogin => {
   const { get, invalid } = properties
   // Kafka's own default is GSSAPI.
   const mechanism = (get('sasl.mechanism') ?? get('sasl.mechanisms') ?? 'GSSAPI').toUpperCase()
   const own = get('sasl.jaas.config')
-  const hasOwnLogin = own !== undefined || properties.has('sasl.username') || properties.has('sasl.mechanisms')
+  const hasOwnLogin = own !== undefined || LIBRDKAFKA_LOGIN_SETTINGS.some(properties.has)
   const jaasFile = hasOwnLogin ? null : readJaasFile(mechanism, properties)
   const module =
     own ?? jaasFile?.module ?? (librdkafka ? translateLibrdkafkaLogin(mechanism, get, properties) : undefined)

@@ -1,6 +1,6 @@
 // Where the values of a client.properties come from, if not from its own lines: config providers, a JAAS file, and keys
 // in librdkafka's spelling. kdr resolves only the keys that it uses, and notes every file and variable that it reads.
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
@@ -50,6 +50,15 @@ export const openClientSources = (
         const message = `cannot read ${setting} of ${path}: ${errorMessage(error)}`
         throw clientConfigError(message, 'check the path and its permissions', error)
       }
+    },
+    /** The files of a folder, for `readFile`; none if it is no folder. In a pod, they have moved one by one. */
+    listFolder: (from: string): readonly string[] => {
+      const inside = moved.flatMap((file) => (resolve(dirname(file.from)) === resolve(from) ? [file.from] : []))
+      const inspect = (file: string) => statSync(locateFile(file), { throwIfNoEntry: false })
+      if (inside.length > 0 || inspect(from)?.isDirectory() !== true) return inside
+      return readdirSync(locateFile(from))
+        .map((name) => join(from, name))
+        .filter((file) => inspect(file)?.isFile())
     },
     readVariable,
     /** The value of `-Dname=value` in KAFKA_OPTS. */

@@ -1,7 +1,8 @@
 // Values of a client.properties that come from elsewhere: config providers, a JAAS file, librdkafka's keys.
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { rootCertificates } from 'node:tls'
 import { afterAll, describe, expect, it } from 'vitest'
 import { readClientProperties } from '../../../src/config/client-properties.ts'
 import type { MovedFile } from '../../../src/config/load.ts'
@@ -136,3 +137,32 @@ describe("librdkafka's keys", () => {
 
 it('says that quotes belong to a value', () =>
   expect(() => read(['sasl.mechanism="PLAIN"'])).toThrow('sasl.mechanism has quotes'))
+
+it('ignores a missing truststore of KAFKA_OPTS, as Java does', () => {
+  const env = { KAFKA_OPTS: '-Djavax.net.ssl.trustStore=/gone/cacerts' }
+  expect(read(['security.protocol=SSL'], env).tls).toMatchObject({ ca: null })
+})
+
+it("ignores the JAAS file of a machine if the file has librdkafka's login", () => {
+  const lines = [
+    'sasl.mechanism=OAUTHBEARER',
+    'sasl.oauthbearer.token.endpoint.url=https://idp.invalid/token',
+    'sasl.oauthbearer.client.id=kdr',
+    'sasl.oauthbearer.client.secret=s3cret',
+  ]
+  const env = {
+    KAFKA_OPTS: `-Djava.security.auth.login.config=${write('broker.conf', 'KafkaServer { a required; };')}`,
+  }
+  expect(read(lines, env).sasl).toMatchObject({ server: { clientId: 'kdr' } })
+})
+
+it('finds a folder of authorities whose files have moved into a pod', () => {
+  mkdirSync(join(folder, 'authorities'))
+  for (const at of [0, 1]) write(`authorities/${at}.pem`, rootCertificates[at] ?? '')
+  const lines = ['security.protocol=SSL', 'ssl.ca.location=authorities/']
+  const here = read(lines)
+  expect(here.tls?.ca?.match(/BEGIN/g)).toHaveLength(2)
+  renameSync(join(folder, 'authorities'), join(folder, 'pod'))
+  const moved = here.clientInputs.files.map(({ from, to }) => ({ from, to: to.replace('authorities', 'pod') }))
+  expect(read(lines, {}, moved).tls).toEqual(here.tls)
+})

@@ -34,7 +34,7 @@ interface StoreContent {
 
 // Kafka accepts PEM on one line, with blanks for line ends.
 
-const PEM_BLOCK_PATTERN = /-+BEGIN ([A-Z0-9 ]+)-+([\s\S]*?)-+END \1-+/g
+const PEM_BLOCK_PATTERN = /-+BEGIN ([A-Z0-9 ]+)-+([\s\S]*?)-+END \1-/g
 
 /** The blocks of this kind, each with lines as OpenSSL wants them. */
 const extractPemBlocks = (text: string, kind: RegExp) =>
@@ -47,10 +47,19 @@ const extractPemBlocks = (text: string, kind: RegExp) =>
     return [{ name, base64, pem: `-----BEGIN ${name}-----\n${lines}\n-----END ${name}-----\n` }]
   })
 
+/** One damaged certificate does not spoil a bundle of authorities. */
+const parseIntactCertificate = ({ pem }: { readonly pem: string }): readonly X509Certificate[] => {
+  try {
+    return [new X509Certificate(pem)]
+  } catch {
+    return []
+  }
+}
+
 const openPem = (bytes: Buffer): StoreContent => {
   const text = decodeJavaProperties(bytes)
   return {
-    certificates: extractPemBlocks(text, /CERTIFICATE$/).map(({ pem }) => new X509Certificate(pem)),
+    certificates: extractPemBlocks(text, /CERTIFICATE$/).flatMap(parseIntactCertificate),
     keys: extractPemBlocks(text, /PRIVATE KEY$/).map(
       ({ name, base64, pem }) =>
         (passphrase) =>
@@ -112,7 +121,7 @@ const openStore = ({ setting, bytes, password }: StoreFile, invalid: StoreErrorF
   } catch (error) {
     if (hasCode(error, 'unknown-cipher'))
       throw invalid(`${setting} has ${errorMessage(error)}, which kdr does not know`, CONVERSION_HINT)
-    if (format === 'PEM' || format === 'DER')
+    if (format === 'DER')
       throw invalid(`${setting} has no certificate that kdr can read`, 'name a whole PEM, JKS or PKCS12 file', error)
     if (password.value === undefined)
       throw invalid(

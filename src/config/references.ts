@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { compact } from '../collections.ts'
-import { KdrError } from '../errors.ts'
+import { hasCode, KdrError } from '../errors.ts'
 import { isKeytab } from '../model/connection.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
 import type { SecretReference, TlsSection } from './schema.ts'
@@ -11,6 +11,8 @@ export interface SecretSource {
   readonly env: Readonly<Record<string, string | undefined>>
   /** Receives every secret before kdr prints anything. */
   readonly registerSecrets: (secrets: readonly string[]) => void
+  /** Gets each mistake in certificates that a command can go on with. Omitted: they are errors, too. */
+  readonly warn?: (text: string) => void
 }
 
 export interface TlsPem {
@@ -69,6 +71,21 @@ const EXCLUSIVE_TLS_KEYS = [
   ['key', 'keystore'],
 ] as const
 
+/** Throws the error of `read`, unless it is one of the settings and the request takes warnings. */
+const tolerateMistake = <T>({ warn }: SecretSource, read: () => T, instead: T, consequence: string): T => {
+  try {
+    return read()
+  } catch (error) {
+    if (warn === undefined || !(error instanceof KdrError) || !hasCode(error, 'bad-config')) throw error
+    warn(`${error.message}; ${error.hint}. Until then, ${consequence}`)
+    return instead
+  }
+}
+
+const NO_CLIENT_CERTIFICATE = { cert: null, key: null }
+/** PEM without an authority: every handshake fails. With null, kdr would trust those of the system. */
+const TRUSTING_NOBODY = { ca: '\n', ...NO_CLIENT_CERTIFICATE }
+
 /**
  * Opens the files now: Node ignores authorities that it cannot read, and the first connection would blame the server.
  * Throws `bad-reference`, `bad-config`.
@@ -91,11 +108,22 @@ const resolveTls = (path: string, section: TlsSection, base: string, request: Se
   }
   const [ofTruststore, ofKeystore] = [readPassword('truststorePassword'), readPassword('keystorePassword')]
   const trusted = readStore('truststore', ofTruststore) ?? readStore('ca', ofTruststore)
-  const ca = trusted === null ? null : readTrustStore(trusted, invalid)
+  const readAuthorities = () => (trusted === null ? null : readTrustStore(trusted, invalid))
+  // Node connects with an empty file of authorities, and with half a client certificate, as if they were not set.
+  const ca =
+    section.ca !== undefined && trusted?.bytes.length === 0
+      ? tolerateMistake(request, readAuthorities, null, "kdr trusts the system's authorities")
+      : readAuthorities()
   const [cert, key] = [readStore('cert', ofKeystore), readStore('keystore', ofKeystore) ?? readStore('key', ofKeystore)]
-  if (key === null && cert !== null) throw invalid(`${path} has cert, but no key`, `set ${path}.key`)
-  if (key === null) return { ca, cert: null, key: null }
-  const own = readKeyStore({ cert: cert ?? key, key, keyPassword: readPassword('keyPassword') }, invalid)
+  const readOwn = (): Omit<TlsPem, 'ca'> => {
+    if (key === null && cert !== null) throw invalid(`${path} has cert, but no key`, `set ${path}.key`)
+    if (key === null) return NO_CLIENT_CERTIFICATE
+    return readKeyStore({ cert: cert ?? key, key, keyPassword: readPassword('keyPassword') }, invalid)
+  }
+  const isHalf = (section.cert === undefined) !== (section.key === undefined) && section.keyPassword === undefined
+  const own = isHalf
+    ? tolerateMistake(request, readOwn, NO_CLIENT_CERTIFICATE, 'kdr shows no client certificate')
+    : readOwn()
   request.registerSecrets(compact([own.key]))
   return { ca, ...own }
 }
@@ -124,4 +152,12 @@ export const createReferenceResolver = (base: string, request: SecretSource) => 
     return resolveConfigPath(file, base, request.env['HOME'] || null)
   },
   pem: (section: TlsSection): TlsPem => resolveTls(path, section, base, request),
+  /** For a service beside Kafka: a mistake must not block the commands that work without that service. */
+  servicePem: (section: TlsSection): TlsPem =>
+    tolerateMistake(
+      request,
+      () => resolveTls(path, section, base, request),
+      TRUSTING_NOBODY,
+      'kdr cannot reach this service over TLS',
+    ),
 })

@@ -86,7 +86,7 @@ const resolveRestService = (
   resolver: ReferenceResolver,
 ): RestServiceSettings => ({
   urls,
-  ca: resolver(path).pem(trust).ca,
+  ca: resolver(path).servicePem(trust).ca,
   auth: auth === undefined ? null : resolver(`${path}.auth`).user(auth),
 })
 
@@ -130,7 +130,7 @@ const resolveZooKeeper = (
     zookeeper: connect.servers,
     zookeeperAccess: {
       chroot: chroot ?? null,
-      tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls),
+      tls: tls === undefined ? null : resolver(`${path}.tls`).servicePem(tls),
       login,
     },
   }

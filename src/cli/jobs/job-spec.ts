@@ -8,9 +8,11 @@ import { shellQuote } from '../../model/escaping.ts'
 import { KDR_CONTAINER_NAME, type NamespacePolicy } from '../../ports/workers.ts'
 import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
 import { buildPodConfig, formatYamlDocuments, type PodConfig, readClusterSections } from './pod-config.ts'
+import { listPodLoginWarnings } from './pod-login.ts'
 import { buildJobPodMetadata, choosePodPolicy, POD_POLICY_FLAGS, type PodPolicy } from './pod-policy.ts'
 
 export const IN_CLUSTER_FLAGS = {
@@ -207,6 +209,8 @@ export const buildKdrPodSettings = (
     variables: chosen.settings.clientInputs?.variables,
   })
   const { image = 'kdr', secret = 'kdr', claim } = invocation.options
+  for (const warning of listPodLoginWarnings(chosen.settings.sasl, image === 'kdr'))
+    printWrapped(invocation.terminal, `warning: ${warning}`)
   return {
     namespace: location.namespace,
     account,

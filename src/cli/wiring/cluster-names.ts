@@ -19,6 +19,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { seconds } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
 
 export interface ChosenCluster {
   readonly name: string
@@ -136,7 +137,8 @@ export interface NamedClusters {
 }
 
 export const readNamedClusters = (invocation: Invocation, labs: LabLookup): NamedClusters => {
-  const request = buildConfigRequest(invocation)
+  const warn = (text: string): void => printWrapped(invocation.terminal, `warning: ${text}`)
+  const request = { ...buildConfigRequest(invocation), warn }
   const config = loadConfig(request)
   const named = invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || undefined)
   const configured = Object.keys(config.settings.clusters ?? {})

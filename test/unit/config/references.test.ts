@@ -1,9 +1,13 @@
 // The stores, certificates and keys of a configuration: in every usual cipher, and with the usual mistakes.
 import { createPrivateKey, X509Certificate } from 'node:crypto'
+import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { type AddressInfo, connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, it } from 'vitest'
+import { createServer } from 'node:tls'
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest'
+import { connectTls } from '../../../src/adapters/system/tls.ts'
 import { createReferenceResolver } from '../../../src/config/references.ts'
 import type { TlsSection } from '../../../src/config/schema.ts'
 import { KdrError } from '../../../src/errors.ts'
@@ -100,4 +104,24 @@ it.each<readonly [TlsSection, RegExp]>([
     expect(`${error.message} ${error.hint}`).not.toMatch(/pa55|gu3ssed/)
     expect(error.exit).toBe('usage')
   }
+})
+
+it('takes the intact certificates of a bundle, also without a line end between them', () => {
+  const damaged = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n'
+  keys.write('bundle.pem', keys.read('root.pem').trim() + keys.read('issuing.pem') + damaged)
+  expect(listSubjects(resolveTls({ ca: 'bundle.pem' }).ca)).toEqual(['CN=root', 'CN=issuing'])
+})
+
+it("does not trust the system's authorities in place of a service's unusable ones", async () => {
+  vi.stubEnv('SSL_CERT_FILE', keys.file('root.pem'))
+  const server = createServer({ key: keys.read('broker.key'), cert: keys.read('broker.chain.pem') })
+  onTestFinished(() => void server.close())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const shakeHands = async (section: TlsSection) => {
+    const tls = createReferenceResolver(folder, { env, registerSecrets() {}, warn() {} })('tls').servicePem(section)
+    const secure = connectTls(connect((server.address() as AddressInfo).port, '127.0.0.1'), 'localhost', tls)
+    await once(secure, 'secureConnect').finally(() => secure.destroy())
+  }
+  await shakeHands({})
+  await expect(shakeHands({ ca: 'kdr.key' })).rejects.toThrow('issuer')
 })

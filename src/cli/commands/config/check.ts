@@ -88,7 +88,7 @@ const listEscalationChecks = (
   return channels
     .flatMap((channel) => {
       if ('key' in channel) return [channel.key]
-      return channel.kind === 'slack' || channel.kind === 'webhook' ? [channel.url] : []
+      return 'url' in channel ? [channel.url] : []
     })
     .map((check) => ({ path: '', check }))
 }

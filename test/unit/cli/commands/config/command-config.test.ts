@@ -80,3 +80,33 @@ it('kdr config show prints durations as people write them', async () => {
   const { out } = expectExit(await kdr(['config', 'show', '--config', 'shown.yaml'], { COLUMNS: '200' }), 0)
   for (const row of [/uptime +10 min /, /backup +2 h /, /replicas +3 /]) expect(out).toMatch(row)
 })
+
+const printAlerts = (prod: object) => {
+  keys.write('mistake.yaml', JSON.stringify({ clusters: { prod } }))
+  return `readiness install alerts --config ${keys.file('mistake.yaml')}`
+}
+const kafka = { bootstrap: ['kafka-1.invalid:9093'] }
+keys.write('empty.pem', '')
+
+it.each([
+  [{ kafka: { ...kafka, tls: { ca: 'issuing.pem', cert: 'kdr.pem' } } }, 'kdr shows no client certificate'],
+  [{ kafka: { ...kafka, tls: { key: 'kdr.key' } } }, 'kdr shows no client certificate'],
+  [{ kafka: { ...kafka, tls: { ca: 'empty.pem' } } }, "kdr trusts the system's authorities"],
+  [{ kafka, schemaRegistry: { urls: ['https://registry.invalid'], ca: 'kdr.key' } }, 'kdr cannot reach this service'],
+  [{ kafka, zookeeper: { servers: ['zk.invalid:2281'], tls: { ca: 'kdr.key' } } }, 'kdr cannot reach this service'],
+])('only kdr config check refuses %j', async (prod, warning) => {
+  expect(flattenOutput(await run(0, printAlerts(prod)))).toContain(warning)
+  await run(2, `config check --config ${keys.file('mistake.yaml')}`)
+})
+
+it("every command refuses a key that does not belong to Kafka's client certificate", async () => {
+  const line = printAlerts({ kafka: { ...kafka, tls: { cert: 'kdr.pem', key: 'other.key' } } })
+  expect(flattenOutput(await run(2, line))).toContain('does not belong')
+})
+
+it('warns that a pod has neither Kerberos nor a ticket', async () => {
+  const prod = { platform: { kubernetes: { namespace: 'kafka' } }, kafka: { sasl: { mechanism: 'gssapi' } } }
+  const config = keys.write('ticket.yaml', JSON.stringify({ backup: { store: 's3://backups' }, clusters: { prod } }))
+  const text = flattenOutput(await run(0, `readiness install schedule --config ${config}`))
+  expect(text).toMatch(/no ticket of kinit.*an image with Kerberos/)
+})

@@ -5,7 +5,7 @@ import { unlessAborted } from '../../../errors.ts'
 import type { Capability, ClusterCapabilities } from '../../../model/capabilities.ts'
 import { type Known, known } from '../../../model/known.ts'
 import { raceAbort } from '../../../ports/async.ts'
-import { minutes } from '../../../units.ts'
+import { minutes, seconds } from '../../../units.ts'
 import {
   type ClusterClient,
   formatBrokerEndpoint,
@@ -59,12 +59,14 @@ export const pickOfferedVersion = <Message extends VersionedRequest>(
   return message.older === undefined ? null : pickOfferedVersion(versions, message.older as Message)
 }
 
+const UNUSABLE_VERSIONS = 'which kdr cannot use'
+
 const explainUnoffered = (versions: OfferedVersions, request: VersionedRequest): string | null => {
   if (pickOfferedVersion(versions, request) !== null) return null
   const range = versions[request.key]
   return range === undefined
     ? `the brokers do not offer ${request.name}`
-    : `the brokers offer ${request.name} v${range.minVersion} to v${range.maxVersion}, which kdr cannot use`
+    : `the brokers offer ${request.name} v${range.minVersion} to v${range.maxVersion}, ${UNUSABLE_VERSIONS}`
 }
 
 const REQUESTS_BY_CAPABILITY: Readonly<Partial<Record<Capability, readonly VersionedRequest[]>>> = {
@@ -173,6 +175,11 @@ interface RefusalFacts {
   readonly isConfluentCloud: boolean
 }
 
+/** The controllers answer these probes. */
+const FORWARDED_PROBES: readonly string[] = ['quorum', 'reassignments']
+/** Without a quorum they never do. That must not hold up the backup or the survey of a broken cluster. */
+const FORWARDED_TIMEOUT_MS = seconds(2)
+
 const addWithheld = (unoffered: Lacks, { errors, granted, isConfluentCloud }: RefusalFacts): Lacks => {
   const lacking = { ...unoffered }
   const addIf = (isWithheld: (capability: string, error: string, isPermitted: boolean) => boolean): void => {
@@ -182,13 +189,12 @@ const addWithheld = (unoffered: Lacks, { errors, granted, isConfluentCloud }: Re
         lacking[capability as Capability] = `the brokers refuse ${request.name} to every client (${error})`
     }
   }
-  // Controllers answer two of the probes. If only these are refused, kdr may lack a permission on the controllers.
-  const isForwarded = (capability: string) => capability === 'quorum' || capability === 'reassignments'
-  const controllersRefuse = errors.get('quorum') === NOT_AUTHORIZED && errors.get('reassignments') === NOT_AUTHORIZED
+  // kdr may lack a permission on the controllers. Only a probe that they have taken rules that out.
+  const controllersPermit = FORWARDED_PROBES.some((capability) => errors.get(capability) === getKafkaErrorName(0))
   addIf(
     (capability, error, isPermitted) =>
       FINAL_REFUSALS.includes(error) ||
-      (isPermitted && !(controllersRefuse && isForwarded(capability))) ||
+      (isPermitted && (controllersPermit || !FORWARDED_PROBES.includes(capability))) ||
       (isConfluentCloud && error === NOT_AUTHORIZED && CONFLUENT_CLOUD.withholds.includes(capability)),
   )
   if (isConfluentCloud || hasServiceSign(lacking))
@@ -204,8 +210,9 @@ const askCapabilities = async (cluster: ClusterClient, signal: AbortSignal) => {
   const versions = await cluster.link(by, 'read').versions(signal)
   const unoffered = listUnofferedRequests(versions)
   const isConfluentCloud = !selfRun && answer.clusterId?.startsWith(CONFLUENT_CLOUD.prefix) === true
+  const looksPlain = !isConfluentCloud && !hasServiceSign(unoffered)
   // With ZooKeeper, a broker reads quotas and users from there, and waits without limit if it is down.
-  const isPlainZooKeeper = versions[LEADER_AND_ISR_KEY] !== undefined && !isConfluentCloud && !hasServiceSign(unoffered)
+  const isPlainZooKeeper = versions[LEADER_AND_ISR_KEY] !== undefined && looksPlain
   const brokers = answer.brokers.map((one) => ({ id: one.id, endpoint: formatBrokerEndpoint(one) }))
   const broker = brokers.find(({ endpoint }) => endpoint === by) ?? brokers[0]
   const errors = new Map<string, string>()
@@ -217,9 +224,12 @@ const askCapabilities = async (cluster: ClusterClient, signal: AbortSignal) => {
   if (!selfRun && !isPlainZooKeeper && broker !== undefined) {
     const probes = Object.entries(REFUSAL_PROBES).filter(([, { request }]) => pickOfferedVersion(versions, request))
     await Promise.all(
-      probes.map(([capability, { send }]) =>
-        send(cluster, broker, signal).then((code) => errors.set(capability, getKafkaErrorName(code)), onSilence),
-      ),
+      probes.map(([capability, { send }]) => {
+        const isLimited = looksPlain && FORWARDED_PROBES.includes(capability)
+        const limit = isLimited ? AbortSignal.timeout(FORWARDED_TIMEOUT_MS) : signal
+        const answered = raceAbort(send(cluster, broker, signal), limit)
+        return answered.then((code) => errors.set(capability, getKafkaErrorName(code)), onSilence)
+      }),
     )
     if ([...errors.values()].includes(NOT_AUTHORIZED) && pickOfferedVersion(versions, DescribeCluster) !== null) {
       const described = await cluster.request(by, 'read', DescribeCluster, null, signal).catch(onSilence)
@@ -253,7 +263,7 @@ export const readCapabilities = (cluster: ClusterClient, signal: AbortSignal): P
   return raceAbort(cache.asked.table, signal)
 }
 
-/** A cluster has none of the things that it does not offer. */
+/** A cluster has none of the things that it does not offer. It may have those that only kdr cannot ask for. */
 export const noneIfLacking = async <T>(
   cluster: ClusterClient,
   capability: Capability,
@@ -263,5 +273,5 @@ export const noneIfLacking = async <T>(
   const read = await reading
   if (read.known || !isRefusal(read.why)) return read
   const why = (await readCapabilities(cluster, signal)).lacking[capability]
-  return why === undefined ? read : known([], why)
+  return why === undefined || why.endsWith(UNUSABLE_VERSIONS) ? read : known([], why)
 }

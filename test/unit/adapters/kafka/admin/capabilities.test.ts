@@ -5,7 +5,7 @@ import type { ClusterClient } from '../../../../../src/adapters/kafka/connection
 import { unknown } from '../../../../../src/model/known.ts'
 
 const never = new AbortController().signal
-const [LEADER_AND_ISR, DELETE_RECORDS, DESCRIBE_SCRAM_USERS] = [4, 21, 50]
+const [LEADER_AND_ISR, DELETE_RECORDS, DESCRIBE_ACLS, DESCRIBE_SCRAM_USERS] = [4, 21, 29, 50]
 const [NOT_AUTHORIZED, POLICY_VIOLATION] = [31, 44]
 const EVERY_PERMISSION = 0xffff
 
@@ -15,11 +15,16 @@ interface BrokerBehaviour {
   /** By the name of the request. */
   readonly errors?: Readonly<Record<string, number>>
   readonly permissions?: number
+  /** The name of a request that gets no answer. */
+  readonly silent?: string
+  /** The key of a request that ends at version 0. */
+  readonly old?: number
 }
 
-const createCluster = ({ selfRun = false, absent = [], errors = {}, permissions = 0 }: BrokerBehaviour) => {
+const createCluster = (behaviour: BrokerBehaviour) => {
+  const { selfRun = false, absent = [], errors = {}, permissions = 0, silent, old } = behaviour
   const keys = Array.from({ length: 100 }, (_, key) => key).filter((key) => ![LEADER_AND_ISR, ...absent].includes(key))
-  const versions = Object.fromEntries(keys.map((key) => [key, { minVersion: 0, maxVersion: 20 }]))
+  const versions = Object.fromEntries(keys.map((key) => [key, { minVersion: 0, maxVersion: key === old ? 0 : 20 }]))
   const asked: string[] = []
   const cluster = {
     capabilities: { selfRun },
@@ -27,6 +32,7 @@ const createCluster = ({ selfRun = false, absent = [], errors = {}, permissions 
     link: () => ({ versions: async () => versions }),
     request: async (_: string, __: string, { name }: { readonly name: string }) => {
       asked.push(name)
+      if (name === silent) await new Promise(() => {})
       const answer = { error: errors[name] ?? 0, operations: permissions }
       return name === 'DescribeConfigs' ? [answer] : answer
     },
@@ -41,6 +47,11 @@ it.each<[string, BrokerBehaviour, readonly string[]]>([
   ['Apache Kafka', {}, []],
   ['a user without permissions', { errors: { ...CONTROLLERS, ...DISKS } }, []],
   ['a user without permissions on the controllers', { errors: CONTROLLERS, permissions: EVERY_PERMISSION }, []],
+  [
+    'the same user, where the controllers answer only once',
+    { errors: QUORUM, silent: 'ListPartitionReassignments', permissions: EVERY_PERMISSION },
+    [],
+  ],
   ['a cluster on a known platform', { selfRun: true, errors: DISKS, permissions: EVERY_PERMISSION }, []],
   ['a refusal in spite of the permission', { errors: QUORUM, permissions: EVERY_PERMISSION }, ['quorum']],
   ['a policy', { errors: { DescribeClientQuotas: POLICY_VIOLATION } }, ['quotas']],
@@ -56,6 +67,13 @@ it('asks once', async () => {
   await Promise.all([readCapabilities(cluster, never), readCapabilities(cluster, never)])
   await readCapabilities(cluster, never)
   expect(asked.filter((name) => name === 'DescribeQuorum')).toHaveLength(1)
+})
+
+it('a cluster may have ACLs that kdr cannot ask for', async () => {
+  const read = (behaviour: BrokerBehaviour) =>
+    noneIfLacking(createCluster(behaviour).cluster, 'acls', Promise.resolve(unknown('does not offer', 'b:1')), never)
+  expect(await read({ old: DESCRIBE_ACLS })).toMatchObject({ known: false })
+  expect(await read({ absent: [DESCRIBE_ACLS] })).toMatchObject({ known: true, value: [] })
 })
 
 it('KRaft before 3.5 has no SCRAM users, and is no service', async () => {

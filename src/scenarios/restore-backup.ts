@@ -41,11 +41,12 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     steps: (options) => {
       const tracker = trackRestoreTopics(options, opening(options))
       const { open } = tracker
-      const trial = tryTarget(options, open)
+      const chosen = chooseBackupChain(options, open)
+      const trial = tryTarget({ options, open, chosen })
       const from = {
         options,
         open,
-        chosen: chooseBackupChain(options, open),
+        chosen,
         plan: checkRestoreTarget(options, open, trial),
         ...omitUndefined({ sharing }),
       }

@@ -41,7 +41,7 @@ export const buildTopicSteps = ({
       return { archives: [(await combine(world, incident.value(), request, signal)).archive], lossy: null }
     }
     const chosen = chooseBackupChain(options, open)
-    const trial = tryTarget(options, open)
+    const trial = tryTarget({ options, open, chosen })
     const from = { options, open, chosen, plan: planTopicRestore(incident, { options, open }, trial) }
     const clients = findRunningClients(from)
     const withoutClients = refuseRunningClients(from, clients)

@@ -269,12 +269,13 @@ const createCanaryTopic = (world: ActWorld, target: CanaryTarget, signal: AbortS
 
 /**
  * Deletes canary topics that a killed run of kdr left. `concurrent`: only those that are too old to belong to a live
- * run.
+ * run, and those that end with `deadSuffix`.
  */
 export const deleteAbandonedCanaries = async (
   world: WriteWorld,
   concurrent: boolean,
   signal: AbortSignal,
+  deadSuffix?: string,
 ): Promise<void> => {
   // The step has just taken a survey. In a large cluster another list of all topics takes seconds.
   const { partitions } = await world.survey([])
@@ -282,7 +283,8 @@ export const deleteAbandonedCanaries = async (
   for (const { name } of topics) {
     if (!name.startsWith(CANARY_TOPIC_PREFIX)) continue
     const since = Number(TIMED_TOPIC_PATTERN.exec(name)?.[1] ?? Number.POSITIVE_INFINITY) * 1000
-    if (concurrent && since > world.clock.now() - ABANDONED_TOPIC_AGE_MS) continue
+    const isDead = deadSuffix !== undefined && name.endsWith(deadSuffix)
+    if (concurrent && !isDead && since > world.clock.now() - ABANDONED_TOPIC_AGE_MS) continue
     try {
       await world.change.probe.deleteTopic(name, signal)
     } catch (error) {

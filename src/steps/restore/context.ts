@@ -114,7 +114,7 @@ export const hasSameArchives = (
 
 /** The chosen chain. Throws if the archives have changed since. */
 export const openChosenChain = async (
-  { open, chosen }: RestoreContext,
+  { open, chosen }: Pick<RestoreContext, 'open' | 'chosen'>,
   world: ProgressWorld,
   signal: AbortSignal,
 ): Promise<RestoreChain> => {
@@ -127,7 +127,7 @@ export const openChosenChain = async (
 }
 
 export const readChosenMetadata = async (
-  restore: RestoreContext,
+  restore: Pick<RestoreContext, 'open' | 'chosen'>,
   world: ProgressWorld,
   signal = world.clock.deadline(minutes(10)),
 ) => {

@@ -221,7 +221,10 @@ const USUAL_REPLICATION_FACTOR = 3
 
 /** The topic with a replication factor that the cluster takes; null: it refuses it for another reason than settings. */
 const fitReplication = async ({ options }: FitRequest, topic: TopicRestorePlan, creation: CreationRules) => {
-  const others = options.replicationFactor === null && topic.was !== 'there' ? [USUAL_REPLICATION_FACTOR] : []
+  // With fewer replicas than its min ISR, a topic takes no record.
+  const staysWritable = Number(topic.final['min.insync.replicas'] ?? 1) <= USUAL_REPLICATION_FACTOR
+  const isFree = options.replicationFactor === null && topic.was !== 'there'
+  const others = isFree && staysWritable ? [USUAL_REPLICATION_FACTOR] : []
   for (const replicationFactor of [topic.replicationFactor, ...others])
     if ((await creation.refusal(toNewTopic({ ...topic, replicationFactor }, {}))) === null)
       return { ...topic, replicationFactor }
@@ -307,7 +310,7 @@ const refuseBeforeTopics = (
   return (options.shards ?? 1) > 1 || options.pods !== undefined
     ? {
         blocked: 'this cluster does not let several kdr write as one producer',
-        hint: 'restore without --shards and --in-cluster',
+        hint: 'restore without --shard and --in-cluster',
       }
     : null
 }

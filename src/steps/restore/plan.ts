@@ -377,6 +377,9 @@ export const resolveRestorePlan = async (
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
     ...planned.plan.notes,
     ...describeTargetLimits(now, metadata, fit.target),
+    typeof target !== 'function' &&
+      target.isPending() &&
+      'not tried yet: what the cluster refuses may change this plan',
     ...inherited.describe(planned.plan.topics),
     ...(options.earlierTopics ?? []).slice(0, 3).map(({ why }) => why),
     restoresData({ options }) && describeZstdFallback([...stored.values()]),

@@ -29,7 +29,7 @@ import {
   deleteAbandonedCanaries,
   generateCanaryTopicName,
 } from '../checks/canary.ts'
-import type { RestoreContext } from './context.ts'
+import { type RestoreContext, readChosenMetadata } from './context.ts'
 
 /**
  * What happened when kdr changed a setting to one value, or removed it. `default`: the topic has that value, but not as
@@ -52,6 +52,8 @@ export interface TargetTrial {
   readonly step: Step
   /** null: there was no need for a trial, or it has not run. */
   readonly result: () => TrialFindings | { readonly untried: string } | null
+  /** A trial is needed, and has not run. */
+  readonly isPending: () => boolean
 }
 
 type SettingValues = Readonly<Record<string, string>>
@@ -67,12 +69,18 @@ interface TrialTarget extends CanaryTarget {
 export const SUSPENDED_COMPACTION = { key: 'min.compaction.lag.ms', value: String(CENTURY_MS) } as const
 
 const RETENTION = 'retention.ms'
-/** A change has arrived at a broker when it shows another retention. These two values are only for that. */
-const [RESTING_RETENTION, MOVED_RETENTION] = [markRetention(days(1)), markRetention(days(1) - hours(1))]
+/** A change has arrived at a broker when it shows the retention that came with it. */
+const RESTING_RETENTION = markRetention(days(1))
+const RETENTION_STEP_MS = minutes(2)
+const RETENTION_STEPS = 600
 
 /** Kafka's errors for a setting or a topic that the cluster does not want. A missing permission is none of them. */
 export const isRefusedByRule = (error: string): boolean =>
   /^(POLICY_VIOLATION|INVALID_CONFIG|INVALID_REQUEST|INVALID_REPLICATION_FACTOR|UNSUPPORTED_VERSION)/.test(error)
+
+/** Kafka's errors for a producer or a record that the cluster does not want. Any other may pass, and proves nothing. */
+const RECORD_REFUSAL_PATTERN =
+  /PRODUCER|SEQUENCE|^(INVALID_RE(CORD|QUEST)|CORRUPT_MESSAGE|POLICY_VIOLATION|UNSUPPORTED)/
 
 const READ_BACK = { every: (attempt: number) => Math.min(500, 10 * 2 ** attempt), timeout: seconds(20) }
 
@@ -83,6 +91,8 @@ class TrialTopic {
   readonly #name: string
   readonly #signal: AbortSignal
   #retention: string | null = null
+  readonly #earlierRetentions = new Set<string | null>([null])
+  #moves = 0
 
   constructor(world: WriteWorld, name: string, signal: AbortSignal) {
     this.#world = world
@@ -107,16 +117,26 @@ class TrialTopic {
     return why
   }
 
-  /** The topic's own settings, once they differ from the last ones. */
-  async #readChanged() {
+  /** A retention that the topic has not had lately. */
+  moveRetention(): string {
+    return markRetention(days(1) - (1 + (this.#moves++ % RETENTION_STEPS)) * RETENTION_STEP_MS)
+  }
+
+  /** The topic's own settings, once they show the change. A broker that lags shows an earlier retention. */
+  async #readChanged(wanted: string | null) {
     const { backup, clock } = this.#world
     const read = async () => (await backup.topicOverrides([this.#name], this.#signal)).get(this.#name)
     const hasChanged = (last: Awaited<ReturnType<typeof read>>) =>
       last?.known === true && (last.value.get(RETENTION) ?? null) !== this.#retention
-    const last = await poll(clock, read, { ...READ_BACK, until: hasChanged, signal: this.#signal })
+    const hasArrived = (last: Awaited<ReturnType<typeof read>>) => {
+      const shown = last?.known === true ? (last.value.get(RETENTION) ?? null) : undefined
+      return shown !== undefined && (shown === wanted || !this.#earlierRetentions.has(shown))
+    }
+    const last = await poll(clock, read, { ...READ_BACK, until: hasArrived, signal: this.#signal })
     if (last?.known !== true) throw new Error(`its settings could not be read: ${last?.why ?? 'no answer'}`)
     if (!hasChanged(last)) throw new Error(`the brokers do not show a change of ${RETENTION}`)
     this.#retention = last.value.get(RETENTION) ?? null
+    this.#earlierRetentions.add(this.#retention)
     return last.value
   }
 
@@ -125,19 +145,19 @@ class TrialTopic {
     const found = new Map<string, SettingVerdict>()
     const { [RETENTION]: retention = null, ...others } = changes
     if ((await this.alter(changes)) === null) {
-      const own = await this.#readChanged()
+      const own = await this.#readChanged(retention)
       return this.#judge(changes, own)
     }
     // One setting refuses the whole request. Reading each back keeps AlterConfigs from undoing the one before.
     for (const [key, value] of Object.entries(others)) {
-      const moved = this.#retention === MOVED_RETENTION ? markRetention(days(1) - hours(2)) : MOVED_RETENTION
+      const moved = this.moveRetention()
       const why = await this.alter({ [key]: value, [RETENTION]: moved })
       if (why !== null) found.set(key, { kind: 'fixed', why })
-      else for (const entry of await this.#judge({ [key]: value }, await this.#readChanged())) found.set(...entry)
+      else for (const entry of await this.#judge({ [key]: value }, await this.#readChanged(moved))) found.set(...entry)
     }
     const why = retention === this.#retention ? null : await this.alter({ [RETENTION]: retention })
     if (why !== null) return found.set(RETENTION, { kind: 'fixed', why })
-    const own = retention === this.#retention ? new Map([[RETENTION, retention]]) : await this.#readChanged()
+    const own = retention === this.#retention ? new Map([[RETENTION, retention]]) : await this.#readChanged(retention)
     return new Map([...found, ...(await this.#judge({ [RETENTION]: retention }, own))])
   }
 
@@ -161,13 +181,16 @@ class TrialTopic {
     if (this.#retention === RESTING_RETENTION) return
     const why = await this.alter({ [RETENTION]: RESTING_RETENTION })
     if (why !== null) throw new Error(`${RETENTION}=${RESTING_RETENTION}: ${why}`)
-    await this.#readChanged()
+    await this.#readChanged(RESTING_RETENTION)
   }
 
   /** Makes the changes from the resting retention, and notes what the cluster does with each. */
   async tryChanges(changes: SettingChanges): Promise<void> {
     await this.rest()
-    const wanted = { ...changes, [RETENTION]: changes[RETENTION] === undefined ? MOVED_RETENTION : changes[RETENTION] }
+    const wanted = {
+      ...changes,
+      [RETENTION]: changes[RETENTION] === undefined ? this.moveRetention() : changes[RETENTION],
+    }
     for (const [key, verdict] of await this.change(wanted))
       if (key in changes) this.note(key, changes[key] ?? null, verdict)
   }
@@ -185,7 +208,7 @@ class TrialTopic {
       timeout: seconds(5),
       signal: this.#signal,
     })
-    if (answer === undefined || isTransient(answer) || answer.error?.includes('AUTHORIZATION'))
+    if (answer === undefined || (answer.error !== null && !RECORD_REFUSAL_PATTERN.test(answer.error)))
       throw new Error(`its record was not stored: ${answer?.error ?? 'no answer'}`)
     return answer.error
   }
@@ -251,7 +274,7 @@ const runTrial = async (
     await topic.rest()
     const undone = await topic.change({
       ...Object.fromEntries(changed.map(([key]) => [key, getResting(key)])),
-      [RETENTION]: MOVED_RETENTION,
+      [RETENTION]: topic.moveRetention(),
     })
     for (const [key, value] of changed) {
       const verdict = undone.get(key)
@@ -306,31 +329,43 @@ const listMissingOperations = async ({ backup }: ReadWorld, topic: string, signa
 }
 
 const TRIAL_TIMEOUT_MS = minutes(3)
+/** After a resume this step is the first to read the whole backup. */
+const READ_BACKUP_TIMEOUT_MS = hours(24)
+const DELETION_KEY = 'delete.topic.enable'
+/** A restore has the lock of the cluster, so any other topic with this ending is that of a killed one. */
+const TRIAL_SUFFIX = '_trial'
 
-export const tryTarget = (options: RestoreOptions, open: RestoreContext['open']): TargetTrial => {
+export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'chosen'>): TargetTrial => {
   let result: ReturnType<TargetTrial['result']> = null
+  let isNeeded = false
+  let leftover = ''
   const skip = (untried: string) => {
     result = { untried }
     return { nothing: `not tried: ${untried}` }
   }
-  const chooseTarget = async (world: ReadWorld, signal: AbortSignal) => {
-    const capabilities = await world.kafka.capabilities?.(signal)
+  const chooseTarget = async (world: ReadWorld) => {
+    const capabilities = await world.kafka.capabilities?.(world.clock.deadline(TRIAL_TIMEOUT_MS))
     if (capabilities === undefined) return { nothing: 'this cluster takes every restore' }
-    if (RESTORE_CAPABILITIES.some((one) => capabilities.lacking[one] !== undefined))
+    if (RESTORE_CAPABILITIES.some((one) => one !== 'commitOffsets' && capabilities.lacking[one] !== undefined))
       return { nothing: 'this cluster lacks requests that a restore needs' }
-    const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
+    const metadata = await readChosenMetadata(restore, world, world.clock.deadline(READ_BACKUP_TIMEOUT_MS))
+    const signal = world.clock.deadline(TRIAL_TIMEOUT_MS)
     const ids = (await world.kafka.partialMetadata([], signal)).brokers.map(({ id }) => id).sort((a, b) => a - b)
-    const answers = await world.kafka.configs('broker', ids.slice(0, 1).map(String), BROKER_DEFAULT_KEYS, signal)
+    const keys = [...BROKER_DEFAULT_KEYS, DELETION_KEY]
+    const answers = await world.kafka.configs('broker', ids.slice(0, 1).map(String), keys, signal)
     const [defaults = null] = listKnownValues([...answers.values()])
-    const rounds = metadata === undefined ? [] : chooseRounds(metadata, options, ids.length, defaults)
+    const rounds = chooseRounds(metadata, restore.options, ids.length, defaults)
     const isUsual = capabilities.selfRun && !capabilities.isService
     if (isUsual && !rounds.some((round) => round['cleanup.policy']?.includes('compact')))
       return { nothing: 'not needed: Apache Kafka, and no topic is compacted' }
+    if (!capabilities.isService && defaults?.get(DELETION_KEY) === 'false')
+      return skip(`its topic would stay, because of ${DELETION_KEY}=false`)
     // The name must not change when the step is resolved again.
-    topic ??= generateCanaryTopicName(world.clock, true)
+    topic ??= generateCanaryTopicName(world.clock, true) + TRIAL_SUFFIX
     const missing = await listMissingOperations(world, topic, signal)
     if (missing.length > 0) return skip(`kdr lacks ${missing.join(', ')} on topics named ${CANARY_TOPIC_PREFIX}*`)
     const load = buildLoadModeConfigs({}, 0, defaults)
+    isNeeded = true
     return { target: { topic, assignments: assignCanaryReplicas(ids).slice(0, 1), load, rounds } }
   }
   let topic: string | undefined
@@ -340,12 +375,11 @@ export const tryTarget = (options: RestoreOptions, open: RestoreContext['open'])
     why: 'A service or a policy may fix settings at creation, or refuse requests. kdr must know that before it loads.',
     effect: 'probe',
     guards: [],
-    budget: { expected: seconds(3), deadline: TRIAL_TIMEOUT_MS + minutes(2) },
+    budget: { expected: seconds(3), deadline: READ_BACKUP_TIMEOUT_MS },
     resolve: (world) => {
       result = null
-      return chooseTarget(world, world.clock.deadline(TRIAL_TIMEOUT_MS)).catch((error: unknown) =>
-        skip(errorMessage(error)),
-      )
+      isNeeded = false
+      return chooseTarget(world).catch((error: unknown) => skip(errorMessage(error)))
     },
     preview: (target) => ({
       sentence: `create ${target.topic}, change its settings, write a record, then delete it`,
@@ -353,21 +387,22 @@ export const tryTarget = (options: RestoreOptions, open: RestoreContext['open'])
     }),
     act: async (world, target, signal) => {
       const limit = world.clock.deadline(TRIAL_TIMEOUT_MS, signal)
-      await deleteAbandonedCanaries(world, true, limit).catch(() => undefined)
+      await deleteAbandonedCanaries(world, true, limit, TRIAL_SUFFIX).catch(() => undefined)
       result = await createProbeTopic(world, target, limit)
         .then(() => runTrial(world, target, limit))
         .catch(unlessAborted(signal, (error) => ({ untried: errorMessage(error) })))
       // The next trial or canary deletes what is left.
-      await world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined)
+      leftover = await world.change.probe.deleteTopic(target.topic, world.clock.deadline(minutes(2), signal)).then(
+        () => '',
+        (error: unknown) => `; ${target.topic} may be left: ${errorMessage(error)}`,
+      )
     },
     expect: (now) => now,
     done: () => {
       if (result === null) return { state: 'not-started', detail: 'not tried' }
-      return {
-        state: 'done',
-        detail: 'untried' in result ? `not tried: ${result.untried}` : 'the plan follows what it showed',
-      }
+      const outcome = 'untried' in result ? `not tried: ${result.untried}` : 'the plan follows what it showed'
+      return { state: 'done', detail: outcome + leftover }
     },
   })
-  return { step, result: () => result }
+  return { step, result: () => result, isPending: () => isNeeded && result === null }
 }

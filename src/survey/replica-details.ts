@@ -133,6 +133,12 @@ const seesAllTransactions = async (kafka: KafkaReader, view: MetadataView, signa
   return authorizer !== undefined && (authorizer ?? '') === ''
 }
 
+/** No broker lists the transactions of a partition without a live leader. Their commit may be half written. */
+const lacksCoordinator = ({ partitions, brokers }: MetadataView): boolean =>
+  [...partitions.rows()].some(
+    ({ topic, leader }) => topic === '__transaction_state' && !brokers.some(({ id }) => id === leader),
+  )
+
 const classifyTransaction = (
   open: OpenProducer,
   coordinated: TransactionState | undefined,
@@ -178,7 +184,7 @@ export const readOpenTransactions = async (
   const coordinated = new Map(listed.map((each) => [each.producerId, each]))
   const hidden =
     stillOpen.some(({ producerId }) => !coordinated.has(producerId)) &&
-    !(await seesAllTransactions(kafka, view, signal))
+    (lacksCoordinator(view) || !(await seesAllTransactions(kafka, view, signal)))
   return stillOpen.map((each) => classifyTransaction(each, coordinated.get(each.producerId), hidden))
 }
 

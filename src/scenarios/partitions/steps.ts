@@ -3,7 +3,11 @@
 import { compact } from '../../collections.ts'
 import { act, type Decision, decide, inspect, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
-import { describeHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/table.ts'
+import {
+  describeHangingTransactions,
+  listHangingTransactions,
+  listProvenHanging,
+} from '../../judgement/diagnosis/table.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
@@ -29,6 +33,13 @@ import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
+
+const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction, 'producerId' | 'partition'>) => ({
+  unknown:
+    `kdr cannot tell whether the transaction of producer ${producerId} on ${partition} hangs: ` +
+    'its coordinator may be down, or hide it from kdr',
+  hint: 'with every broker up, run kafka-transactions find-hanging as a user that may describe all transactional ids',
+})
 
 const identifyStuckPartitions = () =>
   decideIncident<{ readonly brokers: readonly number[]; readonly because: string }>({
@@ -56,6 +67,8 @@ const identifyStuckPartitions = () =>
         return { target: { brokers: listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)), because } }
       if (!now.transactions.known)
         return { unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`, hint: 'kdr doctor' }
+      const [unclear] = listHangingTransactions(now)
+      if (unclear !== undefined) return describeUnclear(unclear)
       return {
         blocked: 'no partition is stuck: there is nothing to recover',
         hint: 'kdr diagnose',
@@ -65,7 +78,7 @@ const identifyStuckPartitions = () =>
   })
 
 interface HangingTransaction extends Pick<OpenTransaction, 'partition' | 'producerId' | 'openSince'> {
-  /** The leader has changed since it began. Its producer may have committed, and only the marker is lost. */
+  /** The leader has changed since it began, or its coordinator has a later state. Perhaps only the marker is lost. */
   readonly mayBeCommitted: boolean
 }
 
@@ -79,6 +92,9 @@ const isSameTransaction = (a: Omit<HangingTransaction, 'mayBeCommitted'>, b: typ
 const listAtRisk = ({ transactions }: TransactionAborts): readonly string[] => [
   ...new Set(transactions.flatMap(({ partition, mayBeCommitted }) => (mayBeCommitted ? [partition] : []))),
 ]
+
+/** What a coordinator says of a producer whose last transaction it has not committed. */
+const UNCOMMITTED_STATES: ReadonlySet<string | null> = new Set([null, 'Empty', 'PrepareAbort', 'CompleteAbort'])
 
 const findHangingTransactions = (): Decision<TransactionAborts> =>
   decide<TransactionAborts>({
@@ -99,11 +115,12 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       })
       const asked = isProjected(now) ? [] : queries.filter(({ epoch }) => epoch >= 0)
       const ends = await readLeaderEpochEndOffsets(world, asked, 3)
-      const transactions = hanging.map(({ partition, producerId, openSince }, at) => {
+      const transactions = hanging.map(({ partition, producerId, openSince, state }, at) => {
         const { epoch = -2 } = queries[at] ?? {}
         // The present leader epoch began at the end of the one before it, or with the partition.
         const since = epoch === -1 ? 0 : (ends.get(toEpochKey(partition, epoch))?.end ?? -1)
-        return { partition, producerId, openSince, mayBeCommitted: since < 0 || openSince < since }
+        const mayBeCommitted = since < 0 || openSince < since || !UNCOMMITTED_STATES.has(state)
+        return { partition, producerId, openSince, mayBeCommitted }
       })
       return { target: { transactions } }
     },
@@ -114,12 +131,12 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
 const describeAbort = ({ partition, producerId, openSince, mayBeCommitted }: HangingTransaction): string =>
   `${partition}: read_committed consumers skip the records of producer ${producerId} from offset ${openSince}. ` +
   (mayBeCommitted
-    ? 'The leader has changed since, so the producer may have committed them'
-    : 'The leader has not changed since, so no commit marker was lost')
+    ? 'The producer may have committed them'
+    : 'No coordinator reports a commit, and the leader has not changed since')
 
 const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
   const listLeft = (now: Survey, { transactions }: TransactionAborts) =>
-    transactions.filter((each) => listProvenHanging(now).some((one) => isSameTransaction(each, one)))
+    transactions.filter((each) => listHangingTransactions(now).some((one) => isSameTransaction(each, one)))
   return act<TransactionAborts>({
     id: 'abort-transactions',
     title: 'Abort hanging transactions',
@@ -133,6 +150,8 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
       const now = await world.survey()
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
       const transactions = listLeft(now, found.value())
+      const unclear = transactions.find((each) => !listProvenHanging(now).some((one) => isSameTransaction(each, one)))
+      if (unclear !== undefined) return describeUnclear(unclear)
       return transactions.length === 0 ? { nothing: 'the transactions have ended' } : { target: { transactions } }
     },
     raiseEffect: (target) => (listAtRisk(target).length > 0 ? 'lose-data' : 'delete'),

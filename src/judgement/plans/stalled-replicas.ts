@@ -64,7 +64,11 @@ const adviseOnDamagedLeader = (now: Survey, row: PartitionRow, isMoving: boolean
       `bring back a broker that has ${name} in sync. If there is none, back up the topic, and give up the records ` +
       'up to the end of the damaged batch (kafka-delete-records)'
     )
-  return isMoving ? `${name}: ${CANCEL_ADVICE}, make broker ${other} its leader, then reassign it again` : null
+  if (!isMoving) return null
+  return (
+    `${name}: ${CANCEL_ADVICE}. Put broker ${other} first in its replicas, and elect it (kafka-leader-election). ` +
+    `Then reassign it again, without broker ${row.leader}`
+  )
 }
 
 const adviseOnFollower = (now: Survey, row: PartitionRow, broker: number, isMoving: boolean): string | null => {
@@ -104,6 +108,10 @@ const explainReplica = (
   }
   if (throttledTo !== undefined) {
     const throttle = `${subject} is held back by a replication throttle of ${formatBytes(throttledTo)}/s`
+    if (!now.reassigning.known) {
+      const instead = 'remove the throttle, unless a reassignment needs it (kafka-reassign-partitions --list)'
+      return { ...stall, cause: 'throttle', because: throttle, instead }
+    }
     if (!isMoving)
       return { ...stall, cause: 'throttle', because: `${throttle} that no reassignment needs`, instead: null }
     const raise = 'wait, or raise the throttle (kafka-reassign-partitions --execute --additional --throttle)'
@@ -281,6 +289,8 @@ export interface ReplicaRefetch extends PartitionRepair {
   readonly brokers: readonly number[]
   /** `behind`: these copies do not catch up. The others may well be in sync. */
   readonly cause: 'behind' | 'damaged' | 'uncleanable'
+  /** Brokers whose copies are known to be damaged. They may stay, but do not count as copies. */
+  readonly damaged: readonly number[]
 }
 
 /** One round of repairs. A damaged leader loses its leadership in one round, and its copy in a later one. */
@@ -331,7 +341,8 @@ const planPartition = (
   const cause = failed.length > 0 ? 'behind' : damage
   // The old order comes back with the last damaged copy: until then it could make one of them leader.
   const isLast = damaged.every(({ broker }) => brokers.includes(broker))
-  return { topic, partition, replicas: isLast ? replicas : row.replicas, because: first.because, brokers, cause }
+  const refetch = { topic, partition, replicas: isLast ? replicas : row.replicas, because: first.because }
+  return { ...refetch, brokers, cause, damaged: damaged.map(({ broker }) => broker) }
 }
 
 /** The repairs that can be made now. None that an earlier round has tried is planned again. */

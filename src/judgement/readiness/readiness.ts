@@ -154,6 +154,7 @@ const RESULT_RANK = { FAIL: 0, UNKNOWN: 1, NOT_CHECKED: 2, PASS: 3 } as const
 /** What a check needs that a service may not offer, by the id of the check. */
 const CAPABILITY_BY_CHECK: Readonly<Record<string, Capability>> = {
   disks: 'diskSizes',
+  throttles: 'reassignments',
   'quorum-size': 'quorum',
   'min-isr': 'minIsr',
   'min-isr-blocks': 'minIsr',

@@ -6,6 +6,7 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { toEpochKey } from '../../judgement/loss/measure.ts'
 import {
   describeFindings,
   type LeaderMove,
@@ -31,6 +32,7 @@ import { checkLeaderRecords } from '../../survey/stalls.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { callWithin } from '../polling.ts'
 import { noReassignmentGuard } from './reassign.ts'
+import { readLeaderEpochEndOffsets } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 
 /** How long brokers may take to act on a change of the controller. */
@@ -262,6 +264,34 @@ const findDoubtAboutLeader = async (world: ReadWorld, at: TopicPartition): Promi
   }
 }
 
+/**
+ * After an unclean election, a follower that could not truncate has the only copy of records. Returns what the leader
+ * lacks, or why kdr cannot tell; null: nothing.
+ */
+const findRecordsLeaderLacks = async (
+  world: ReadWorld,
+  { topic, partition, brokers }: ReplicaRefetch,
+  leaderEpoch: number,
+) => {
+  const at = { topic, partition }
+  for (const broker of brokers) {
+    const ask = async (kind: 'local-end' | 'local-epoch') =>
+      (
+        await callWithin(world.clock, REQUEST_TIMEOUT_MS, (signal) =>
+          world.kafka.offsets({ kind, broker }, [at], signal),
+        )
+      )[0]
+    // An empty copy names no epoch, and none does before Kafka 3.0. Then the leader's log end counts.
+    const [end, epoch] = [(await ask('local-end'))?.offset, (await ask('local-epoch'))?.leaderEpoch ?? leaderEpoch]
+    if (end?.known !== true) return `kdr cannot compare it: ${end?.why}`
+    const ends = await readLeaderEpochEndOffsets(world, [{ ...at, epoch }], 3)
+    const shared = ends.get(toEpochKey(formatPartition(at), epoch))?.end ?? -1
+    if (shared < 0) return `it does not say where leader epoch ${epoch} ends`
+    if (shared < end.value) return `it may lack offsets ${shared} to ${end.value - 1n} of leader epoch ${epoch}`
+  }
+  return null
+}
+
 /** A broker that learns of the removal and the return at once keeps its folder. So kdr waits until it has let go. */
 const waitUntilRemoved = async (world: WriteWorld, refetches: readonly PlannedRefetch[], signal: AbortSignal) => {
   const listKept = async () => {
@@ -322,16 +352,19 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
       )
       if (refetches.length === 0) return { nothing: 'these replicas have caught up, or were reassigned' }
       for (const each of refetches) {
-        const name = formatPartition(each)
-        const isRemoved = findRow(now, each)?.replicas.length === each.kept.length
-        if (each.kept.length > 1 || isRemoved || checked.has(name) || isProjected(now)) continue
-        const doubt = await findDoubtAboutLeader(world, each)
+        const row = findRow(now, each)
+        if (row?.replicas.length === each.kept.length || isProjected(now)) continue
+        const key = `${formatPartition(each)} ${row?.leader}`
+        const isOnlyCopy = without(each.kept, each.damaged).length <= 1 && !checked.has(key)
+        const doubt =
+          (each.cause === 'behind' ? await findRecordsLeaderLacks(world, each, row?.leaderEpoch ?? -1) : null) ??
+          (isOnlyCopy ? await findDoubtAboutLeader(world, each) : null)
         if (doubt !== null)
           return {
             blocked: `${describeRefetch(each)} may have the last intact records; the leader's copy: ${doubt}`,
             hint: `copy its folder to a safe place, then restart broker ${joinTruncated(each.brokers)}`,
           }
-        checked.add(name)
+        checked.add(key)
       }
       return { target: { refetches } }
     },

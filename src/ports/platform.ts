@@ -108,6 +108,11 @@ export interface PlatformReader {
     signal: AbortSignal,
   ): Promise<readonly string[]>
   /**
+   * The last lines of `log-cleaner.log` of a broker that runs, also those of earlier starts; empty if it has no such
+   * file. Omitted if no broker has one.
+   */
+  readonly cleanerLog?: (node: string, tail: number, signal: AbortSignal) => Promise<readonly string[]>
+  /**
    * All data directories of a node, each as a tar, to save them. The data of quorum nodes is small. For a stopped node
    * this works only if the platform can still reach its disk; otherwise throws `data-unreachable`.
    */

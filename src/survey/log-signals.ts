@@ -1,14 +1,17 @@
 // Log lines of Kafka, ZooKeeper and the JVM that matter for a recovery, and how a survey reads them. The patterns come
 // from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
+import { groupBy } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
-import { isKnownAs, isKnownTrue, type Known, known, mapKnown, valueOr } from '../model/known.ts'
+import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOr } from '../model/known.ts'
 import { type ClusterNode, isNodeDown, type LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
-import { parseReplicaEvents } from './stalls.ts'
+import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
 type LogSignalKind = LogSignal['kind']
+
+const STARTED_PATTERN = /\[KafkaServer id=-?\d+\] started|\[KafkaRaftServer nodeId=-?\d+\] Kafka Server started/
 
 /** The first match wins. Causes come before `fatal`, which only says that the process ended. */
 const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])[] = [
@@ -46,7 +49,7 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])
     'log-recovery',
     /Recovering unflushed segment (?!.*__cluster_metadata)|(?:Recovering \d+|Attempting recovery for all) logs (?:from|in) .{0,400} since no clean shutdown file/,
   ],
-  ['started', /\[KafkaServer id=-?\d+\] started|\[KafkaRaftServer nodeId=-?\d+\] Kafka Server started/],
+  ['started', STARTED_PATTERN],
   [
     'controlled-shutdown',
     /Terminating process due to signal SIG(?:TERM|INT)|Starting controlled shutdown|Beginning controlled shutdown/,
@@ -141,14 +144,14 @@ const SERVING_TAIL_LINES = 3000
 const isExitedController = (node: ClusterNode): boolean => node.roles.includes('controller') && isNodeDown(node)
 
 /**
- * The logs of brokers that are certainly up are read only for `all-signals`, and for the `stalled` ones: those have
- * replicas that do not catch up.
+ * The logs of brokers that are certainly up are read only for `all-signals`, and for stalled ones: those have replicas
+ * that do not catch up. They never delay the logs of the other nodes.
  */
 export const readLogSignals = async (
   context: SurveyContext,
   nodes: Known<readonly ClusterNode[]>,
   brokers: Survey['brokers'],
-  stalled: ReadonlySet<number>,
+  isStalled: (broker: number) => Promise<boolean>,
 ): Promise<Known<readonly ClusterNode[]>> => {
   if (!nodes.known) return nodes
   const { wants, base } = context
@@ -160,7 +163,7 @@ export const readLogSignals = async (
   )
   const findServing = ({ name, state }: ClusterNode) =>
     isKnownAs(state, 'running') ? serving.find(({ member }) => isKnownAs(member, name)) : undefined
-  const read = await mapConcurrently(nodes.value, 8, async (node): Promise<ClusterNode> => {
+  const readNode = async (node: ClusterNode): Promise<ClusterNode> => {
     const kept = wants('signals', 'all-signals')
       ? node
       : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
@@ -171,14 +174,32 @@ export const readLogSignals = async (
       const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
       return { ...node, signals: mapKnown(await readNodeLog(context, node, tail), parseLogSignals) }
     }
-    if (!wants('all-signals') && !stalled.has(broker.id)) return kept
-    const lines = await readNodeLog(context, node, SERVING_TAIL_LINES)
+    if (!wants('all-signals') && !(await isStalled(broker.id))) return kept
+    const [lines, cleanerLines] = await readServingLogs(context, node)
     const signals = wants('all-signals') ? mapKnown(lines, parseLogSignals) : kept.signals
     if (!lines.known) return { ...node, signals }
     const start = lines.value.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
-    return { ...node, signals, replicaEvents: parseReplicaEvents(lines.value.slice(start + 1)) }
-  })
-  return known(read, nodes.by)
+    const current = lines.value.slice(start + 1)
+    const hasStart = start >= 0 || current.some((line) => STARTED_PATTERN.test(line))
+    const replicaEvents = parseReplicaEvents(mergeCleanerLog(current, valueOr(cleanerLines, []), hasStart))
+    return { ...node, signals, replicaEvents }
+  }
+  const groups = [...groupBy(nodes.value, (node) => findServing(node) === undefined).values()]
+  const read = await Promise.all(groups.map((group) => mapConcurrently(group, 8, readNode)))
+  const byName = new Map(read.flat().map((node) => [node.name, node]))
+  return mapKnown(nodes, (all) => all.map((node) => byName.get(node.name) ?? node))
+}
+
+/** The main log and the cleaner's. Never those of the incarnation before: a restart has ended their events. */
+const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
+  const { platform } = context.ports
+  const tail = SERVING_TAIL_LINES
+  return Promise.all([
+    readInWave(context, 'last', `log of ${name}`, (signal) => platform.logs(name, { tail, previous: false }, signal)),
+    readInWave(context, 'last', `cleaner log of ${name}`, async (signal) =>
+      context.wants('all-signals') ? ((await platform.cleanerLog?.(name, tail, signal)) ?? []) : [],
+    ),
+  ])
 }
 
 /** The last lines of the latest incarnation, or of the one before it if there are none yet. */

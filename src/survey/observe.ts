@@ -200,9 +200,10 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const contents = suppressUnhandledRejection(readContentAspects(context))
     const rebuilding = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
-    const stalled = wants('stalls') ? listStillLagging(context, (await pendingDetails).lagging) : []
+    const isStalled = async (id: number) =>
+      wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
     const [nodes, coordination, withFlaps, details, registry] = await Promise.all([
-      readLogSignals(context, first.members, brokers, new Set(stalled.map(({ broker }) => broker))),
+      readLogSignals(context, first.members, brokers, isStalled),
       checkControllerActs(context, first, brokers),
       findFlappingBrokers(context, first, brokers, partitions),
       pendingDetails,

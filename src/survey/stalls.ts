@@ -1,7 +1,7 @@
 // Evidence of why a replica does not catch up, or is not compacted: the log of its running broker, the throttles, and
 // the records that it has to fetch next. The patterns come from AbstractFetcherThread and LogCleaner.
 import { omitUndefined, unique } from '../collections.ts'
-import { errorMessage, hasCode } from '../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { corruptBatchError, hasValidBatchCrc, walkBatches } from '../model/batches/batch.ts'
 import { type Known, known, valueOr } from '../model/known.ts'
 import type { ReplicaLogEvent } from '../model/node.ts'
@@ -9,51 +9,97 @@ import { type PartitionRow, parsePartition } from '../model/partitions.ts'
 import type { LaggingReplica, ReplicationThrottle, Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { MetadataView, TopicPartition } from '../ports/kafka.ts'
-import type { KafkaBackupReader, RawFetchResult } from '../ports/kafka-backup.ts'
+import type { KafkaBackupReader } from '../ports/kafka-backup.ts'
 import { MIB } from '../units.ts'
 import { readReplicationThrottles, THROTTLE_KEYS } from './replica-details.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
 
-const EVENT_PATTERNS: readonly (readonly [ReplicaLogEvent['kind'], RegExp])[] = [
-  ['invalid-fetch', /Found invalid messages during fetch for partition (?<partition>[\w.-]+) offset (?<offset>\d+)/],
-  ['fetch-error', /Error for partition (?<partition>[\w.-]+) at offset (?<offset>\d+)/],
-  ['fetch-error', /while processing data for partition (?<partition>[\w.-]+) at offset (?<offset>\d+)/],
-  ['fetcher-failed', /Partition (?<partition>[\w.-]+) marked as failed/],
-  ['uncleanable', /Marking its partition \((?<partition>[\w.-]+)\) as uncleanable/],
-  ['cleaner-died', /\[kafka-log-cleaner-thread-\d+\]:? Error due to/],
-]
-/** Other threads log the same words: those that move replicas between log directories. */
-const FETCHER_PATTERN = /\[ReplicaFetcher replicaId=\d+, leaderId=(\d+)/
+// Kafka also logs the names of clients and groups, which may be any text. So an event is matched only from the first
+// character of a message.
+const FETCHER = String.raw`\[ReplicaFetcher replicaId=\d+, leaderId=(?<leader>\d+), fetcherId=\d+\]:? `
+const CLEANER = String.raw`\[kafka-log-cleaner-thread-\d+\]:? `
+const PARTITION = String.raw`(?<partition>[\w.-]+)`
+const POSITION = String.raw`for partition ${PARTITION} (?:at )?offset (?<offset>\d+)`
+
+const EVENT_PATTERNS = (
+  [
+    ['invalid-fetch', `${FETCHER}Found invalid messages during fetch ${POSITION}`],
+    ['fetch-error', `${FETCHER}(?:Error|(?:Error|Unexpected error occurred) while processing data) ${POSITION}`],
+    ['fetcher-failed', `${FETCHER}Partition ${PARTITION} marked as failed`],
+    [
+      'uncleanable',
+      String.raw`(?:${CLEANER})?Unexpected exception thrown .* partition \(${PARTITION}\) as uncleanable`,
+    ],
+    ['cleaner-died', `${CLEANER}Error due to`],
+  ] as const
+).map(([kind, text]) => [kind, new RegExp(String.raw`^(?:\[[\w-]+\] )?${text}`)] as const)
+/** Up to the first level in the line, and the thread and the logger where the layout has them next. */
+const HEADER_PATTERN = /^.{0,120}?\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\]?:? +(?:(?:\[[^\]]*\] +)?[\w.$:]+ +- )?/
+const JSON_MESSAGE_PATTERN = /"(?:message|msg)": ?"((?:[^"\\]|\\.)*)/
 const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: ([^"\\]{1,120}))?/g
 /** A line of the stack trace that follows an event. */
 const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/
 const FOLDER_REPLACED_PATTERN = /(?:Created log|Log) for partition ([\w.-]+) (?:in|is renamed to) /
 const FETCHER_ADDED_PATTERN = /Added fetcher to broker \d+ for partitions /
-const CLEANER_STARTED_PATTERN = /Starting the log cleaner/
+/** From Kafka 3.5 to 3.9 the thread logs its start and its death to the main log, and the rest to the cleaner's. */
+const CLEANER_STARTED_PATTERN = /Starting the log cleaner|\[kafka-log-cleaner-thread-0\]:? Starting/
 
+/** A line of a stack trace begins with its exception. A line of JSON has the whole trace, with the root cause last. */
 const findException = (line: string): string | null => {
-  const [, name, message] = [...line.matchAll(EXCEPTION_PATTERN)].at(-1) ?? []
+  const [, name, message] = [...line.matchAll(EXCEPTION_PATTERN)].at(line.startsWith('{') ? -1 : 0) ?? []
   if (name === undefined || name === 'Error') return null
   return message === undefined ? name : `${name}: ${message.trim()}`
 }
 
 const matchEvent = (line: string): ReplicaLogEvent | null => {
+  const isJson = line.startsWith('{')
+  const message = isJson ? (JSON_MESSAGE_PATTERN.exec(line)?.[1] ?? '') : line.replace(HEADER_PATTERN, '')
   for (const [kind, pattern] of EVENT_PATTERNS) {
-    const match = pattern.exec(line)
+    const match = pattern.exec(message)
     if (match === null) continue
-    const leader = FETCHER_PATTERN.exec(line)?.[1]
-    if (leader === undefined && kind !== 'uncleanable' && kind !== 'cleaner-died') return null
-    const { partition = null, offset } = match.groups ?? {}
+    const { partition = null, leader, offset } = match.groups ?? {}
     return {
       kind,
       partition,
       leader: leader === undefined ? null : Number(leader),
       offset: offset === undefined ? null : Number(offset),
-      error: findException(line),
+      error: isJson ? findException(line) : null,
       repeated: false,
     }
   }
   return null
+}
+
+const TIMESTAMP_PATTERN = /^\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d{3})\]/
+
+/** A line without a time belongs to the entry before it. */
+const attachTimes = (lines: readonly string[]) => {
+  let time = ''
+  return lines.map((line) => {
+    time = TIMESTAMP_PATTERN.exec(line)?.[1] ?? time
+    return { time, line }
+  })
+}
+
+/**
+ * Both logs of a broker in the order of time. The cleaner's file reaches back to earlier processes, and does not show
+ * that a replica was replaced. So its lines from before `main` count only since the last start of a cleaner, and not at
+ * all if `main` has the start of the process.
+ */
+export const mergeCleanerLog = (
+  main: readonly string[],
+  cleaner: readonly string[],
+  hasStart: boolean,
+): readonly string[] => {
+  if (cleaner.length === 0) return main
+  const [timed, own] = [attachTimes(main), attachTimes(cleaner)]
+  const since = timed.find(({ time }) => time !== '')?.time
+  const older = own.filter(({ time }) => since === undefined || time < since)
+  const started = older.findLastIndex(({ line }) => CLEANER_STARTED_PATTERN.test(line))
+  const recent = [...timed, ...own.slice(older.length)].sort(
+    (a, b) => Number(a.time > b.time) - Number(a.time < b.time),
+  )
+  return [...(hasStart ? [] : older.slice(started + 1)), ...recent].map(({ line }) => line)
 }
 
 /**
@@ -96,12 +142,11 @@ export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLo
 const FETCH_BYTES = MIB
 
 /** Returns the offset after the batches. Throws `corrupt-batch`. */
-const verifyBatches = ({ batches, highWatermark }: RawFetchResult, from: bigint): bigint => {
+const verifyBatches = (batches: Buffer, from: bigint): bigint => {
   let next: bigint | null = null
   for (const { bytes, baseOffset, lastOffset } of walkBatches(batches)) {
     // The checksum does not cover the offsets.
-    if ((next !== null && baseOffset < next) || lastOffset >= highWatermark)
-      throw corruptBatchError('its offset is impossible', next ?? from)
+    if (next !== null && baseOffset < next) throw corruptBatchError('its offset is impossible', next)
     if (!hasValidBatchCrc(bytes)) throw corruptBatchError('its checksum is wrong', baseOffset)
     next = lastOffset + 1n
   }
@@ -118,16 +163,24 @@ export const checkLeaderRecords = async (
   offset: bigint,
   signal: AbortSignal,
 ): Promise<{ readonly damage: string } | { readonly next: bigint }> => {
-  try {
+  const read = async () => {
     const options = { maxBytes: FETCH_BYTES, rack: null, uncommitted: true, once: true }
     const answer = await reader.fetchRaw(at, offset, options, signal)
     try {
-      if (answer.error === 'CORRUPT_MESSAGE') return { damage: `it cannot read offset ${offset}: ${answer.error}` }
+      if (answer.error === 'CORRUPT_MESSAGE')
+        throw new KdrError(`it cannot read offset ${offset}: ${answer.error}`, { code: 'corrupt-batch' })
       if (answer.error !== null) throw new Error(answer.error)
-      return { next: verifyBatches(answer, offset) }
+      return { next: verifyBatches(answer.batches, offset), highWatermark: answer.highWatermark }
     } finally {
       answer.release()
     }
+  }
+  try {
+    const { next, highWatermark } = await read()
+    // A leader notes its high watermark before it reads. Under load only a later answer proves an offset wrong.
+    if (next > offset && next > highWatermark && next > (await read()).highWatermark)
+      throw corruptBatchError('its offset is impossible', offset)
+    return { next }
   } catch (error) {
     if (hasCode(error, 'corrupt-batch')) return { damage: errorMessage(error) }
     throw error

@@ -1,14 +1,20 @@
 // Replicas that do not catch up, hanging transactions and stopped cleaners: named by the diagnosis, and repaired by the
 // command that it advises or by a recovery that waits for them.
 import { describe, expect, it } from 'vitest'
+import { createSimTopic } from '../../src/adapters/simulated/controller.ts'
+import { CLEANER_DIED_LOG, formatFailedFetcherLog } from '../../src/adapters/simulated/log-lines.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import { known } from '../../src/model/known.ts'
+import { formatPartition } from '../../src/model/partitions.ts'
+import { DIAGNOSIS_ASPECTS, findBrokerNode } from '../../src/model/survey.ts'
 import type { PartitionFault } from '../../src/ports/faults.ts'
+import type { PlatformReader } from '../../src/ports/platform.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { partitionsScenario } from '../../src/scenarios/partitions/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
@@ -39,6 +45,8 @@ const recover = async (simulation: Simulation, given: Parameters<typeof composeR
   const acts = events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))
   return { result, acts: acts.filter((id) => id !== 'canary' && id !== 'elect-preferred') }
 }
+const observeThrough = ({ endpoints, zookeeperServers: zookeeper }: Simulation, ports: Simulation['ports']) =>
+  createSurveyTaker(ports, { endpoints, zookeeper, deadline: seconds(6) })
 const shrinkTo = (simulation: Simulation, replicas: readonly number[]) => {
   // The controller of the simulation would wait for the replica that is stuck.
   const partition = getStuck(simulation)
@@ -128,6 +136,20 @@ describe('kdr deletes no copy', () => {
     expect([fetches, acts]).toEqual([1, []])
   })
 
+  it('that has records which the leader lacks', async () => {
+    const simulation = await breakWith('fail-follower')
+    const { kafka } = simulation.ports
+    const offsets: typeof kafka.offsets = async (request, ...rest) =>
+      (await kafka.offsets(request, ...rest)).map((each) => {
+        if (!('broker' in request) || request.broker !== 3 || each.topic !== locate(simulation).topic) return each
+        return each.partition === 0 ? { ...each, offset: known(9n, 'ListOffsets'), leaderEpoch: 0 } : each
+      })
+    simulation.state.broker(3)?.log.push(...formatFailedFetcherLog(3, 2, formatPartition(locate(simulation)), 9))
+    const ports = { ...simulation.ports, kafka: { ...kafka, offsets } }
+    const { result, acts } = await recover(simulation, { ports, observe: observeThrough(simulation, ports) })
+    expect([result.why, acts]).toEqual([expect.stringMatching(/it may lack offsets \d to 8/), []])
+  })
+
   it('that min.insync.replicas needs', async () => {
     const simulation = await breakWith('damage-compacted-copy')
     getStuck(simulation).topic.configs.set('min.insync.replicas', '3')
@@ -161,6 +183,46 @@ it('asks for the loss of a transaction that may have been committed', async () =
   const { result } = await recover(simulation, { approver: createDrillApprover(true) })
   expect(result).toMatchObject({ exit: 'breached', why: expect.stringContaining('may have been committed') })
   expect((await diagnose(simulation)).verdict).toBe('healthy')
+})
+
+it('asks for the loss of a transaction whose coordinator reports a commit', async () => {
+  const simulation = await breakWith('hang-transaction')
+  const transactions = async () => [{ transactionalId: 'pay', producerId: 4711n, state: 'CompleteCommit' }]
+  const ports = { ...simulation.ports, kafka: { ...simulation.ports.kafka, transactions } }
+  const observe = observeThrough(simulation, ports)
+  expect(await recover(simulation, { observe })).toMatchObject({ result: { exit: 'declined' }, acts: [] })
+})
+
+it('aborts no transaction whose coordinator may be down', async () => {
+  const simulation = await breakWith('hang-transaction')
+  createSimTopic(simulation.state, { name: '__transaction_state', assignments: [[3]], configs: {} })
+  await simulation.faults.inject('stop-broker', { broker: 3 }, never)
+  const { result, acts } = await recover(simulation)
+  expect([result.why, acts]).toEqual([expect.stringContaining('its coordinator may be down'), []])
+})
+
+it('finds a dead cleaner in its own log, and stays healthy if no log may be read', async () => {
+  const simulation = openSimulation()
+  const judge = async (given: Partial<PlatformReader>) => {
+    const ports = { ...simulation.ports, platform: { ...simulation.ports.platform, ...given } }
+    return diagnoseCluster(await observeThrough(simulation, ports)(DIAGNOSIS_ASPECTS, null, never)).verdict
+  }
+  const refuse = () => Promise.reject(new Error('forbidden'))
+  expect(await judge({ logs: async () => [], cleanerLog: async () => CLEANER_DIED_LOG })).toBe('at-risk')
+  expect(await judge({ logs: refuse, cleanerLog: refuse })).toBe('healthy')
+  // The log of the incarnation before is history.
+  expect(await judge({ logs: async (_, { previous }) => (previous ? CLEANER_DIED_LOG : []) })).toBe('healthy')
+})
+
+it('reads the log of a dead broker while another request of the survey hangs', async () => {
+  const simulation = await breakWith('leave-throttle')
+  await simulation.faults.inject('kill-broker', { broker: 1 }, never)
+  const { kafka, platform, clock } = simulation.ports
+  const logs: typeof platform.logs = (...request) => clock.sleep(50, never).then(() => platform.logs(...request))
+  const offsets: typeof kafka.offsets = (_, __, signal) => clock.sleep(seconds(60), signal).then(() => [])
+  const ports = { ...simulation.ports, kafka: { ...kafka, offsets }, platform: { ...platform, logs } }
+  const survey = await observeThrough(simulation, ports)(DIAGNOSIS_ASPECTS, null, never)
+  expect(findBrokerNode(survey, 1)?.signals.known).toBe(true)
 })
 
 describeKills([

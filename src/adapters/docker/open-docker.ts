@@ -6,6 +6,7 @@ import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts
 import { valueOr } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
 import { listNodeAddresses } from '../nodes/environment.ts'
@@ -22,6 +23,7 @@ import {
   COMPOSE_PROJECT_LABEL,
   type DockerContainer,
   execInContainer,
+  execInContainerRaw,
   findMissingNetworks,
   listProjectContainers,
 } from './containers.ts'
@@ -246,6 +248,10 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       const { container } = await find(nodeName, signal)
       // Docker removes the log with the container.
       return container === null ? [] : readContainerLog(engine, container, options, signal)
+    },
+    cleanerLog: async (nodeName, tail, signal) => {
+      const container = await requireContainer(nodeName, signal)
+      return readCleanerLogByShell((argv) => execInContainerRaw(engine, container, argv, signal), null, tail)
     },
     archiveDataDirs: async (nodeName, signal) =>
       copyContainerData(engine, await requireContainer(nodeName, signal), signal),

@@ -4,6 +4,7 @@ import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRef } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { findKafkaLogsDir } from '../log-dir/cleaner-log.ts'
 import { hasKafkaRole } from '../nodes/environment.ts'
 import { type NodeLogRange, refusedChangeError, toGraceSeconds } from '../system/platforms.ts'
 import { getInvocationId, type HostNode } from './nodes.ts'
@@ -226,12 +227,8 @@ if [ -n "$l" ] || [ -n "$3" ]; then printf '%s\\n' "$l"; elif [ -f "$4" ]; then 
  * kafka-run-class.sh passes its folder for logs on. A stopped service has no command line: then the packages' own
  * folder.
  */
-export const getLogFile = ({ unit }: HostNode): string => {
-  const folder = unit?.process?.args
-    .find((arg) => arg.startsWith('-Dkafka.logs.dir='))
-    ?.slice('-Dkafka.logs.dir='.length)
-  return `${folder ?? '/var/log/kafka'}/server.log`
-}
+export const getLogFile = ({ unit }: HostNode): string =>
+  `${findKafkaLogsDir(unit?.process?.args ?? []) ?? '/var/log/kafka'}/server.log`
 
 /** Throws `host-unreachable`. */
 export const readUnitLog = async (

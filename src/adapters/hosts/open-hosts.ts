@@ -4,6 +4,7 @@ import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLeftoversByShell, measureDiskUsageByShell } from '../log-dir/disk-usage-by-shell.ts'
 import { createShellInstaller, installZkData } from '../log-dir/install-files.ts'
@@ -159,6 +160,11 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
     identity: async () => ({ platform: 'hosts', cluster, identity: `ssh ${[...hosts].sort().join(', ')}` }),
     members: async (signal) => (await refresh(signal)).map(({ view }) => view),
     logs: async (name, options, signal) => readUnitLog(ssh, await find(name, signal), options, signal),
+    cleanerLog: async (name, tail, signal) => {
+      const { host, unit } = await find(name, signal)
+      const folder = findKafkaLogsDir(unit?.process?.args ?? [])
+      return folder === undefined ? [] : readCleanerLogByShell(shell(host, signal), folder, tail)
+    },
     archiveDataDirs: async (name, signal) => {
       const node = await find(name, signal)
       const start = (args: readonly string[]) => startOverSsh(node.host, ['tar', ...args], signal)

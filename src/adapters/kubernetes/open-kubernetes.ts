@@ -3,6 +3,7 @@ import { KdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog } from '../log-dir/metadata-log.ts'
@@ -140,6 +141,10 @@ const createKubeReader = (
         return readPodLog(client, pod, { previous, part: { tail } }, signal)
       const members = await names(signal)
       throw members.includes(node) ? logGoneError(node) : noSuchNodeError(settings.cluster, node, members)
+    },
+    cleanerLog: async (name, tail, signal) => {
+      const { entry } = await readRosterEntry(client, settings, name, signal)
+      return readCleanerLogByShell(openPodShell(client, entry, signal), null, tail)
     },
     archiveDataDirs: async (name, signal) => {
       const node = (await listNodes(signal)).find((each) => each.name === name)

@@ -5,6 +5,7 @@ import type { Duplex } from 'node:stream'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { PlatformReader, PlatformWriter, ReceiveBuffer } from '../../ports/platform.ts'
+import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.ts'
 import { createLocalInstaller, installZkData } from '../log-dir/install-files.ts'
@@ -87,6 +88,10 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     members: (signal) => unlessCancelled(signal, () => listProcessNodes(state)),
     logs: (nodeName, { tail, previous }, signal) =>
       unlessCancelled(signal, () => readFileTail(getNodeLogPath(getNode(nodeName), previous), tail)),
+    cleanerLog: async (nodeName, tail, signal) => {
+      const folder = findKafkaLogsDir(getNode(nodeName).argv)
+      return folder === undefined ? [] : readCleanerLogByShell(openLocalShell(signal), folder, tail)
+    },
     archiveDataDirs: async (nodeName, signal) => {
       const start = (args: readonly string[]) => startProgram('tar', args, { signal })
       return archiveFoldersByTar(

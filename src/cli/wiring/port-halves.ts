@@ -39,6 +39,7 @@ export const pickPlatformReader = (
   ]),
   identity: async (signal) => ({ ...(await platform.identity(signal)), cluster }),
   logs: async (node, options, signal) => (await platform.logs(node, options, signal)).map(redact),
+  cleanerLog: async (node, tail, signal) => ((await platform.cleanerLog?.(node, tail, signal)) ?? []).map(redact),
 })
 
 export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({

@@ -1,11 +1,19 @@
 // What the log of a running broker says about its replicas, and which throttles may go.
-import { describe, expect, it } from 'vitest'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { encodePlainBatch } from '../../../src/adapters/kafka/data/records.ts'
+import { readCleanerLogByShell } from '../../../src/adapters/log-dir/cleaner-log.ts'
+import { openLocalShell } from '../../../src/adapters/log-dir/data-files.ts'
+import { formatReplicaRemovedLog, formatUncleanableLog } from '../../../src/adapters/simulated/log-lines.ts'
 import { planThrottleRemoval } from '../../../src/judgement/plans/stalled-replicas.ts'
 import type { ReplicationThrottle } from '../../../src/model/survey.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'
-import { parseReplicaEvents } from '../../../src/survey/stalls.ts'
+import { checkLeaderRecords, mergeCleanerLog, parseReplicaEvents } from '../../../src/survey/stalls.ts'
 import { asKnown, makeHealthySurvey } from '../../helpers/survey.ts'
 
+const never = new AbortController().signal
 const FETCHER = '[2026-01-15 03:00:00,000] ERROR [ReplicaFetcher replicaId=3, leaderId=1, fetcherId=0]'
 const FAILED = [
   `${FETCHER} Unexpected error occurred while processing data for partition my-pay-0 at offset 7`,
@@ -57,6 +65,61 @@ describe('the log of a running broker', () => {
     expect(parseReplicaEvents([...DIED, ...DIED])).toMatchObject([{ repeated: false, error: 'OutOfMemoryError' }])
     expect(parseReplicaEvents([...DIED, 'INFO Starting the log cleaner', ...DIED])).toMatchObject([{ repeated: true }])
   })
+})
+
+describe('the words of an event', () => {
+  it.each([...DIED.slice(0, 1), ...FAILED, ...formatUncleanableLog('pay-0')])('in a group id are none: %s', (text) => {
+    const message = `[GroupCoordinator 1]: Preparing to rebalance group ${text}`
+    expect(parseReplicaEvents([`[2026-01-15 03:00:00,000] INFO ${message}`, JSON.stringify({ message })])).toEqual([])
+  })
+
+  it.each(['2026-01-15 03:00:00,000 ERROR', '2026-01-15 03:00:00 ERROR [thread-0] LogCleaner$CleanerThread:138 -'])(
+    'count after %s',
+    (header) => expect(parseReplicaEvents([`${header} [kafka-log-cleaner-thread-0]: Error due to`])).toHaveLength(1),
+  )
+})
+
+describe('log-cleaner.log', () => {
+  const at = (hour: number, lines: readonly string[]) =>
+    lines.map((line, index) => (index === 0 ? `[2026-01-15 0${hour}:00:00,000] ${line}` : line))
+  const started = (hour: number) => at(hour, ['INFO Starting the log cleaner'])
+  const other = at(5, ['INFO Rolled new log segment'])
+  const givenUp = at(2, formatUncleanableLog('pay-0'))
+  const listKinds = (main: readonly string[], cleaner: readonly string[], hasStart = false) =>
+    parseReplicaEvents(mergeCleanerLog(main, cleaner, hasStart)).map(({ kind }) => kind)
+
+  it('counts since the last start of the cleaner or the broker', () => {
+    expect(listKinds(other, [...started(1), ...givenUp, ...at(3, DIED)])).toEqual(['uncleanable', 'cleaner-died'])
+    expect(listKinds(other, [...givenUp, ...at(3, DIED), ...started(4)])).toEqual([])
+    expect(listKinds(other, [...givenUp, ...started(6)], true)).toEqual([])
+  })
+
+  it('ends events of the main log, and the other way round', () => {
+    expect(listKinds(at(5, DIED), started(4))).toEqual(['cleaner-died'])
+    expect(listKinds(at(5, DIED), started(6))).toEqual([])
+    expect(listKinds([...DIED, 'INFO [kafka-log-cleaner-thread-0]: Starting'], [])).toEqual([])
+    expect(listKinds(at(5, [formatReplicaRemovedLog('pay-0')]), givenUp)).toEqual([])
+  })
+
+  it('is read with the files of the hours before', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'kdr logs '))
+    onTestFinished(() => rmSync(folder, { recursive: true }))
+    const read = () => readCleanerLogByShell(openLocalShell(never), folder, 3)
+    expect(await read()).toEqual([])
+    writeFileSync(join(folder, 'log-cleaner.log.2026-01-15-03'), 'a\nb\nc\n')
+    writeFileSync(join(folder, 'log-cleaner.log'), 'd\n')
+    expect(await read()).toEqual(['b', 'c', 'd'])
+  })
+})
+
+it.each([
+  [[0n, 1n], { next: 1n }],
+  [[0n, 0n], { damage: expect.stringContaining('impossible') }],
+])('takes a batch above the high watermark for damage only if that stays: %s', async (marks, result) => {
+  const batches = encodePlainBatch([{ key: null, value: Buffer.from('kdr') }], 0)
+  const answer = { error: null, logStart: 0n, lastStable: 0n, aborted: [], batches, release: () => {} }
+  const fetchRaw = async () => ({ ...answer, highWatermark: marks.shift() ?? 0n })
+  expect(await checkLeaderRecords({ fetchRaw }, { topic: 'pay', partition: 0 }, 0n, never)).toEqual(result)
 })
 
 describe('the removal of throttles', () => {

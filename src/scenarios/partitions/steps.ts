@@ -47,7 +47,7 @@ const identifyStuckPartitions = () =>
     title: 'Find the partitions that are stuck',
     why: 'kdr reads the logs of the brokers, the throttles and the open transactions. Each cause has its own repair.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    judge: (now, world) => {
+    judge: (now) => {
       const coordination = findCoordinationProblem(now)
       if (coordination !== null) return coordination
       for (const part of [now.members, now.brokers, now.partitions, now.lagging])

@@ -2,7 +2,13 @@
 // the last copy.
 import { compact, groupBy, unique } from '../collections.ts'
 import type { Guard, GuardRefusal } from '../engine/step.ts'
-import { classifyFolderName, type LogDirEntries, type LogDirFiles } from '../model/damaged-files/formats.ts'
+import {
+  buildOwnKeptDir,
+  classifyFolderName,
+  KEPT_FILES_DIR,
+  type LogDirEntries,
+  type LogDirFiles,
+} from '../model/damaged-files/formats.ts'
 import { FILE_DAMAGES, type FileDamage, listFileDamages, type MoveCondition } from '../model/damaged-files/table.ts'
 import { METADATA_LOG_DIR } from '../model/disks.ts'
 import { isKnownAs, valueOr } from '../model/known.ts'
@@ -68,8 +74,8 @@ const getDamage = ({ damage }: DamageFinding): FileDamage => {
   return row
 }
 
-/** By log directory, without what is inside a folder that moves. */
-export const listEntriesToMove = (findings: readonly DamageFinding[]): readonly LogDirEntries[] =>
+/** By log directory, without what is inside a folder that moves. `ownFolders`: see `buildOwnKeptDir`. */
+export const listEntriesToMove = (findings: readonly DamageFinding[], ownFolders = false): readonly LogDirEntries[] =>
   Array.from(
     groupBy(findings, ({ dir }) => dir),
     ([dir, own]) => {
@@ -77,7 +83,11 @@ export const listEntriesToMove = (findings: readonly DamageFinding[]): readonly 
       const names = [...all].filter((name) => !name.includes('/') || !all.has(name.slice(0, name.indexOf('/'))))
       // A broker that lacks a replica must not count as shut down cleanly: Kafka could elect it (KIP-966).
       const losesReplica = own.some((finding) => getDamage(finding).condition === 'other-replica')
-      return { dir, names: compact([losesReplica && '.kafka_cleanshutdown', ...names]) }
+      return {
+        dir,
+        names: compact([losesReplica && '.kafka_cleanshutdown', ...names]),
+        keptIn: ownFolders ? buildOwnKeptDir(dir) : KEPT_FILES_DIR,
+      }
     },
   )
 

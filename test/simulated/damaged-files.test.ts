@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
 import { damageSimFiles, type SimFileDamage } from '../../src/adapters/simulated/disks.ts'
+import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -10,7 +11,7 @@ import { minutes } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
-import { composeRun, makeGrantApprover, openSimulation } from './harness.ts'
+import { type ComposedRun, composeRun, makeGrantApprover, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
@@ -24,6 +25,12 @@ const listEffects = ({ world }: Simulation, what: string): readonly string[] =>
 
 const expectHealed = async (simulation: Simulation) =>
   expect(listRecoveryProblems(simulation, await followDiagnosis(simulation))).toEqual([])
+
+const expectSecondRound = async ({ deps, events }: ComposedRun) => {
+  expect(await startRun(deps)).toMatchObject({ exit: 'ok' })
+  const keys = events.flatMap((event) => (event.type === 'step.intent' ? [event.key] : []))
+  expect(keys.filter((key) => key.startsWith('move-files-aside'))).toEqual([expect.stringContaining('[files-again]')])
+}
 
 describe('damaged files', () => {
   it.each([
@@ -52,6 +59,25 @@ describe('damaged files', () => {
     expect(new Set(listEffects(simulation, 'move-aside'))).toEqual(new Set(['kafka1', 'kafka2']))
   })
 
+  it('that only a start shows are repaired in the same run', async () => {
+    const simulation = openSimulation({ mode: 'kraft', revives: 'always', set: true })
+    const { state } = simulation
+    const node = getSimNode(state, 'kafka-2')
+    damage(simulation, node.name, ALL)
+    for (const set of state.statefulSets) if (set.role === 'broker') updateStatefulSet(state, set, { replicas: 2 })
+    // Its pod is gone, and with it the log and the next restart.
+    Object.assign(node, { log: [], previousLog: [], boot: node.boot + 1 })
+    await simulation.clock.sleep(minutes(1))
+    await expectSecondRound(composeRun(simulation, { broker: node.id }))
+  })
+
+  it('of a controller that its platform starts are repaired in the same run', async () => {
+    const simulation = openSimulation({ mode: 'kraft', revives: 'always' })
+    damage(simulation, 'ctl2', ['snapshot'])
+    Object.assign(getSimNode(simulation.state, 'ctl2'), { log: [], previousLog: [], exits: 0 })
+    await expectSecondRound(composeRun(simulation, { scenario: quorumRunbook }))
+  })
+
   it('stay in a dry run, and without a grant', async () => {
     const simulation = openSimulation({ mode: 'kraft' })
     damage(simulation, 'kafka3', ALL)
@@ -67,6 +93,7 @@ describe('damaged files', () => {
 describe('the last copy', () => {
   it.each([
     ['of a partition', ['topic-id'], /single-0.*no other broker that runs has the partition in sync/],
+    ['of a segment', ['segment'], /unclean-election refuses.*single-0\/0+\.log.*cuts that log off/],
     ['of an identity', ['identity', 'checkpoint'], /meta.properties is damaged/],
   ] as const)('%s stays', async (_, kinds, why) => {
     const simulation = openSimulation({
@@ -79,6 +106,14 @@ describe('the last copy', () => {
       why: expect.stringMatching(why),
     })
     expect([...listEffects(simulation, 'move-aside'), ...listEffects(simulation, 'start')]).toEqual([])
+  })
+
+  it('is not at stake if another broker has the partition of a damaged segment in sync', async () => {
+    const simulation = openSimulation({ mode: 'kraft' })
+    damage(simulation, 'kafka3', ['segment'])
+    await simulation.clock.sleep(minutes(1))
+    await expectHealed(simulation)
+    expect(listEffects(simulation, 'move-aside')).toEqual(['kafka3'])
   })
 
   it('of the metadata stays while the other controllers have no quorum', async () => {

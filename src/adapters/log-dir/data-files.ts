@@ -32,21 +32,25 @@ export type ShellPathResolver = (path: string) => string | Promise<string>
 
 /**
  * $1 is a log directory, or a mount with log directories one folder below. Lines: @log directory, /folder, and wc's
- * line for a file. A broker may have a million files, so the script starts no program for a single one.
+ * line for a file. A broker may have a million files, so the script starts no program for a single one. A name with
+ * a line break would be read as another name, so it ends the script.
  */
 const LIST_SCRIPT = `
 [ -e "$1" ] || { echo end; exit; }
 cd "$1" && ls . > /dev/null || exit 1
 used() { [ -f "$1/meta.properties" ] || [ -f "$1/recovery-point-offset-checkpoint" ]; }
+plain() { case $1 in *'
+'*) echo "a name has a line break: $1" >&2; exit 1 ;; esac; }
 list() {
   l=$1; echo "@$l"; set --
   for p in "$l"/* "$l"/.[!.]*; do
+    plain "$p"
     [ -f "$p" ] && [ -r "$p" ] && set -- "$@" "$p"
     [ -d "$p" ] || continue
     printf '/%s\\n' "$p"
     first=; last=
     for f in "$p"/* "$p"/.[!.]*; do
-      n=\${f##*/}
+      plain "$f"; n=\${f##*/}
       case \${n%%.*} in
         '' | *[!0-9]*) ;;
         *) case $n in *.*.*) continue ;; *.log) last=$f; first=\${first:-$f}; continue ;; *.txnindex) ;; *) continue ;; esac ;;
@@ -156,11 +160,11 @@ export const readDataFilesByShell = async (
  * of Kafka's files.
  */
 const PREPARE_SCRIPT = `
-cd "$1" && mkdir -p ${KEPT_FILES_DIR} || exit 1
+cd "$1" && k=$2 && mkdir -p "$k" || exit 1
 set -- $(ls -ldn meta.properties 2> /dev/null || ls -ldn .)
-chown "$3:$4" ${KEPT_FILES_DIR} 2> /dev/null
-n=1; while [ -e "${KEPT_FILES_DIR}/kept-$n" ]; do n=$((n + 1)); done
-mkdir "${KEPT_FILES_DIR}/kept-$n" && echo "${KEPT_FILES_DIR}/kept-$n"
+chown "$3:$4" "$k" 2> /dev/null
+n=1; while [ -e "$k/kept-$n" ]; do n=$((n + 1)); done
+mkdir "$k/kept-$n" && echo "$k/kept-$n"
 `
 
 /**
@@ -184,7 +188,7 @@ export const moveAsideByShell = async (
   resolve: ShellPathResolver = (path) => path,
 ): Promise<readonly string[]> => {
   const kept: string[] = []
-  for (const { dir, names } of entries) {
+  for (const { dir, names, keptIn = KEPT_FILES_DIR } of entries) {
     const root = await resolve(dir)
     const runScript = async (script: string, args: readonly string[]): Promise<string> => {
       const { code, stdout, stderr } = await run(['sh', '-c', script, 'kdr', root, ...args])
@@ -194,7 +198,7 @@ export const moveAsideByShell = async (
         hint: `move these out of ${dir} yourself, then run the same command again: ${names.join(', ')}`,
       })
     }
-    const folder = await runScript(PREPARE_SCRIPT, [])
+    const folder = await runScript(PREPARE_SCRIPT, [keptIn])
     for (const part of inChunks(names, EXEC_LIMITS.files)) await runScript(MOVE_SCRIPT, [folder, ...part])
     kept.push(posix.join(dir, folder))
   }

@@ -151,6 +151,14 @@ export const SIM_FILE_DAMAGES = {
           'topic-partition or topic-partition.uniqueId-delete (if marked for deletion).',
       ),
   ],
+  segment: [
+    'PARTITION/00000000000000000000.log',
+    (path: string) =>
+      formatFatalLog(
+        'org.apache.kafka.common.errors.CorruptRecordException: ' +
+          `Found record size 0 smaller than minimum record overhead (14) in file ${path}.`,
+      ),
+  ],
   identity: [
     'meta.properties',
     (path: string) => formatFatalLog(`java.lang.RuntimeException: Error: node ID not found in ${path}`),

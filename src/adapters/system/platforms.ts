@@ -2,7 +2,7 @@
 import { constants } from 'node:os'
 import { basename, dirname } from 'node:path'
 import { KdrError, usageError } from '../../errors.ts'
-import { METADATA_LOG_DIR } from '../../model/disks.ts'
+import { parseFolderTopic } from '../../model/disks.ts'
 import { addBootstrapArgs } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus, NodeRole, NodeVolume } from '../../model/node.ts'
@@ -97,8 +97,8 @@ export const addServerArgs = (
 export const isInsideFolder = (path: string, folder: string): boolean =>
   path === folder || path.startsWith(folder.endsWith('/') ? folder : `${folder}/`)
 
-/** A partition's folder. The quorum's own log does not count: it exists from the first start on. */
-export const isTopicPartitionFolder = (name: string): boolean => /-\d+$/.test(name) && name !== METADATA_LOG_DIR
+/** A partition's folder. The quorum's own log does not count: it exists from the first start on. Nor do kept files. */
+export const isTopicPartitionFolder = (name: string): boolean => /-\d+$/.test(name) && parseFolderTopic(name) !== null
 
 /** A rebuild creates or formats only such volumes. */
 export const isVolumeProvenEmpty = ({ state }: NodeVolume): boolean => state.known && state.value !== 'intact'

@@ -3,6 +3,8 @@
 // partition.
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
+import { listLoggedSegments } from '../../model/damaged-files/table.ts'
+import { valueOr } from '../../model/known.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -20,7 +22,7 @@ import {
   type ReplicaFacts,
 } from '../loss/compare-replicas.ts'
 import { listContestedCopies } from '../loss/folder-identity.ts'
-import { listBrokersOnNodes } from '../survey-views.ts'
+import { hasDied, listBrokersOnNodes, listDamageLines } from '../survey-views.ts'
 import { getDiskFitness } from './partitions.ts'
 
 const refuseAsDataLoss = (
@@ -141,6 +143,34 @@ const checkMissingFolder = (mayLead: readonly ReplicaComparison[], broker: numbe
   )
 }
 
+/**
+ * The broker died of a damaged segment. Its next start recovers that log: Kafka cuts it off at the damaged batch, and
+ * deletes all later segments (LogLoader.recoverLog). That is harmless only if it then follows a complete replica.
+ */
+const checkDamagedSegment = (
+  now: Survey,
+  offline: readonly ReplicaComparison[],
+  broker: number,
+): GuardRefusal | null => {
+  const node = findBrokerNode(now, broker)
+  const signals = node === undefined ? [] : valueOr(node.signals, [])
+  const segments = hasDied(signals) ? listLoggedSegments(listDamageLines(signals)) : []
+  const found = offline.flatMap(({ name, replicas, eligible, whole }) => {
+    const file = segments.find(({ folder }) => folder === name)?.file
+    const canFollow = eligible?.includes(broker) !== true && whole.some((copy) => copy.broker !== broker)
+    return file === undefined || !replicas.includes(broker) || canFollow ? [] : [{ name, detail: `${name}/${file}` }]
+  })
+  if (found.length === 0) return null
+  const because =
+    `broker ${broker} has a damaged segment, and no broker that runs has the partition in sync: ` +
+    `${joinDetails(found)}. At the start Kafka cuts that log off at the damage, and deletes the later records`
+  return refuseAsDataLoss(
+    because,
+    listNames(found),
+    'start a broker that has the partition in sync. If none has, keep a copy of its folder, then accept a loss',
+  )
+}
+
 const describeLeaderLoss = (broker: number, details: readonly string[]): string =>
   `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ` +
   joinTruncated(details, 3)
@@ -224,15 +254,15 @@ const mergeRefusals = (refusals: readonly (GuardRefusal | null)[]): GuardRefusal
 const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly (GuardRefusal | null)[] => {
   // G2 judges a disk that is empty or not mounted.
   if (!getDiskFitness(findBrokerNode(now, broker)).fit) return []
-  const mayLead = compareOfflinePartitions(now, facts, [broker]).filter(({ replicas, eligible }) =>
-    (eligible ?? replicas).includes(broker),
-  )
+  const offline = compareOfflinePartitions(now, facts, [broker])
+  const mayLead = offline.filter(({ replicas, eligible }) => (eligible ?? replicas).includes(broker))
   return [
     checkUnreadDisk(facts, mayLead, broker),
     checkDamagedCopy(mayLead, broker),
     checkContestedCopy(mayLead, broker),
     checkLaggingCopy(now, mayLead, broker),
     checkMissingFolder(mayLead, broker),
+    checkDamagedSegment(now, offline, broker),
     checkLeaderEnds(now, facts, broker),
     checkRunningDisks(now, facts, broker),
   ]

@@ -28,6 +28,8 @@ export interface LogDirFiles {
 export interface LogDirEntries {
   readonly dir: string
   readonly names: readonly string[]
+  /** Omitted: `KEPT_FILES_DIR`. */
+  readonly keptIn?: string
 }
 
 /**
@@ -36,6 +38,13 @@ export interface LogDirEntries {
  * topic (LogManager.loadLogs).
  */
 export const KEPT_FILES_DIR = '__cluster_metadata-999'
+
+/**
+ * Kafka 2.8 has another name for that topic. It loads the folder as an empty partition, and exits if two log
+ * directories have the same one. So each directory of such a broker gets its own number.
+ */
+export const buildOwnKeptDir = (dir: string): string =>
+  `${KEPT_FILES_DIR}${[...dir].reduce((sum, each) => (sum * 31 + each.charCodeAt(0)) % 999_983, 0)}`
 
 const SEGMENT_NAME_PATTERN = /^\d+\.log$/
 export const SNAPSHOT_NAME_PATTERN = /^\d{20}-\d{10}\.checkpoint$/

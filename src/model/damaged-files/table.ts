@@ -113,10 +113,11 @@ const buildCheckpointRow = (file: string, cure: string): FileDamage => ({
 
 const FOREIGN_FOLDER_SIGNATURE = /Found directory .{1,300} is not in the form of topic-partition/
 
-const listForeignFolders = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] =>
-  findFile(dir, 'recovery-point-offset-checkpoint') !== undefined || lines.some((line) => line.includes(`${dir.path}/`))
-    ? listFolders(dir, 'foreign')
-    : []
+const listForeignFolders = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] => {
+  const foreign = listFolders(dir, 'foreign')
+  const isLogged = ({ name }: DataSubfolder) => lines.some((line) => line.includes(`${dir.path}/${name}, `))
+  return findFile(dir, 'recovery-point-offset-checkpoint') !== undefined || foreign.some(isLogged) ? foreign : []
+}
 
 const isLogDir = (folder: DataSubfolder): boolean => findFile(folder, 'meta.properties') !== undefined
 
@@ -155,11 +156,20 @@ const toFolderSite = (partition: string, file: string): DamageSite => ({
 
 // Segments and their indexes. kdr does not read terabytes, so it goes by the file that the log names.
 
+const SEGMENT_SIGNATURE = /CorruptRecordException.{0,100} in file .{1,300}\d{20}\.log/
+
+const parseLoggedFile = (line: string) => {
+  const [, folder = '', file = ''] = /\/([^/\s]+)\/(\d{20}\.[a-z]+)/.exec(line) ?? []
+  return { folder, file }
+}
+
 const listLoggedFiles = ({ dir, lines }: DamageSearch) =>
-  lines.flatMap((line) => {
-    const [, folder = '', file = ''] = /\/([^/\s]+)\/(\d{20}\.[a-z]+)/.exec(line) ?? []
-    return classifyFolderName(folder) === 'active' && hasActiveFolder(dir, folder) ? [{ folder, file }] : []
-  })
+  lines
+    .map(parseLoggedFile)
+    .filter(({ folder }) => classifyFolderName(folder) === 'active' && hasActiveFolder(dir, folder))
+
+export const listLoggedSegments = (lines: readonly string[]) =>
+  lines.filter((line) => SEGMENT_SIGNATURE.test(line)).map(parseLoggedFile)
 
 /** Kafka rebuilds all indexes of a segment if its offset index is missing, so that one goes first. */
 const toIndexSite = (partition: string, file: string): DamageSite => ({
@@ -209,7 +219,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
   buildCheckpointRow('replication-offset-checkpoint', 'the broker learns the high watermarks again from the replicas'),
   buildCheckpointRow(
     'recovery-point-offset-checkpoint',
-    'the broker checks every segment at its start, which takes long',
+    'the broker checks every segment at its start, which takes long, and cuts a log off at a damaged batch',
   ),
   buildCheckpointRow(
     'log-start-offset-checkpoint',
@@ -221,7 +231,9 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     signature: buildCheckpointSignature('leader-epoch-checkpoint'),
     cause: 'leader-epoch-checkpoint is damaged',
     condition: 'always',
-    cure: 'Kafka writes it again from the records',
+    cure:
+      'Kafka writes it again, but only for the segments that it recovers. ' +
+      'If this replica leads next, a follower may keep records that were never acknowledged',
     find: inFolders(listAllLogFolders, 'leader-epoch-checkpoint', isValidEpochCheckpoint),
   },
   {
@@ -399,7 +411,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
   },
   {
     id: 'segment',
-    signature: /CorruptRecordException.{0,100} in file .{1,300}\d{20}\.log/,
+    signature: SEGMENT_SIGNATURE,
     cause: 'a segment is damaged',
     condition: 'other-replica',
     cure: 'the whole folder goes, and the broker copies the partition from its leader',

@@ -6,12 +6,11 @@ import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FailedBroker, identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
-import { startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
-import { repairBrokerFiles } from '../../steps/disks/damaged-files.ts'
 import { deleteBrokerLeftovers, stopBrokerForCleanup } from '../../steps/disks/delete-leftovers.ts'
 import { growBrokerVolume, moveLargestReplicas } from '../../steps/disks/grow-or-move.ts'
 import { checkSpaceToStart, measureBrokerDisk } from '../../steps/disks/measure.ts'
+import { repairAndStartBroker } from '../../steps/disks/repair-and-start.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
@@ -67,9 +66,7 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
         waitForRegistrationExpiry(from),
         inspectBrokerDisks(from),
         ...compareReplicasAndElect(from),
-        ...repairBrokerFiles(from),
-        failWhenDiskFull(startFailedBroker(from), failed),
-        failWhenDiskFull(waitForBrokerRejoin(from), failed),
+        ...repairAndStartBroker(from, (step) => failWhenDiskFull(step, failed)),
       ),
       phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
       phase(

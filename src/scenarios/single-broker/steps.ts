@@ -5,9 +5,9 @@ import { phase, type RunbookPart } from '../../engine/step.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
 import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
-import { reconnectBroker, startFailedBroker, waitForBrokerRejoin } from '../../steps/brokers/start.ts'
+import { reconnectBroker } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
-import { repairBrokerFiles, repairFailedLogDirs } from '../../steps/disks/damaged-files.ts'
+import { repairAndStartBroker, repairFailedLogDirs } from '../../steps/disks/repair-and-start.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
@@ -27,9 +27,7 @@ export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly Runbo
         waitForRegistrationExpiry(from),
         inspectBrokerDisks(from),
         ...compareReplicasAndElect(from),
-        ...repairBrokerFiles(from),
-        startFailedBroker(from),
-        waitForBrokerRejoin(from),
+        ...repairAndStartBroker(from),
         ...waitForIsr(from),
       ),
       verify,

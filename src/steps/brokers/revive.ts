@@ -16,7 +16,7 @@ import { type BrokerStartOrder, type PlannedBrokerStart, planStartOrder } from '
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { repairBrokerFiles } from '../disks/damaged-files.ts'
+import { repairBrokerFiles } from '../disks/repair-and-start.ts'
 import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import {

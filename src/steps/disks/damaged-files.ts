@@ -29,6 +29,7 @@ import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode, deadBrokerStopGuards, quorumStopGuards } from '../../judgement/guards/start-stop.ts'
+import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
@@ -40,9 +41,9 @@ import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import type { BrokerStartInputs } from '../brokers/stop.ts'
 import {
   getNodeState,
+  isAutoRestarting,
   listNodeVolumes,
   type NodeTarget,
   observeNode,
@@ -87,13 +88,13 @@ const NODE_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordinati
 
 const findBrokerId = (now: Survey, member: string): number | null => listBrokersOnNodes(now, [member])[0] ?? null
 
-const isServing = (now: Survey, member: string): boolean => {
+export const isServing = (now: Survey, member: string): boolean => {
   const broker = findBrokerId(now, member)
   if (broker !== null) return isBrokerUp(now, broker)
   return valueOr(getQuorumStatus(now), null)?.members.some(({ name, serves }) => name === member && serves) === true
 }
 
-const listFailedDirPaths = (now: Survey, member: string): readonly string[] =>
+export const listFailedDirPaths = (now: Survey, member: string): readonly string[] =>
   listBrokersOnNodes(now, [member]).flatMap((broker) => listFailedLogDirs(now, broker).map(({ path }) => path))
 
 const listPathsToCheck = (now: Survey, { member, round }: FileRepairInputs): readonly string[] =>
@@ -147,6 +148,7 @@ const findCrashLoop = async (
 const describeCheck = (member: string, { dirs }: FileCheckState, findings: readonly DamageFinding[]): string => {
   if (!dirs.known) return `the files of ${member} were not checked: ${dirs.why}`
   if (findings.length > 0) return describeFindings(findings).join('; ')
+  if (dirs.value.length === 0) return `the files of ${member} were not checked: kdr found no log directory`
   const folders = sumBy(dirs.value, (dir) => dir.folders.length)
   return `found nothing that stops a start in ${plural(folders, 'folder')}; kdr does not read segments`
 }
@@ -344,8 +346,19 @@ const resolveFilesToMove = async (
   return { target: { member, uid: observed.uid, findings, left } }
 }
 
+/**
+ * kdr moves the files of a pod right after a crash. Until the kubelet starts it or holds it back, kdr leaves the start
+ * to the kubelet, and the steps after the move would take the old exits for a failure of the repair.
+ */
+const hasJustCrashed = (node: ClusterNode | undefined): boolean =>
+  node !== undefined &&
+  getNodeState(node) === 'stopped' &&
+  isAutoRestarting(node) &&
+  valueOr(node.restarts, 0) > 0 &&
+  valueOr(node.waiting, null)?.reason !== 'NotCreated'
+
 const moveFilesAside = (context: FileRepairContext): Step => {
-  const { state, disks } = context
+  const { state, round, disks } = context
   return act<MoveFilesTarget>({
     id: 'move-files-aside',
     title: 'Move the damaged files aside',
@@ -366,15 +379,20 @@ const moveFilesAside = (context: FileRepairContext): Step => {
       ]),
     }),
     act: async (world, { member, uid, findings }, signal) => {
-      disks.expire(listBrokersOnNodes(await world.survey(['members']), [member]))
-      state.kept = await world.change.platform.moveAside({ name: member, uid }, listEntriesToMove(findings), signal)
+      const now = await world.survey(['members'])
+      disks.expire(listBrokersOnNodes(now, [member]))
+      const hasSeveralDirs = round === 'failed-dirs' || valueOr(state.dirs, []).length > 1
+      const entries = listEntriesToMove(findings, hasSeveralDirs && !usesKraft(now))
+      state.kept = await world.change.platform.moveAside({ name: member, uid }, entries, signal)
     },
     expect: (now) => now,
     // No survey shows the files. A resumed run reads them again, and moves what is left.
-    done: (_, { member }) =>
-      state.kept === null
-        ? { state: 'not-started', detail: `${member} may still have damaged files` }
-        : { state: 'done', detail: `they are kept in ${state.kept.join(', ')}` },
+    done: (now, { member }) => {
+      if (state.kept === null) return { state: 'not-started', detail: `${member} may still have damaged files` }
+      return hasJustCrashed(findNodeByName(now, member))
+        ? { state: 'under-way', detail: 'the files are moved; waiting for the platform to handle the last exit' }
+        : { state: 'done', detail: `they are kept in ${state.kept.join(', ')}` }
+    },
   })
 }
 
@@ -382,6 +400,8 @@ interface FileRepair {
   readonly parts: readonly RunbookPart[]
   /** Whether this process has moved files: the last log of the node is outdated then. */
   readonly hasMoved: () => boolean
+  /** What the log showed at the check. */
+  readonly signals: () => readonly LogSignal[]
 }
 
 export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
@@ -400,21 +420,5 @@ export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
     title: 'if files are damaged: move aside what Kafka can rebuild or fetch again',
     items: () => (state.needsRepair ? [{ key: round, title: inputs.member(), parts: listParts() }] : []),
   })
-  return { parts: [checkFiles(context), repair], hasMoved: () => state.kept !== null }
+  return { parts: [checkFiles(context), repair], hasMoved: () => state.kept !== null, signals: () => state.signals }
 }
-
-export const repairBrokerFiles = ({ from, disks }: BrokerStartInputs, mayPostpone = false): readonly RunbookPart[] =>
-  repairDamagedFiles({ member: () => from.value().member, disks, round: 'files', mayPostpone }).parts
-
-/** A broker with several log directories serves on without a damaged one. Its restart would fail on the same files. */
-export const repairFailedLogDirs = ({ from, disks }: BrokerStartInputs): RunbookPart =>
-  forEach({
-    id: 'failed-log-dirs',
-    title: 'if the broker serves without a log directory: check the files in it',
-    items: (now) => {
-      const member = from.valueOrNull()?.member
-      if (member === undefined || !isServing(now, member) || listFailedDirPaths(now, member).length === 0) return []
-      const { parts } = repairDamagedFiles({ member: () => member, disks, round: 'failed-dirs' })
-      return [{ key: member, title: member, parts }]
-    },
-  })

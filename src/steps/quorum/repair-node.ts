@@ -14,10 +14,10 @@ import {
 } from '../../judgement/guards/start-stop.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, isQuorumNodeBack } from '../../judgement/quorum/status.ts'
-import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -249,7 +249,8 @@ export const startQuorumNode = (
   })
 }
 
-export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
+/** `isFirstStart`: a node that exits at a damaged file is repaired once the others run. */
+export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false): Step => {
   const { member } = inputs
   return inspect<{ readonly member: string }>({
     id: 'await-member',
@@ -271,7 +272,14 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
       commands: [commands.list()],
     }),
     expect: (now) => projectQuorumNodeUp(now, member),
-    done: (now) => checkNodeStarted(now, inputs),
+    done: (now) => {
+      const progress = checkNodeStarted(now, inputs)
+      const node = findNodeByName(now, member)
+      const isDamaged = node !== undefined && findLoggedDamage(now, valueOr(node.signals, [])) !== null
+      return isFirstStart && isDamaged && progress.fatalReason !== undefined
+        ? { state: 'done', detail: `${progress.fatalReason}: kdr checks its files once the others run` }
+        : progress
+    },
   })
 }
 
@@ -355,7 +363,7 @@ export const repairQuorumNode = (inputs: QuorumNodeInputs): readonly RunbookPart
   stopStuckNode(inputs),
   ...(repairControllerFiles(inputs, 'files')?.parts ?? []),
   startQuorumNode(inputs),
-  waitForQuorumNode(inputs),
+  waitForQuorumNode(inputs, true),
 ]
 
 /** Runs when every node is back: a majority must follow a leader. The answers of single nodes do not prove that. */

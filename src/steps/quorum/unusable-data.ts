@@ -196,14 +196,16 @@ const hasExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
   )
 }
 
-/** A restart policy starts the controller again and again, so it is never seen stopped. */
+/** Its platform starts the controller again and again, so it may never be seen stopped. */
 const isCrashingController = (now: Survey, member: string): boolean => {
   const node = findNodeByName(now, member)
   return (
-    node?.revives === 'crashes' &&
+    node !== undefined &&
+    node.revives !== 'never' &&
     node.roles.includes('controller') &&
     valueOr(node.restarts, 0) > 0 &&
-    findQuorumNode(now, member)?.serves === false
+    findQuorumNode(now, member)?.serves === false &&
+    (node.revives === 'crashes' || valueOr(getQuorumStatus(now), null)?.held === true)
   )
 }
 

@@ -6,7 +6,7 @@ import { afterAll, describe, expect, it } from 'vitest'
 import { moveAsideByShell, openLocalShell, readDataFilesByShell } from '../../../../src/adapters/log-dir/data-files.ts'
 import { findDamagedFiles, listEntriesToMove } from '../../../../src/judgement/damaged-files.ts'
 import { findLoggedDamage } from '../../../../src/judgement/survey-views.ts'
-import { KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
+import { classifyFolderName, KEPT_FILES_DIR } from '../../../../src/model/damaged-files/formats.ts'
 import { parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import { makeHealthySurvey } from '../../../helpers/survey.ts'
 
@@ -132,6 +132,16 @@ describe('the check of files', () => {
     expect(found).toMatchObject([{ names: ['orders-0/partition.metadata'] }])
   })
 
+  it('takes no part of a name for a name', async () => {
+    await expect(check(createMount({ 'meta.properties\nold/a': '' }))).rejects.toThrow('line break')
+  })
+
+  it('takes no log directory for a foreign folder of its mount', async () => {
+    const mount = createMount({ 'meta.properties': null, 'recovery-point-offset-checkpoint': null })
+    const line = `Found directory ${mount}/data/x, 'x' is not in the form of topic-partition`
+    expect(await check(mount, [FATAL, line])).toEqual([])
+  })
+
   it('finds each of several hundred', async () => {
     const names = Array.from({ length: 450 }, (_, at) => `many-${at}/leader-epoch-checkpoint`)
     expect(await check(createMount(Object.fromEntries(names.map((name) => [name, 'x']))))).toHaveLength(450)
@@ -139,6 +149,14 @@ describe('the check of files', () => {
 })
 
 describe('a move', () => {
+  it('can give each log directory a folder of its own, as Kafka 2.8 needs', async () => {
+    const found = [...(await check(createMount({ 'old/a': '' }))), ...(await check(createMount({ 'old/a': '' })))]
+    const kept = await moveAsideByShell(shell, listEntriesToMove(found, true))
+    const folders = kept.map((each) => path.basename(path.dirname(each)))
+    expect(new Set(folders).size).toBe(2)
+    expect(folders.map(classifyFolderName)).toEqual(['ignored', 'ignored'])
+  })
+
   it('keeps every byte where Kafka does not look, and may be repeated', async () => {
     const mount = createMount({
       'orders-0/partition.metadata': '',

@@ -18,14 +18,13 @@ const folderOf = (name, from) =>
     .find((folder) => existsSync(path.join(folder, 'package.json'))) ?? null
 
 /** Folders by name of all packages that the one in `from` needs, and that these need. */
-const neededBy = (from, found = new Map()) => {
-  const { dependencies = {}, optionalDependencies = {} } = manifestOf(from)
+const neededBy = (from, { dependencies = {}, optionalDependencies = {} }, found = new Map()) => {
   for (const name of Object.keys({ ...dependencies, ...optionalDependencies })) {
     const folder = folderOf(name, from)
     if (folder === null && !(name in optionalDependencies)) throw new Error(`there is no package ${name} for ${from}`)
     if (folder === null || found.has(name)) continue
     found.set(name, folder)
-    neededBy(folder, found)
+    neededBy(folder, manifestOf(folder), found)
   }
   return found
 }
@@ -40,7 +39,8 @@ const stampOf = (root, packages) => {
 }
 
 const root = path.resolve(process.argv[2] ?? '')
-const packages = neededBy(root)
+// kdr's own optional packages are for logins, which these programs do not have.
+const packages = neededBy(root, { dependencies: manifestOf(root).dependencies })
 const lines =
   process.argv[3] === 'stamp' ? [stampOf(root, packages)] : [...packages].map(([name, folder]) => `${folder} ${name}`)
 for (const line of lines) process.stdout.write(`${line}\n`)

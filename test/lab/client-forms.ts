@@ -36,7 +36,7 @@ export const writeTruststore = (keys: KeyFiles, name: string, options: string, c
   return keys.file(name)
 }
 
-export const writeKeystore = (keys: KeyFiles, name: string, options: string, owner = 'kdr'): string => {
+const writeKeystore = (keys: KeyFiles, name: string, options: string, owner = 'kdr'): string => {
   const source = `-srckeystore ${keys.exportPkcs12('source.p12', owner)} -srcstorepass ${STORE_PASSWORD} -srcalias kdr`
   keys.keytool(`-importkeystore ${source} -destkeystore ${name} -deststorepass ${STORE_PASSWORD} ${options}`)
   return keys.file(name)

@@ -36,7 +36,7 @@ export const API_KEYS = {
 export type ApiName = keyof typeof API_KEYS
 
 /** One setting in a request. `value` null removes it; `current` null: the request creates the topic. */
-export interface RequestedSetting {
+interface RequestedSetting {
   readonly key: string
   readonly value: string | null
   readonly current: string | null

@@ -194,7 +194,7 @@ const classifyByConnections: FailureRule = ({ survey, broker }) => {
   )
 }
 
-export const SESSION_LOSS_ADVICE = 'look for long garbage collections, a CPU limit, and its network to the quorum'
+const SESSION_LOSS_ADVICE = 'look for long garbage collections, a CPU limit, and its network to the quorum'
 
 /** The broker's process stays the same, so only a restart changes anything. */
 const classifyBySessionLosses: FailureRule = ({ broker: { flaps, registered } }) =>

@@ -36,7 +36,7 @@ import {
 export type MoveCondition = 'always' | 'other-replica' | 'no-election' | 'quorum' | 'never'
 
 /** One instance of a damage. Names are relative to the log directory. */
-export interface DamageSite {
+interface DamageSite {
   readonly damaged: string
   /** What has to be moved. */
   readonly names: readonly string[]
@@ -46,7 +46,7 @@ export interface DamageSite {
   readonly unconfirmed?: true
 }
 
-export interface DamageSearch {
+interface DamageSearch {
   readonly dir: LogDirFiles
   /** All log directories of the node. */
   readonly dirs: readonly LogDirFiles[]

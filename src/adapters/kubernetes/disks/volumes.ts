@@ -167,16 +167,10 @@ const STATIC_PROVISIONER_PATTERN = /^local-volume-provisioner/
 /**
  * Whether an empty folder proves an empty disk. A claim is a disk of its own, except a volume that is a place
  * on a Kubernetes node and was not created for the claim: after a reboot, that may be the empty mount point
- * of an unmounted disk. Without permission to list volumes, kdr cannot tell. A controller's folder counts as
- * its own disk in any case: its image would format the folder, and no controller may start on that.
+ * of an unmounted disk. Without permission to list volumes, kdr cannot tell.
  */
-const isDedicatedDisk = (
-  name: string | null,
-  roles: ExpectedPod['roles'],
-  { claims, volumes }: KubeSnapshot,
-): boolean => {
-  if (name === null || roles.includes('controller')) return name !== null
-  if (!volumes.known) return false
+const isDedicatedDisk = (name: string | null, { claims, volumes }: KubeSnapshot): boolean => {
+  if (name === null || !volumes.known) return false
   const volume = findByName(volumes, findByName(claims, name)?.spec?.volumeName)
   const provisioner = volume?.metadata?.annotations?.[PROVISIONER_ANNOTATION]
   const onNode = volume?.spec?.local !== undefined || volume?.spec?.hostPath !== undefined
@@ -191,10 +185,7 @@ const getZooKeeperDiskState = (
 ): NodeVolume['state'] => {
   if (!disk.readable) return unknown('kdr cannot list it', by)
   if (disk.zooKeeper !== null) return computeZooKeeperDiskState(disk.zooKeeper, contents, by)
-  return classifyUnusedZooKeeperDir(
-    { path: disk.path, names: disk.entries, own: isDedicatedDisk(claim, ['zookeeper'], snapshot) },
-    by,
-  )
+  return classifyUnusedZooKeeperDir({ path: disk.path, names: disk.entries, own: isDedicatedDisk(claim, snapshot) }, by)
 }
 
 /**
@@ -220,13 +211,21 @@ const getKafkaDiskStates = (
       const disk = disks.value.find((each) => each.path === path)
       if (disk === undefined) return []
       const listing = disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }
-      return [{ path, own: isDedicatedDisk(claim, roles, snapshot), ...listing }]
+      return [{ path, own: isDedicatedDisk(claim, snapshot), ...listing }]
     })
     .sort((a, b) => order.indexOf(a.path) - order.indexOf(b.path))
   const detectedDir = logDirs === undefined ? findMetadataLogDir(dirs) : null
   const metadataDir = metadata === undefined ? detectedDir : findContainingMount(metadata, mounts)
   const states = classifyKafkaDirs({ roles, metadataDir }, dirs, disks.by)
-  return new Map(dirs.flatMap(({ path }, at) => (states[at] === undefined ? [] : [[path, states[at]] as const])))
+  // A claim that may not be mounted proves no loss. But it has no log: the image would format it, and vote without one.
+  const claimed = dirs.map((dir) => ({ ...dir, own: mounts.some(({ path, claim }) => path === dir.path && claim) }))
+  const votes = classifyKafkaDirs({ roles, metadataDir }, claimed, disks.by)
+  return new Map(
+    states.map((status, at) => [
+      dirs[at]?.path ?? '',
+      { ...status, ...omitUndefined({ metadata: votes[at]?.metadata }) },
+    ]),
+  )
 }
 
 const LIST_VOLUMES_HINT = 'let kdr list persistentvolumes: kdr doctor prints the Role that is missing'

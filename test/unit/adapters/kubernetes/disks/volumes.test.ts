@@ -146,8 +146,11 @@ describe('an empty volume claim on a disk of its Kubernetes node', () => {
     expect(state(claimed({ csi: { driver: 'ebs.csi.aws.com', volumeHandle: 'vol-1' } }))).toBe('blank')
   })
 
-  it('is blank for a controller: its image would start it there', () => {
+  it('proves no loss of a controller, which has no log there and must not start', () => {
     const volume = { metadata: { name: 'pv-of-data-0-kafka-2' }, spec: local }
-    expect(judged(['controller'], [disk('/data-0', empty)], [], [volume])).toEqual([['blank', false]])
+    expect(judged(['controller'], [disk('/data-0', empty)], [], [volume])).toEqual([['not mounted?', false]])
+    expect(judged(['broker', 'controller'], [disk('/data-0', empty)], [], null)).toEqual([['not mounted?', false]])
+    const fresh = disk('/data-0', { ...empty, entries: ['lost+found'] })
+    expect(judged(['controller'], [fresh], [], [volume])).toEqual([['blank', false]])
   })
 })

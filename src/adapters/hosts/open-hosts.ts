@@ -135,6 +135,8 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
     (host: string, signal: AbortSignal): DiskShell =>
     (argv, input) =>
       ssh.run(host, argv, signal, input)
+  const openInstaller = ({ host, unit }: HostNode, signal: AbortSignal) =>
+    createShellInstaller(shell(host, signal), { runsAs: unit?.properties.get('User') ?? '' })
   const listDataPaths = ({ view, name }: HostNode): readonly string[] => {
     const paths = view.volumes.map(({ path }) => path)
     if (paths.length === 0)
@@ -235,12 +237,12 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
       const node = await findFresh(ref.name, signal)
       if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
       const [data = '', log = data] = listDataPaths(node)
-      return installZkData(createShellInstaller(shell(node.host, signal), true), { data, log }, files)
+      return installZkData(openInstaller(node, signal), { data, log }, files)
     },
     installMetadataLog: async (ref, install, signal) => {
       const node = await findFresh(ref.name, signal)
       if (node.uid !== ref.uid) throw hostNodeChangedError(ref.name)
-      return installMetadataLog(createShellInstaller(shell(node.host, signal), true), listKraftDirs(node), install)
+      return installMetadataLog(openInstaller(node, signal), listKraftDirs(node), install)
     },
     workloads: null,
     rebuild: null,

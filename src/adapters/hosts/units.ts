@@ -88,6 +88,7 @@ const UNIT_PROPERTIES = [
   'ExecMainStatus',
   'ExecMainStartTimestampMonotonic',
   'ControlGroup',
+  'User',
   'WorkingDirectory',
   'ExecStart',
   'ExecStop',

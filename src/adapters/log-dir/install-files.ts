@@ -93,12 +93,20 @@ const writeFailedError = (text: string): KdrError =>
     hint: 'check that the disk has free space and that kdr may write to it, then run the same command again',
   })
 
-const PREPARE_SCRIPT = 'umask 027; mkdir -p "$1" && rm -rf "$1/$2" && { [ "$3" = file ] || mkdir "$1/$2"; }'
+/** The server's user must get through the folders above its directory. */
+const PREPARE_SCRIPT = `
+umask 022; mkdir -p "$(dirname "$1")" || exit 1
+umask 027; mkdir -p "$1" && rm -rf "$1/$2" && { [ "$3" = file ] || mkdir "$1/$2"; }
+`
 /** `head` stops after this many bytes: closing the input would end the connection before the answer. */
 const WRITE_SCRIPT = 'umask 027; head -c "$2" | dd of="$1" bs=65536 conv=fsync 2> /dev/null && sha256sum < "$1"'
-/** A root shell must hand the files to the server's user. */
-const CHOWN_SCRIPT =
-  'new=$1; shift; o=; for f in "$@"; do [ -n "$o" ] || o=$(stat -Lc %u:%g "$f" 2> /dev/null); done; chown -R "$o" "$new"'
+/** A root shell must hand the files to the server's user, and also a directory on a new mount, which belongs to root. */
+const CHOWN_SCRIPT = `
+new=$1; user=$2; shift 2; o=
+for f in "$@"; do [ -n "$o" ] || o=$(stat -Lc %u:%g "$f" 2> /dev/null); done
+case $o in 0:*) [ -z "$user" ] || { o=$user; chown "$o" "$(dirname "$new")" || exit 1; } ;; esac
+chown -R "$o" "$new"
+`
 /** Small images lack `sync`: there, unmounting the volume writes the renamed files to disk. */
 const COMMIT_SCRIPT = `
 n=1; while [ -e "$1/$4$n" ]; do n=$((n + 1)); done
@@ -125,15 +133,15 @@ const writeVerified = async (run: DiskShell, { name: path, content }: NodeFile):
     throw writeFailedError(`${path} differs from the copy that kdr sent: ${checksum || 'no checksum'}`)
 }
 
-/** Its calls throw `data-unreachable`. */
+/** `root`: set for a shell of root, with the server's user if that is known. Its calls throw `data-unreachable`. */
 export const createShellInstaller =
-  (run: DiskShell, asRoot = false): FileInstaller =>
+  (run: DiskShell, root: { readonly runsAs: string } | null = null): FileInstaller =>
   async (entries) => {
     for (const entry of entries) {
       const { dir, staging, content, ownerOf } = entry
       await runScriptOrThrow(run, PREPARE_SCRIPT, [dir, staging, Buffer.isBuffer(content) ? 'file' : 'folder'])
       for (const file of listStagedFiles(entry)) await writeVerified(run, file)
-      if (asRoot) await runScriptOrThrow(run, CHOWN_SCRIPT, [`${dir}/${staging}`, ...ownerOf, dir])
+      if (root !== null) await runScriptOrThrow(run, CHOWN_SCRIPT, [`${dir}/${staging}`, root.runsAs, ...ownerOf, dir])
     }
     const kept: string[] = []
     for (const entry of entries)

@@ -1,6 +1,6 @@
 // Reads and installs a metadata log as files, by a shell and from a tar. Real Kafka: test/long/quorum-rebuild.test.ts.
 import { execFileSync, spawnSync } from 'node:child_process'
-import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -52,7 +52,7 @@ const listTar = (dir: string) =>
 
 describe.each([
   ['files', createLocalInstaller(), listLocalMetadataDir],
-  ['a shell', createShellInstaller(shell, true), (dir: string) => listMetadataDirByShell(shell, dir)],
+  ['a shell', createShellInstaller(shell, { runsAs: '' }), (dir: string) => listMetadataDirByShell(shell, dir)],
   ['a tar', createLocalInstaller(), listTar],
 ])('through %s', (_, installer, list) => {
   const install = async (): Promise<string> => {
@@ -111,6 +111,15 @@ it('searches one folder below a mount, and takes a missing directory for empty',
   expect(await read()).toMatchObject({ identity: null, end: 0 })
   await installMetadataLog(createShellInstaller(shell), [join(mount, 'logs')], INSTALL)
   expect(await read()).toMatchObject({ identity: IDENTITY, end: 4 })
+})
+
+it.skipIf(process.getuid?.() !== 0)('hands a directory on a new mount of root to the user of the service', async () => {
+  const parent = join(mkdtempSync(join(root, 'mount')), 'kafka')
+  const dir = join(parent, 'logs')
+  await installMetadataLog(createShellInstaller(shell, { runsAs: '4711' }), [dir], INSTALL)
+  const owners = ['', 'meta.properties', METADATA_LOG_DIR, LAST_SEGMENT].map((name) => statSync(join(dir, name)).uid)
+  expect(owners).toEqual([4711, 4711, 4711, 4711])
+  expect(statSync(parent).mode & 0o777).toBe(0o755)
 })
 
 it('needs only the newest snapshot, and the segments from there on', () => {

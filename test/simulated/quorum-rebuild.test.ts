@@ -38,6 +38,8 @@ describe.each(FAULTS)('after %s', (fault) => {
       .flatMap((event) => (event.type === 'gate.asked' ? [event.gate] : []))
       .find(({ effect }) => effect === 'lose-data')
     expect(gate?.text.join('\n')).toMatch(/metadata log of kafka1 .*may lack the last changes.*kdr backup create/s)
+    const first = events.find((event) => event.type === 'gate.asked')
+    expect(first?.gate.text.join('\n')).toContain('before you answer: kdr backup create --cluster simulated')
     expect(JSON.stringify(events)).toContain('metadata-log-kafka1-00000000000000000000.log')
     expect(listViolations(simulation)).toEqual([])
   })
@@ -89,6 +91,29 @@ it('starts no controller with the log of the empty quorum beside two that have t
   expect(listTouched(simulation).filter((effect) => effect.endsWith('ctl3'))).toEqual(['place ctl3', 'start ctl3'])
 })
 
+it('reads the stopped claims of an interrupted rebuild before it starts a controller', async () => {
+  const simulation = openSimulation({ mode: 'kraft', set: true })
+  const { state } = simulation
+  for (const [at, node] of state.ensemble.nodes.entries()) Object.assign(node, { name: `ctl-${at}` })
+  const set = { name: 'ctl', role: 'controller', version: 1, replicas: 3, first: 0, ordered: false } as const
+  Object.assign(state, { statefulSets: [...state.statefulSets, { ...state.statefulSets[0], ...set }] })
+  getDisasters(simulation).forgetQuorum()
+  await simulation.clock.sleep(seconds(30))
+  const { platform } = simulation.write
+  await platform.workloads?.scale({ kind: 'StatefulSet', name: 'ctl', version: '1' }, 0, never)
+  await simulation.clock.sleep(seconds(60))
+  const seal = { epoch: 1001, offset: 5000, at: 0, nextProducerId: 0n, corrections: [], uncleanOff: [] }
+  for (const name of ['ctl-0', 'ctl-1'])
+    await platform.installMetadataLog(
+      { name, uid: null },
+      { files: [], seal, identity: null, formatsAll: false },
+      never,
+    )
+  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  expect(result.outcome, result.why).toBe('recovered')
+  expect(listTouched(simulation).slice(2, 5).toSorted()).toEqual(['place ctl-0', 'place ctl-1', 'place ctl-2'])
+})
+
 it('refuses while a controller is only unreachable', async () => {
   const simulation = await broken('wipe-controller-majority')
   const { platform } = simulation.ports
@@ -119,7 +144,7 @@ it('lets no wiped combined node lead', async () => {
   expect(listViolations(simulation)).toEqual([])
 })
 
-it('rebuilds the quorum of combined pods whose claims are gone, so that they show no id', async () => {
+const stopCombinedPods = async (): Promise<Simulation> => {
   const simulation = openSimulation({ mode: 'kraft', combined: 3, set: true })
   const [set] = (await simulation.ports.platform.members(never)).flatMap(
     ({ workload }) => valueOr(workload, null) ?? [],
@@ -127,10 +152,22 @@ it('rebuilds the quorum of combined pods whose claims are gone, so that they sho
   getDisasters(simulation).cutPower(['kafka-0', 'kafka-1', 'kafka-2'])
   const change = { podManagementPolicy: 'Parallel', replicas: 0 } as const
   if (set !== undefined) await simulation.write.platform.workloads?.recreate(set, change, () => '', never)
+  return simulation
+}
+
+it('measures the loss of combined pods that were down when the run began', async () => {
+  const simulation = await stopCombinedPods()
+  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  expect(listViolations(simulation)).toEqual([])
+})
+
+it('rebuilds the quorum of combined pods whose claims are gone, so that they show no id', async () => {
+  const simulation = await stopCombinedPods()
   for (const name of ['kafka-1', 'kafka-2']) getDisasters(simulation).release(name)
   const result = await startRun(composeRun(simulation, GRANTED).deps)
-  // No pod showed the records when the run began, so it cannot prove that none is lost.
-  expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('could not read all its disks') })
+  // The two may have written on without kafka-0.
+  expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('only on the lost disks') })
   expect(listTouched(simulation)).toContain('place kafka-2')
   expect(listViolations(simulation)).toEqual([])
 })

@@ -29,6 +29,8 @@ export interface ChosenCopy extends NodeCopy {
   readonly clusterId: string
   /** Undamaged copies of this cluster's history, the best first. */
   readonly own: readonly NodeCopy[]
+  /** Controllers with a later epoch that lack records of the brokers' copy. */
+  readonly forked: readonly NodeCopy[]
   /** Brokers that could not follow the rebuilt quorum with their own copy. */
   readonly diverged: readonly ClusterNode[]
 }
@@ -48,7 +50,7 @@ const listReplicas = (all: readonly NodeMetadata[]) =>
       .map((replica) => ({ node, replica })),
   )
 
-const listBrokerFolders = ({ members }: Survey): readonly string[] =>
+export const listBrokerFolders = ({ members }: Survey): readonly string[] =>
   filterNodesByRole(members, 'broker').flatMap(({ volumes }) =>
     volumes.flatMap(({ partitionFolders = [] }) => partitionFolders),
   )
@@ -108,17 +110,40 @@ const findForeignCopies = (all: readonly NodeMetadata[], used: readonly NodeCopy
   )
 }
 
+/** `later` has a record of a later epoch at an offset that `earlier` has too. */
+const hasForkedFrom = (later: MetadataLogCopy, earlier: MetadataLogCopy): boolean =>
+  [[later.end - 1, later.epoch], ...later.lastBatches.map((batch) => batch.split('/').map(Number))].some(
+    ([offset = 0, epoch = 0]) => epoch > earlier.epoch && offset < earlier.end,
+  )
+
+/**
+ * A survivor that lagged can win an election among empty controllers. Its log then has the highest epoch, and lacks
+ * what the brokers have applied. If no broker has fetched that epoch, the brokers' copy is the cluster that they serve.
+ */
+const findForkedControllers = (all: readonly NodeMetadata[], history: readonly NodeCopy[]): readonly NodeCopy[] => {
+  const isBroker = ({ node }: Pick<NodeCopy, 'node'>): boolean => node.roles.includes('broker')
+  const [latest] = history.filter(isBroker).sort(compareCopies)
+  if (latest?.copy.damage !== null || all.some((each) => isBroker(each) && !each.copy.known)) return []
+  return history.filter(({ copy }) => !isInstalledCopy(copy) && hasForkedFrom(copy, latest.copy))
+}
+
 /** Also works while some copies are not read yet: then `diverged` may name too many. */
 export const rankMetadataCopies = (
   all: readonly NodeMetadata[],
   clusterId: string,
-): Pick<ChosenCopy, 'own' | 'diverged'> => {
+): Pick<ChosenCopy, 'own' | 'forked' | 'diverged'> => {
   const used = listReadCopies(all).filter(({ copy }) => copy.end > 0)
   const foreign = findForeignCopies(all, used, clusterId)
-  const own = used.filter((each) => !foreign.includes(each) && each.copy.damage === null).sort(compareCopies)
+  const history = used.filter((each) => !foreign.includes(each))
+  const forked = findForkedControllers(all, history)
+  const own = history.filter((each) => !forked.includes(each) && each.copy.damage === null).sort(compareCopies)
   const [best] = own
   const isDiverged = (each: NodeCopy) => foreign.includes(each) || best === undefined || compareCopies(each, best) < 0
-  return { own, diverged: used.filter((each) => !isController(each.node) && isDiverged(each)).map(({ node }) => node) }
+  return {
+    own,
+    forked,
+    diverged: used.filter((each) => !isController(each.node) && isDiverged(each)).map(({ node }) => node),
+  }
 }
 
 /** A broker that may still serve has applied its copy: the rebuilt log must not be shorter. */
@@ -160,7 +185,7 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
       blocked: `the disk of ${joinTruncatedNames(other.map(({ node }) => node))} has the metadata of another cluster`,
       hint: 'attach its own disk, or an empty one; then run this again',
     }
-  const { own, diverged } = rankMetadataCopies(all, clusterId)
+  const { own, forked, diverged } = rankMetadataCopies(all, clusterId)
   const [best] = own
   const isForgotten = best?.copy.topics.size === 0 && listBrokerFolders(now).some(isStrayFolder)
   if (best === undefined || isForgotten)
@@ -170,7 +195,7 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
         (used.length === 0 ? '' : `: ${joinTruncated(used.map(describeUnusable), 3)}`),
       hint: `attach an old disk of a controller or a broker. If there is none, ${REBUILD_ON_NEW_DISKS_ADVICE}`,
     }
-  return { target: { ...best, clusterId, own, diverged } }
+  return { target: { ...best, clusterId, own, forked, diverged } }
 }
 
 /**
@@ -230,6 +255,7 @@ export const formatCopyTable = (all: readonly NodeMetadata[], chosen: ChosenCopy
     if (name === chosen?.node.name) return 'chosen'
     if (damage !== null) return `damaged: ${damage}`
     if (end === 0) return 'empty'
+    if (chosen?.forked.some(({ node }) => node.name === name)) return "lacks records of the brokers' copy"
     return chosen?.own.some(({ node }) => node.name === name) === true ? 'usable' : 'not of this cluster'
   }
   const lines = all.map(({ node, copy }) =>

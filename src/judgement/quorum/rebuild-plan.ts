@@ -46,6 +46,14 @@ export interface QuorumRebuildPlan {
   readonly doubt: string | null
 }
 
+/** A rebuild was interrupted, and a majority still has older logs: it could elect one of them. */
+export const canOutvoteRebuild = (controllers: readonly NodeCopy[], majority: number): boolean =>
+  controllers.some(
+    ({ copy: installed }) =>
+      isInstalledCopy(installed) &&
+      controllers.filter(({ copy }) => copy.epoch + EPOCH_MARGIN <= installed.epoch).length >= majority,
+  )
+
 /** `1@host:9093,2@…`, from any node: brokers name the voters too. */
 const listConfiguredVoters = (all: readonly NodeMetadata[]): readonly MetadataVoter[] => {
   const [setting = ''] = compact(
@@ -127,7 +135,7 @@ const findUnmatchedVoter = (
  * Whether every majority of the old quorum had a controller whose log kdr has read. A log that kdr has installed proves
  * nothing. Nor do the logs of a majority: the old one is lost, so some of these were fetched afterwards.
  */
-const hasEveryMajority = ({ own }: ChosenCopy, voters: readonly MetadataVoter[]): boolean => {
+const hasEveryMajority = ({ own, forked }: ChosenCopy, voters: readonly MetadataVoter[]): boolean => {
   const { length } = own.filter(
     (each) =>
       isController(each.node) &&
@@ -135,7 +143,7 @@ const hasEveryMajority = ({ own }: ChosenCopy, voters: readonly MetadataVoter[])
       voters.some(({ id }) => id === findNodeId(each, voters)),
   )
   const majority = countMajority(voters.length)
-  return voters.length > 0 && length > voters.length - majority && length < majority
+  return forked.length === 0 && voters.length > 0 && length > voters.length - majority && length < majority
 }
 
 /** Its folder may also look empty because its disk is not mounted. */
@@ -222,6 +230,10 @@ const LAST_CHANGES_RISK =
 
 const UNKNOWN_VOTERS_RISK = 'kdr cannot read controller.quorum.voters: no other controller may ever start again'
 
+const describeFork = ({ forked }: ChosenCopy): string =>
+  `${joinTruncatedNames(forked.map(({ node }) => node))} went on from an older log, and no broker has followed: ` +
+  'the changes since then are dropped'
+
 const listReleasedVolumes = (controllers: readonly NodeCopy[]): readonly string[] =>
   controllers.flatMap(({ node }) =>
     compact(node.volumes.map(({ backing }) => backing?.phase === 'Released' && backing.volume)),
@@ -269,6 +281,7 @@ export const planQuorumRebuild = (
       },
       risks: compact([
         !isComplete && LAST_CHANGES_RISK,
+        chosen.forked.length > 0 && describeFork(chosen),
         voters.length === 0 && UNKNOWN_VOTERS_RISK,
         !isComplete && released.length > 0 && `volume ${joinTruncated(released)} is Released and may have a later copy`,
         ...doubts,
@@ -276,6 +289,21 @@ export const planQuorumRebuild = (
       doubt: doubts[0] ?? null,
     },
   }
+}
+
+/**
+ * Combined nodes that are a majority can take a stopped node out of every ISR and write on. If they have lost their
+ * disks, nothing shows whether they did. `nodes`: as the run has found them. null: that cannot have happened unseen.
+ */
+export const describeUnwitnessedWrites = (nodes: readonly ClusterNode[]): string | null => {
+  const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
+  const isWiped = ({ volumes }: ClusterNode): boolean =>
+    volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
+  const wiped = brokers.filter((node) => isController(node) && isWiped(node))
+  const hasWitness = brokers.some((node) => !isWiped(node) && isKnownAs(node.state, 'running'))
+  return hasWitness || wiped.length < countMajority(nodes.filter(isController).length)
+    ? null
+    : `the other brokers were down, so the last records may have been only on the lost disks of ${joinTruncatedNames(wiped)}`
 }
 
 /** What the appended records change, apart from the epoch. */

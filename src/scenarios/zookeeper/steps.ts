@@ -39,6 +39,7 @@ import {
   type ZkSnapshotFiles,
 } from '../../steps/quorum/snapshot.ts'
 import { planClusterStop, stopEachBroker, stopEmptyZooKeepers } from '../../steps/quorum/stop-cluster.ts'
+import { confirmFailedQuorum } from '../../steps/quorum/stopped-controllers.ts'
 import { clearForeignZooKeeperNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { buildInspectionPhase } from '../phases.ts'
@@ -191,7 +192,8 @@ const repairQuorum = (
 }
 
 export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: RecoveryOptions): readonly RunbookPart[] => {
-  const quorum = identifyFailedQuorum(snapshot !== null)
+  const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null))
+  const { quorum } = confirmed
   const outage = identifyDeadBrokers()
   const disks = createReplicaDisks(() => outage.valueOrNull()?.dead ?? [])
   const recorded = disks.record('record-replicas')
@@ -217,7 +219,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
   const doubt = () =>
     quorum.value().case === '4b'
       ? describeStaleLeaderRisk(compared.valueOrNull()?.inDoubt ?? ['every partition'])
-      : rebuild.doubt()
+      : (rebuild.doubt() ?? confirmed.doubt())
   const proof = {
     through: brokers,
     before: () => null,
@@ -232,7 +234,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     priorProblems,
   }
   return [
-    buildInspectionPhase(quorum.step, captureQuorumEvidence(from).step, recorded.step),
+    buildInspectionPhase(quorum.step, captureQuorumEvidence(from).step, ...confirmed.parts, recorded.step),
     phase(
       'restore',
       'Bring the quorum back; the brokers stay up',

@@ -2,7 +2,8 @@
 import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findBrokersClusterId, REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
-import { hasForgottenCluster, hasSecondHistory } from '../../judgement/quorum/metadata-copies.ts'
+import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
+import { canOutvoteRebuild } from '../../judgement/quorum/rebuild-plan.ts'
 import {
   classifyQuorumFailure,
   formatQuorumName,
@@ -24,7 +25,7 @@ interface BrokenQuorumNode {
   readonly combined: boolean
 }
 
-interface FailedQuorum {
+export interface FailedQuorum {
   readonly kind: 'zookeeper' | 'kraft'
   readonly case: QuorumRecoveryCase
   readonly because: string
@@ -50,7 +51,7 @@ export const sortNodesForStart = ({ disks }: QuorumStepInputs, names: readonly s
 export const listEmptyQuorumNodes = (quorum: FailedQuorum | null): readonly string[] =>
   (quorum?.broken ?? []).filter(({ disk, combined }) => disk === 'blank' && !combined).map(({ name }) => name)
 
-const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<FailedQuorum> => {
+export const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<FailedQuorum> => {
   const judged = classifyQuorumFailure(now, hasSnapshot)
   if (!('target' in judged)) return judged
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
@@ -72,18 +73,19 @@ const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<
  * A stopped controller that was only formatted, or belonged to an empty quorum, looks intact. Only its log shows that it
  * must not start.
  */
-const checkControllerLogs = async (
-  world: ReadWorld,
-  now: Survey,
-  quorum: FailedQuorum,
-): Promise<StepResolution<FailedQuorum>> => {
-  const copies = quorum.case === 'kraft' ? await readControllerCopies(world, now) : []
+export const checkControllerLogs = (now: Survey, quorum: FailedQuorum, copies: readonly NodeCopy[]): FailedQuorum => {
   const forgetful = copies.filter(({ copy }) => hasForgottenCluster(now, copy)).map(({ node }) => node.name)
   const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
   const intact = members.filter(({ name, disk }) => disk === 'intact' && !forgetful.includes(name))
-  if (forgetful.length === 0 || (intact.length >= majority && !hasSecondHistory(now, copies))) return { target: quorum }
-  const because = `the controller quorum is lost; ${joinTruncated(forgetful)} has no metadata of this cluster`
-  return { target: { ...quorum, case: 'kraft-lost', because, clusterId: findBrokersClusterId(now) } }
+  const toLost = (why: string): FailedQuorum => ({
+    ...quorum,
+    case: 'kraft-lost',
+    because: `the controller quorum is lost; ${why}`,
+    clusterId: findBrokersClusterId(now),
+  })
+  if (forgetful.length > 0 && (intact.length < majority || hasSecondHistory(now, copies)))
+    return toLost(`${joinTruncated(forgetful)} has no metadata of this cluster`)
+  return canOutvoteRebuild(copies, majority) ? toLost('its rebuild was interrupted') : quorum
 }
 
 /** The aspects that show the state of the quorum. Brokers without a quorum answer all other requests late. */
@@ -112,9 +114,10 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
       'The remaining data decides which nodes may start, and in which order.',
     budget: { expected: seconds(5), deadline: minutes(11) },
     resolve: (world) =>
-      retryWhileUnknown(world, (now) => {
+      retryWhileUnknown(world, async (now) => {
         const found = resolveFailedQuorum(now, hasSnapshot)
-        return 'target' in found ? checkControllerLogs(world, now, found.target) : found
+        if (!('target' in found) || found.target.case !== 'kraft') return found
+        return { target: checkControllerLogs(now, found.target, await readControllerCopies(world, now)) }
       }),
     migrate: upgradeJournalledQuorum,
     preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),

@@ -23,7 +23,7 @@ import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } fro
 import type { ClusterNode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
@@ -46,7 +46,7 @@ const hasNoDisk = ({ volumes }: ClusterNode): boolean =>
   volumes.length > 0 && volumes.every(({ state }) => valueOr(state, null) === 'gone')
 
 /** Only a pod of kdr can read its volume claims. */
-const needsMount = (node: ClusterNode): boolean =>
+export const needsMount = (node: ClusterNode): boolean =>
   getNodeStatefulSet(node) !== null && getNodeState(node) === 'stopped' && !hasNoDisk(node)
 
 const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal: AbortSignal) => Promise<T>) =>
@@ -232,6 +232,27 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
     summary: ({ summary }) => summary,
   })
 
+/** Inspects the claims of all these nodes, and reads the metadata log of those that `needsLog` selects. */
+export const mountClaims = async (
+  world: WriteWorld,
+  members: readonly string[],
+  signal: AbortSignal,
+  needsLog: (node: ClusterNode) => boolean,
+  onCopy: (name: string, copy: Known<MetadataLogCopy>) => void,
+): Promise<void> => {
+  const { mountMetadataLog } = world.change.platform
+  const nodes = listKraftNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
+  const inspections = nodes.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
+  await inspectVolumeClaims(world, inspections, signal, () => {})
+  await mapConcurrently(nodes.filter(needsLog), PARALLEL_READS, async (node) => {
+    const { name } = node
+    world.reportProgress({ detail: `reading ${name}` })
+    const read = (limit: AbortSignal) =>
+      mountMetadataLog?.({ name, uid: null }, limit) ?? world.platform.metadataLog(name, null, limit)
+    onCopy(name, await readOrUnknown(world, node, read))
+  })
+}
+
 /** A probe, so that a resumed run reads again: the results exist only in this process. */
 export const mountMetadataCopies = ({ mounted }: CopyReader): Step =>
   act<{ readonly members: readonly string[] }>({
@@ -250,19 +271,14 @@ export const mountMetadataCopies = ({ mounted }: CopyReader): Step =>
     },
     preview: previewInspection,
     // A disk that cannot be read does not stop the others: the choice of the copy decides whether it matters.
-    act: async (world, { members }, signal) => {
-      const { mountMetadataLog } = world.change.platform
-      const nodes = listKraftNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
-      const inspections = nodes.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
-      await inspectVolumeClaims(world, inspections, signal, () => {})
-      await mapConcurrently(nodes, PARALLEL_READS, async (node) => {
-        const { name } = node
-        world.reportProgress({ detail: `reading ${name}` })
-        const read = (limit: AbortSignal) =>
-          mountMetadataLog?.({ name, uid: null }, limit) ?? world.platform.metadataLog(name, null, limit)
-        mounted.set(name, await readOrUnknown(world, node, read))
-      })
-    },
+    act: (world, { members }, signal) =>
+      mountClaims(
+        world,
+        members,
+        signal,
+        () => true,
+        (name, copy) => mounted.set(name, copy),
+      ),
     expect: (now) => projectPart(now, 'coordination', (view) => view),
     done: (_, { members }) =>
       members.every((name) => mounted.has(name))

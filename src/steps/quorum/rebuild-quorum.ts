@@ -151,13 +151,12 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
     },
     preview: ({ members, sets, brokers, backup }, commands) => ({
       sentence: `stop ${joinTruncated(members)}`,
-      changes:
+      changes: [
         brokers.length === 0
-          ? ['the brokers keep running']
-          : [
-              `partitions that broker ${joinTruncated(brokers)} leads are down until the quorum is back`,
-              ...offerBackup(backup),
-            ],
+          ? 'the brokers keep running'
+          : `partitions that broker ${joinTruncated(brokers)} leads are down until the quorum is back`,
+        ...offerBackup(backup),
+      ],
       commands:
         sets.length > 0
           ? sets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)

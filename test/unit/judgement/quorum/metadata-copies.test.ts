@@ -4,10 +4,11 @@ import {
   checkCopyAgainstDisks,
   chooseMetadataCopy,
   isController,
+  listReadCopies,
   type NodeMetadata,
   rankMetadataCopies,
 } from '../../../../src/judgement/quorum/metadata-copies.ts'
-import { planQuorumRebuild } from '../../../../src/judgement/quorum/rebuild-plan.ts'
+import { canOutvoteRebuild, planQuorumRebuild } from '../../../../src/judgement/quorum/rebuild-plan.ts'
 import { buildMissingReplica, type ReplicaOnDisk, unknownIfUnmounted } from '../../../../src/model/disks.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogCopy } from '../../../../src/model/metadata-log.ts'
 import type { ClusterNode, NodeRole } from '../../../../src/model/node.ts'
@@ -119,6 +120,30 @@ describe('the best copy', () => {
     expect(rankMetadataCopies(all, 'C').diverged).toMatchObject([{ name: 'kafka1' }])
   })
 
+  describe('after a lagging survivor has led the empty controllers', () => {
+    const longer = makeCopy(7, 800)
+    const grown = makeCopy(8, 900, { lastBatches: ['699/7/1', '700/8/2', '899/8/3'] })
+
+    it.each([
+      ['is shorter', makeCopy(8, 710)],
+      ['has grown past theirs', grown],
+    ])("is the brokers' if its log %s", (_, led) => {
+      expect(rebuild([...controllers(led, led, led), ...brokers(makeCopy(7, 790), longer)])).toMatchObject({
+        source: 'kafka2',
+        names: ['ctl101', 'ctl102', 'ctl103'],
+        seal: { epoch: 1008, offset: 800 },
+        risks: [expect.stringContaining('may lack'), expect.stringContaining('went on from an older log')],
+      })
+    })
+
+    it.each([
+      ['a broker has fetched the later epoch', grown, makeCopy(8, 890)],
+      ['it has every record of the brokers', makeCopy(8, 900, { lastBatches: ['799/7/1', '800/8/2'] }), longer],
+    ])("is the controllers' if %s", (_, led, second) => {
+      expect(rebuild([...controllers(led, led, led), ...brokers(longer, second)])).toMatchObject({ source: 'ctl101' })
+    })
+  })
+
   const installed = makeCopy(1007, 801, { electionEpoch: 0 })
   it.each([
     ['an interrupted run has installed it on two of three', [installed, installed, EMPTY_METADATA_LOG]],
@@ -196,6 +221,14 @@ describe('a rebuild is refused', () => {
   ])('with "%s"', (reason, all) => {
     expect(rebuild(all)).toMatchObject({ blocked: expect.stringContaining(reason) })
   })
+})
+
+it('finishes an interrupted rebuild while a majority could elect an older log', () => {
+  const [installed, older] = [makeCopy(1008, 801, { electionEpoch: 0 }), makeCopy(8, 710)]
+  const judge = (...copies: MetadataLogCopy[]) => canOutvoteRebuild(listReadCopies(controllers(...copies)), 2)
+  expect(judge(installed, older, older)).toBe(true)
+  expect(judge(installed, installed, older)).toBe(false)
+  expect(judge(makeCopy(9, 711, { electionEpoch: 0 }), older, older)).toBe(false)
 })
 
 it('takes wiped combined nodes out of the ISR, and switches unclean election off', () => {

@@ -1,0 +1,112 @@
+// On Kubernetes no survey shows the disk of a stopped controller: it may have the log of an empty quorum, for example
+// after an interrupted rebuild. So kdr mounts these claims, and decides the case again before any controller starts.
+import { compact } from '../../collections.ts'
+import { act, type Decision, decide, type Step } from '../../engine/step.ts'
+import { joinTruncated, listNames } from '../../judgement/findings.ts'
+import { isController, isInstalledCopy, listBrokerFolders } from '../../judgement/quorum/metadata-copies.ts'
+import { describeUnwitnessedWrites } from '../../judgement/quorum/rebuild-plan.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
+import type { MetadataLogCopy } from '../../model/metadata-log.ts'
+import type { Survey } from '../../model/survey.ts'
+import { minutes, seconds } from '../../units.ts'
+import { previewInspection } from '../brokers/inspect-disks.ts'
+import { isAutoRestarting } from '../nodes.ts'
+import { checkControllerLogs, type FailedQuorum, resolveFailedQuorum } from './failed-quorum.ts'
+import { listKraftNodes, mountClaims, needsMount, readControllerCopies } from './metadata-copies.ts'
+
+type MountedCopies = Map<string, Known<MetadataLogCopy>>
+
+const isKraftQuorumLost = (quorum: FailedQuorum): boolean => quorum.case === 'kraft' || quorum.case === 'kraft-lost'
+
+/** Brokers too, if no other disk shows the topics that a controller's log must know. */
+const listNodesToMount = (now: Survey): readonly string[] => {
+  const stopped = listKraftNodes(now).filter((node) => needsMount(node) && !isAutoRestarting(node))
+  const controllers = stopped.filter(isController)
+  return listNames(controllers.length > 0 && listBrokerFolders(now).length === 0 ? stopped : controllers)
+}
+
+const mountStoppedControllers = (first: Decision<FailedQuorum>, mounted: MountedCopies): Step => {
+  let hasLooked = false
+  return act<{ readonly members: readonly string[] }>({
+    id: 'look-at-quorum-claims',
+    title: 'Look at the volume claims of the quorum that no pod uses',
+    why: 'Only its log shows whether a stopped controller knows this cluster.',
+    effect: 'probe',
+    aspects: ['members', 'brokers', 'coordination'],
+    budget: { expected: seconds(15), deadline: minutes(30) },
+    guards: [],
+    resolve: async (world) => {
+      const members = isKraftQuorumLost(first.value()) ? listNodesToMount(await world.survey()) : []
+      return members.length === 0 ? { nothing: 'kdr needs no pod of its own' } : { target: { members } }
+    },
+    preview: previewInspection,
+    act: async (world, { members }, signal) => {
+      await mountClaims(world, members, signal, isController, (name, copy) =>
+        mounted.set(
+          name,
+          mapKnown(copy, (whole) => ({ ...whole, content: null })),
+        ),
+      )
+      hasLooked = true
+    },
+    expect: (now) => now,
+    done: (_, { members }) =>
+      hasLooked
+        ? { state: 'done', detail: `kdr has looked at the disks of ${joinTruncated(members)}` }
+        : { state: 'not-started', detail: `kdr has not read the disks of ${joinTruncated(members)}` },
+  })
+}
+
+interface ConfirmedQuorum {
+  readonly quorum: FailedQuorum
+  /** Why more records may be lost than the disks show; null: there is no such reason. */
+  readonly doubt: string | null
+}
+
+const confirmCase = (first: Decision<FailedQuorum>, mounted: MountedCopies): Decision<ConfirmedQuorum> =>
+  decide<ConfirmedQuorum>({
+    id: 'confirm-quorum-case',
+    title: 'Decide from these disks how the quorum comes back',
+    why: 'A controller with the log of an empty quorum must not start.',
+    budget: { expected: seconds(2), deadline: minutes(11) },
+    resolve: async (world) => {
+      const before = first.value()
+      if (!isKraftQuorumLost(before)) return { nothing: 'the first check has decided it' }
+      const now = await world.survey()
+      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      const doubt = describeUnwitnessedWrites(listKraftNodes(now))
+      if (mounted.size === 0 || before.case === 'kraft-lost') return { target: { quorum: before, doubt } }
+      const onClaims = listKraftNodes(now).flatMap((node) => {
+        const copy = mounted.get(node.name)
+        return copy?.known === true ? [{ node, copy: copy.value }] : []
+      })
+      const running = (await readControllerCopies(world, now)).filter(({ node }) => !needsMount(node))
+      const copies = [...onClaims.filter(({ node }) => needsMount(node)), ...running]
+      const [unread] = compact([...mounted].map(([name, copy]) => !copy.known && `${name}: ${copy.why}`))
+      if (unread !== undefined && copies.some(({ copy }) => isInstalledCopy(copy)))
+        return {
+          blocked: `a rebuild of the quorum was interrupted, and kdr cannot read the disk of ${unread}`,
+          hint: 'kdr doctor shows what kdr cannot reach',
+        }
+      const again = resolveFailedQuorum(now, false)
+      const quorum = 'target' in again && isKraftQuorumLost(again.target) ? again.target : before
+      return { target: { quorum: checkControllerLogs(now, quorum, copies), doubt } }
+    },
+    summary: ({ quorum }) => quorum.because,
+  })
+
+/** `quorum` is the first decision until `parts` have run. */
+export const confirmFailedQuorum = (first: Decision<FailedQuorum>) => {
+  const mounted: MountedCopies = new Map()
+  const confirmed = confirmCase(first, mounted)
+  const quorum: Decision<FailedQuorum> = {
+    step: first.step,
+    value: () => confirmed.valueOrNull()?.quorum ?? first.value(),
+    valueOrNull: () => confirmed.valueOrNull()?.quorum ?? first.valueOrNull(),
+  }
+  return {
+    quorum,
+    parts: [mountStoppedControllers(first, mounted), confirmed.step],
+    doubt: () => confirmed.valueOrNull()?.doubt ?? null,
+  }
+}

@@ -5,7 +5,7 @@ import { type ExitName, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
-import type { Diagnosis } from '../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { BadOutcome, JournalEntry } from './events.ts'
@@ -267,9 +267,9 @@ const adviseResume = ({ past, failure }: RunContext, { exit, why }: RunEnd): str
   return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
 }
 
-/** The diagnosis as `kdr diagnose` would give it now; null: the cluster could not be surveyed. */
-const diagnoseNow = ({ world }: RunContext): Promise<Diagnosis | null> =>
-  world.survey().then(world.diagnose, () => null)
+/** After a second failure it reads as much as `kdr diagnose`; null: the cluster could not be surveyed. */
+const surveyAfterFailure = ({ world, failure }: RunContext): Promise<Survey | null> =>
+  world.survey(failure?.isSecondFailure === true ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
 
 /** The line after `Next:`; null: there is nothing to say. */
 export const adviseAfterRun = async (context: RunContext, end: RunEnd): Promise<string | null> => {
@@ -281,15 +281,14 @@ export const adviseAfterRun = async (context: RunContext, end: RunEnd): Promise<
   const isRecovered = end.exit === 'ok' || end.exit === 'breached'
   if (!isRecovered && failure === null && end.outcome !== 'refused') return fallback
   // The last step of a recovery has just surveyed the cluster.
-  const found = isRecovered ? surveyMemory.last && deps.diagnose(surveyMemory.last) : await diagnoseNow(context)
-  if (found === null) return fallback
-  const { next, instead, verdict } = found
-  if (next.length > 0 && (failure?.isSecondFailure === true || !scenario.isOwnCommand(next, options)))
-    return formatCommand(next)
+  const now = isRecovered ? surveyMemory.last : await surveyAfterFailure(context)
+  if (now === null) return fallback
+  const { next, instead, verdict } = deps.diagnose(now)
+  const command = formatCommand(nameNextCommand(next, now))
+  if (next.length > 0 && (failure?.isSecondFailure === true || !scenario.isOwnCommand(next, options))) return command
   if (next.length === 0 && verdict !== 'unknown' && instead !== null && !isRecovered) return instead
   if (failure?.isSecondFailure === true) return formatCommand(['diagnose', '--cluster', context.cluster])
   // The diagnosis would only name this command again.
-  if (next.length > 0 && !isRecovered)
-    return adviseResume(context, end) ?? `repair the cause above, then ${formatCommand(next)}`
+  if (next.length > 0 && !isRecovered) return adviseResume(context, end) ?? `repair the cause above, then ${command}`
   return fallback
 }

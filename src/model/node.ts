@@ -191,6 +191,8 @@ export interface ClusterNode {
   readonly signals: Known<readonly LogSignal[]>
   /** Of a broker that serves. Omitted: its log was not read. */
   readonly replicaEvents?: readonly ReplicaLogEvent[]
+  /** Of a broker that runs and does not serve: it has just logged that it has no file descriptors left. */
+  readonly isOutOfFiles?: true
 }
 
 /** Empty also if the nodes could not be read. */
@@ -412,3 +414,5 @@ export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[])
   )
   return earlier.filter(({ state, waiting }) => !isKnownAs(state, 'running') || !isKnownAs(waiting, null))
 }
+
+export const OPEN_FILES_PATTERN = /Too many open files/

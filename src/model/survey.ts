@@ -346,6 +346,16 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly doNot: readonly string[]
 }
 
+// Screens of a KRaft cluster do not speak of ZooKeeper. The JSON of a diagnosis keeps the released word.
+
+const renameOnKraft = (word: string, name: string, { coordination }: Survey): string =>
+  word === 'zookeeper' && valueOr(coordination, null)?.kind === 'kraft' ? name : word
+
+export const nameVerdict = (verdict: string, now: Survey): string => renameOnKraft(verdict, 'controllers', now)
+
+export const nameNextCommand = (next: readonly string[], now: Survey): readonly string[] =>
+  next.map((word, at) => (at === 1 ? renameOnKraft(word, 'quorum', now) : word))
+
 /** Whether Kafka itself does not work. Services that depend on it are repaired later. */
 export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
   verdict !== 'at-risk' &&

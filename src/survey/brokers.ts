@@ -275,6 +275,8 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
   const registered = checkRegistered(id, sources, refusedPing)
   const reachable = checkReachable(own, other)
   const ready = own.filter(({ answer }) => answer === 'ready')
+  // If it answers at another address, the certificate may be that of a proxy.
+  const expired = ready.length === 0 ? own.find((ping) => ping.certificateExpiredAt !== undefined) : undefined
   // If the broker does not answer anywhere, a silent advertised address tells nothing more.
   const advertised = isKnownTrue(reachable) ? checkAdvertised(id, sources) : null
   return {
@@ -287,7 +289,7 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
     endpoint: endpoints[0] ?? null,
     ...(advertised === null ? {} : { advertised }),
     ...(ready.length > 0 && ready.every(({ uninformed }) => uninformed === true) ? { uninformed: true as const } : {}),
-    ...omitUndefined({ certificateExpiredAt: own.find((ping) => ping.certificateExpiredAt)?.certificateExpiredAt }),
+    ...omitUndefined({ certificateExpiredAt: expired?.certificateExpiredAt }),
     logDirs: sources.logDirs.get(id) ?? unknownNotAsked('DescribeLogDirs'),
   }
 }

@@ -4,9 +4,9 @@ import { isKnownAs, isKnownFalse, known, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
-import { formatDuration, type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
+import { formatDuration, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import type { DiscoveryResult } from './discovery.ts'
-import { parseLogSignals } from './log-signals.ts'
+import { listLogTimes, parseLogSignals, parseLogTime, TIMESTAMP_PATTERN } from './log-signals.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
 
 /** So many absences within the window are flapping, until the broker has stayed for the calm time. */
@@ -15,31 +15,24 @@ const FLAP_WINDOW_MS: Millis = minutes(10)
 const CALM_MS: Millis = minutes(3)
 const TAIL_LINES = 5000
 
-const TIMESTAMP_PATTERN = /(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)/
 /** In the broker's own log, and in that of the leading KRaft controller. */
 const ZOOKEEPER_SESSION_PATTERN = /\[ZooKeeperClient Kafka server\] Session expired/
-const FENCING_PATTERN = /Fencing broker (\d+) .*session has timed out/
-
-/** Log4j writes no time zone. Containers have UTC, and processes the zone of this machine. */
-const parseLogTimes = (line: string): readonly Instant[] => {
-  const [, day, time] = TIMESTAMP_PATTERN.exec(line) ?? []
-  return day === undefined ? [] : [parseInstant(`${day}T${time}Z`), parseInstant(`${day}T${time}`)]
-}
+const buildFencingPattern = (id: number): RegExp => new RegExp(`Fencing broker ${id} .*session has timed out`)
 
 const readLog = async (context: SurveyContext, { name }: ClusterNode, previous: boolean) => {
   const read = (signal: AbortSignal) => context.ports.platform.logs(name, { tail: TAIL_LINES, previous }, signal)
   return valueOr(await readInWave(context, 'last', `log of ${name}`, read), [])
 }
 
-/** `lines`: one for each end of a session. Those before the start of this process do not count. */
+/** `ends`: when its sessions ended. Those before the start of this process do not count. */
 const judgeSessionLosses = (
-  lines: readonly string[],
+  ends: readonly Instant[],
   id: number,
   startedAt: Instant,
   now: Instant,
 ): SurveyedBroker['flaps'] => {
   const since = Math.max(startedAt, now - FLAP_WINDOW_MS)
-  const times = lines.flatMap((line) => parseLogTimes(line).find((at) => at >= since && at < now + minutes(1)) ?? [])
+  const times = ends.filter((at) => at >= since)
   if (times.length < MIN_FLAPS || now - Math.max(...times) > CALM_MS) return undefined
   const because = `broker ${id} flaps: its session ended ${times.length} times within ${formatDuration(FLAP_WINDOW_MS)}`
   return { kind: 'session', because }
@@ -55,9 +48,9 @@ const judgeCrashes = (
   const signals = parseLogSignals(previous)
   const started = signals.find(({ kind }) => kind === 'started')
   if (started === undefined || signals.some(({ kind }) => kind === 'controlled-shutdown')) return undefined
-  const [from] = parseLogTimes(started.line)
-  const [to] = parseLogTimes(previous.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? '')
-  if (from === undefined || to === undefined) return undefined
+  const from = parseLogTime(started.line)
+  const to = parseLogTime(previous.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? '')
+  if (from === null || to === null) return undefined
   const life = to - from
   if (life > FLAP_WINDOW_MS || uptime > life + seconds(90)) return undefined
   const last = signals.at(-1)
@@ -74,7 +67,7 @@ const listDisplacedBrokers = (partitions: Survey['partitions']): ReadonlySet<num
   return ids
 }
 
-/** Returns a function that reads the log lines about the ended sessions of one broker. */
+/** Returns a function that reads from a log when the sessions of one broker ended. */
 const createSessionLogReader = (context: SurveyContext, first: DiscoveryResult, partitions: Survey['partitions']) => {
   const view = valueOr(first.coordination, null)
   if (view?.kind !== 'kraft') {
@@ -83,7 +76,8 @@ const createSessionLogReader = (context: SurveyContext, first: DiscoveryResult, 
       const since = registrations.find((each) => each.id === id)?.since ?? 0
       const wasAway =
         isKnownFalse(registered) || (context.clock.now() - since < CALM_MS && since > startedAt + seconds(15))
-      return wasAway ? (await readLog(context, node, false)).filter((line) => ZOOKEEPER_SESSION_PATTERN.test(line)) : []
+      const log = wasAway ? await readLog(context, node, false) : []
+      return listLogTimes(log, ZOOKEEPER_SESSION_PATTERN, context.clock.now())
     }
   }
   const leaderId = valueOr(view.leaderId, null)
@@ -95,7 +89,7 @@ const createSessionLogReader = (context: SurveyContext, first: DiscoveryResult, 
   return async ({ id }: SurveyedBroker) => {
     if (leader === undefined || !displaced.has(id)) return []
     log ??= readLog(context, leader, false)
-    return (await log).filter((line) => FENCING_PATTERN.exec(line)?.[1] === `${id}`)
+    return listLogTimes(await log, buildFencingPattern(id), context.clock.now())
   }
 }
 

@@ -3,9 +3,10 @@
 import { groupBy } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOr } from '../model/known.ts'
-import { type ClusterNode, isNodeDown, type LogSignal } from '../model/node.ts'
+import { type ClusterNode, isNodeDown, type LogSignal, OPEN_FILES_PATTERN } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
+import { type Instant, minutes, parseInstant, seconds } from '../units.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
 import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
@@ -130,6 +131,40 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
   return signals
 }
 
+export const TIMESTAMP_PATTERN = /(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)/
+const MAX_CLOCK_SKEW_MS = minutes(1)
+
+/** `zone`: Z for UTC, or empty for that of this machine. */
+export const parseLogTime = (line: string, zone: 'Z' | '' = 'Z'): Instant | null => {
+  const [, day, time] = TIMESTAMP_PATTERN.exec(line) ?? []
+  return day === undefined ? null : parseInstant(`${day}T${time}${zone}`)
+}
+
+/**
+ * When the lines with this pattern were logged; a line of a stack trace has the time of the line above it. Log4j writes
+ * no time zone. Containers have UTC, and processes the zone of this machine: kdr takes the one in which the log ends
+ * last, but not in the future.
+ */
+export const listLogTimes = (lines: readonly string[], pattern: RegExp, now: Instant): readonly Instant[] => {
+  const last = lines.findLast((line) => TIMESTAMP_PATTERN.test(line)) ?? ''
+  const getEnd = (zone: 'Z' | '') => parseLogTime(last, zone) ?? Number.POSITIVE_INFINITY
+  const [zone] = (['Z', ''] as const)
+    .filter((each) => getEnd(each) < now + MAX_CLOCK_SKEW_MS)
+    .sort((a, b) => getEnd(b) - getEnd(a))
+  if (zone === undefined) return []
+  let stamped = ''
+  return lines.flatMap((line) => {
+    if (TIMESTAMP_PATTERN.test(line)) stamped = line
+    return pattern.test(line) ? (parseLogTime(stamped, zone) ?? []) : []
+  })
+}
+
+/** Kafka logs the error without pause while a connection waits, as that of kdr's ping does. An older line is history. */
+const isOutOfFiles = (lines: readonly string[], { startedAt }: ClusterNode, now: Instant): boolean => {
+  const since = Math.max(now - MAX_CLOCK_SKEW_MS, (valueOr(startedAt, null) ?? 0) - seconds(1))
+  return listLogTimes(lines, OPEN_FILES_PATTERN, now).some((at) => at >= since)
+}
+
 /** How many log lines are searched for signals. */
 const RUNNING_TAIL_LINES = 200
 /**
@@ -140,6 +175,8 @@ const STOPPED_TAIL_LINES = 5000
 
 /** A broker that serves logs only once that it has given a partition up. */
 const SERVING_TAIL_LINES = 3000
+
+const OUT_OF_FILES = { isOutOfFiles: true } as const
 
 const isExitedController = (node: ClusterNode): boolean => node.roles.includes('controller') && isNodeDown(node)
 
@@ -170,9 +207,12 @@ export const readLogSignals = async (
     if (!node.roles.includes('broker') && !isExitedController(node)) return kept
     const broker = findServing(node)
     if (broker === undefined) {
-      if (!wants('signals', 'all-signals')) return kept
+      if (!wants('signals', 'all-signals')) return { ...kept, ...(findPrevious(node)?.isOutOfFiles && OUT_OF_FILES) }
       const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
-      return { ...node, signals: mapKnown(await readNodeLog(context, node, tail), parseLogSignals) }
+      const lines = await readNodeLog(context, node, tail)
+      const { isOutOfFiles: _, ...fresh } = node
+      const lacksFiles = isOutOfFiles(valueOr(lines, []), node, context.clock.now())
+      return { ...fresh, signals: mapKnown(lines, parseLogSignals), ...(lacksFiles && OUT_OF_FILES) }
     }
     if (!wants('all-signals') && !(await isStalled(broker.id))) return kept
     const [lines, cleanerLines] = await readServingLogs(context, node)

@@ -103,7 +103,7 @@ export const parsePartitionState = (data: Buffer): PartitionStateZnode | null =>
   return { leader, leaderEpoch, isr: isr.filter((id): id is number => typeof id === 'number') }
 }
 
-const readPartitionState = async (
+export const readPartitionState = async (
   zk: ZooKeeperReader,
   topic: string,
   partition: number | string,

@@ -11,6 +11,7 @@ import { poll } from '../ports/retry.ts'
 import type { ZNode, ZooKeeperReader } from '../ports/services.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
 import type { DiscoveryResult } from './discovery.ts'
+import { readPartitionState } from './partitions.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
 import type { BrokerRegistration } from './zookeeper-tree.ts'
 
@@ -56,8 +57,14 @@ const checkEpoch: StallCheck = async ({ zk, znode, signal }) => {
     : null
 }
 
+/** A broker that answers without a registration hears from no controller. Metadata may have come from it. */
+const mayBeOutdated = ({ brokers }: ControllerFacts): boolean =>
+  brokers.some(({ reachable, registered }) => isKnownTrue(reachable) && !isKnownTrue(registered))
+
 const checkAnnounced: StallCheck = (facts) =>
-  facts.metadata.controllerId !== facts.controller && isOverdue(facts, facts.znode.modified?.at)
+  !mayBeOutdated(facts) &&
+  facts.metadata.controllerId !== facts.controller &&
+  isOverdue(facts, facts.znode.modified?.at)
     ? 'the brokers have not heard of its election'
     : null
 
@@ -79,7 +86,9 @@ const checkNewBrokers: StallCheck = (facts) => {
       (!facts.metadata.brokers.some((broker) => broker.id === id) ||
         (findRowInService(facts, id)?.isr.length ?? 0) > 1),
   )
-  return ignored === undefined ? null : `it has not reacted to the start of broker ${ignored.id}`
+  return ignored === undefined || mayBeOutdated(facts)
+    ? null
+    : `it has not reacted to the start of broker ${ignored.id}`
 }
 
 const checkNewTopics: StallCheck = async (facts) => {
@@ -105,9 +114,10 @@ const checkLostBrokers: StallCheck = async (facts) => {
   for (const { id } of isWatchable ? brokers.filter(({ registered }) => isKnownFalse(registered)) : []) {
     const row = findRowInService(facts, id)
     if (row === undefined) continue
+    // The controller writes to ZooKeeper first. The broker that has left never learns of that.
     const isIgnored = async () => {
-      const { rows } = await context.ports.kafka.partialMetadata([row.topic], signal)
-      return rows.some((each) => each.partition === row.partition && isInService(facts, each, id))
+      const state = await readPartitionState(facts.zk, row.topic, row.partition, signal)
+      return state !== null && isInService(facts, { ...row, ...state }, id)
     }
     const schedule = { every: seconds(0.25), timeout: WATCH_MS, signal }
     const ignored = await poll(context.clock, isIgnored, { until: (still) => !still, ...schedule })

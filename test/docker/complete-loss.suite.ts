@@ -3,6 +3,7 @@
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
+import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
 import { type DockerLabClients, openDockerLabClients, openTestEngine, snapshotProject } from './harness.ts'
@@ -47,7 +48,7 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
     const expectRefused = async (...phrases: readonly string[]) => {
       const before = await snapshotProject(engine, clients.project)
       const output = flattenOutput(expectExit(await recover(), 5))
-      for (const each of [...phrases, 'kdr recover zookeeper']) expect(output).toContain(each)
+      for (const each of [...phrases, formatQuorumCommand(KAFKA_RELEASES[kafka].mode)]) expect(output).toContain(each)
       expect(await snapshotProject(engine, clients.project)).toEqual(before)
     }
 

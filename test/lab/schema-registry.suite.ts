@@ -5,6 +5,7 @@ import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { openSchemaRegistry } from '../../src/adapters/schema-registry/open-registry.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
+import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { readSchemaVersions } from '../../src/survey/schema-registry.ts'
@@ -268,7 +269,7 @@ const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
     await lab.loseQuorum()
     await lab.injectFault('stop-registry')
     await expectDiagnosis(lab, 'zookeeper', 'schema-registry')
-    expect(await expectRefusal(lab, 'schema-registry')).toContain('kdr recover zookeeper')
+    expect(await expectRefusal(lab, 'schema-registry')).toContain(formatQuorumCommand(lab.mode))
     await expectRecovery(lab, 'zookeeper')
     await expectRegistryRecovery(lab)
   })

@@ -4,6 +4,7 @@ import { isClusterDataLost } from '../../src/cli/commands/recover/rebuild-option
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
+import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
@@ -78,12 +79,12 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       {
         how: 'release',
         because: /pv-kafka2 still exists: Released/,
-        hint: /give pv-kafka2 back .*; then kdr recover zookeeper/,
+        hint: new RegExp(`give pv-kafka2 back .*; then ${formatQuorumCommand(mode)}`),
       },
       {
         how: 'unmount',
         because: /whether .*data of kafka2 is lost.*nothing is mounted/,
-        hint: /mount .* it again, then kdr recover zookeeper .*--gone 2/,
+        hint: new RegExp(`mount .* it again, then ${formatQuorumCommand(mode)} .*--gone 2`),
       },
     ] as const
     for (const { how, because, hint } of kept) {
@@ -134,7 +135,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/not everything is lost: .* has its data/),
-      hint: expect.stringContaining('kdr recover zookeeper'),
+      hint: expect.stringContaining(mode === 'kraft' ? 'kdr recover quorum' : 'kdr recover zookeeper'),
     })
     expect(byKdr(loss.simulation)).toHaveLength(before)
   })

@@ -5,7 +5,7 @@
 import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { KdrError } from '../../src/errors.ts'
-import { type Fault, getFaultRecipe, isPartitionFault } from '../../src/ports/faults.ts'
+import { type Fault, getFaultRecipe } from '../../src/ports/faults.ts'
 import { seconds } from '../../src/units.ts'
 import { type FollowedAdvice, followNext } from './follow-next.ts'
 import { findEffectsWithoutIntent, openSimulation } from './harness.ts'
@@ -93,11 +93,7 @@ describe.each(Object.entries(CLUSTERS))('%s, two faults', (_, options) => {
           if (MOMENTS[moment]?.(event)) injected ??= inject(during, second, 2)
         })
         await injected
-        // A known limit: a verification waits until its deadline for a replica that got stuck during the run.
-        const isKnown = (problem: string) =>
-          isPartitionFault(second) && problem.startsWith('a wait without hope: Verify the recovery')
-        const problems = followed.problems.filter((problem) => !isKnown(problem))
-        found.push(...describeProblems(`${second} at moment ${moment}`, during, { ...followed, problems }))
+        found.push(...describeProblems(`${second} at moment ${moment}`, during, followed))
       }
       expect(found.join('\n')).toBe('')
     },

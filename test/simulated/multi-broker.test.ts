@@ -250,7 +250,10 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     await simulation.faults.inject('kill-two', {}, never)
     await simulation.faults.inject(mode === 'zookeeper' ? 'stop-zookeeper' : 'stop-controllers', {}, never)
     const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
-    expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('zookeeper') })
+    expect(result).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining(mode === 'kraft' ? 'controllers:' : 'zookeeper:'),
+    })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
@@ -397,7 +400,7 @@ describe('with no broker left', () => {
     await simulation.faults.inject('stop-controllers', {}, never)
     expect(await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
       exit: 'refused',
-      why: expect.stringContaining('zookeeper'),
+      why: expect.stringContaining('controllers:'),
     })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })

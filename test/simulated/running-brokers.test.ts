@@ -4,6 +4,10 @@ import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
 import { expireSimSession, renewSimSession } from '../../src/adapters/simulated/lifecycle.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { startRun } from '../../src/engine/runner.ts'
+import { getBrokerStatus, isOutOfService } from '../../src/judgement/brokers/status.ts'
+import { minIsrGuard } from '../../src/judgement/guards/partitions.ts'
+import { getZooKeeperView } from '../../src/judgement/survey-views.ts'
+import { listPartitionRows, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { getDisasters } from './disasters.ts'
@@ -67,6 +71,59 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
     expect((await startRun(composeRun(simulation, { force: ['G1'] }).deps)).outcome).toBe('recovered')
   })
 
+  it('counts no dead broker that is still in the ISR', async () => {
+    const simulation = openSimulation({ mode })
+    await inject(simulation, 'expire-certificate', 1)
+    await inject(simulation, 'kill-broker', 3)
+    const now = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal)
+    expect(listPartitionRows(now).every(({ isr }) => isr.includes(3))).toBe(true)
+    expect(minIsrGuard().check(now, { broker: 1 })?.because).toContain('below min.insync.replicas')
+  })
+
+  it('takes an old line about open files for no proof', async () => {
+    const simulation = openSimulation({ mode })
+    const node = getSimNode(simulation.state, 'kafka3')
+    await inject(simulation, 'exhaust-files', 3)
+    expect((await diagnoseNow(simulation)).verdict).toBe('single-broker')
+    node.refusing = undefined
+    await simulation.clock.sleep(minutes(2))
+    const ping: typeof simulation.ports.kafka.ping = async (...args) =>
+      (await simulation.ports.kafka.ping(...args)).map((each) =>
+        each.id === 3 ? { endpoint: each.endpoint, answer: 'silent', id: null, detail: 'timed out' } : each,
+      )
+    const cutOff = { ...simulation, ports: { ...simulation.ports, kafka: { ...simulation.ports.kafka, ping } } }
+    const now = await composeRun(cutOff).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal)
+    expect(getBrokerStatus(now, 3).status).toBe('unknown')
+  })
+
+  it('goes on when another broker pauses for a moment', async () => {
+    const simulation = openSimulation({ mode, faults: { slowCatchUp: { by: minutes(2), probability: 1 } } })
+    const node = getSimNode(simulation.state, 'kafka2')
+    await inject(simulation, 'kill-broker', 3)
+    const pause = atStep('await-isr', () => {
+      node.state = 'paused'
+      simulation.state.time.after(seconds(3), () => Object.assign(node, { state: 'running' }))
+    })
+    const { outcome, why } = await run(simulation, 'recover single-broker --broker 3', pause)
+    expect(outcome, why).toBe('recovered')
+  })
+
+  it.each(['leave-throttle', 'damage-leader-copy', 'fail-follower'] as const)(
+    'ends the verification after %s, and names the repair',
+    async (fault) => {
+      const simulation = openSimulation({ mode })
+      await inject(simulation, 'kill-broker', 3)
+      let injected: Promise<unknown> | undefined
+      const breakReplica = atStep('canary', () => {
+        injected ??= inject(simulation, fault, 2)
+      })
+      const { hint, why } = await run(simulation, 'recover single-broker', breakReplica)
+      await injected
+      expect(hint, why).toBe('kdr recover partitions --cluster simulated')
+      expect(simulation.state.time.now()).toBeLessThan(minutes(3))
+    },
+  )
+
   it('calls a broker flapping until it has stayed for a while', async () => {
     const simulation = openSimulation({ mode })
     await inject(simulation, 'flap-broker', 2)
@@ -108,6 +165,14 @@ it('names a broker that the platform restarts after every crash, and no restart'
     because: expect.stringContaining('restarted 3 times'),
     next: [],
   })
+})
+
+it('speaks of controllers and the quorum on KRaft', async () => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  await inject(simulation, 'kill-broker', 3)
+  const kill = atStep('canary', () => void inject(simulation, 'stop-controllers'))
+  const { hint, why } = await run(simulation, 'recover single-broker', kill)
+  expect(hint, why).toBe('kdr recover quorum --cluster simulated')
 })
 
 it('advises no bare resume for a broker that dies at every start', async () => {
@@ -158,4 +223,22 @@ describe('nodes without an id', () => {
     expect((await run(simulation, 'recover multi-broker')).hint).toContain('--broker')
     expect((await run(simulation, 'recover single-broker --broker 2')).hint).toContain('set broker.id=2')
   })
+})
+
+it('blames no controller for the old Metadata of a broker that has lost its session', async () => {
+  const simulation = openSimulation()
+  const signal = new AbortController().signal
+  const old = await simulation.ports.kafka.metadata(signal)
+  const rows = [...old.partitions.rows()]
+  const kafka = {
+    ...simulation.ports.kafka,
+    metadata: async () => old,
+    partialMetadata: async () => ({ ...old, rows }),
+  }
+  expireSimSession(simulation.state, getSimNode(simulation.state, 'kafka3'))
+  await simulation.clock.sleep(minutes(1))
+  const { deps } = composeRun({ ...simulation, ports: { ...simulation.ports, kafka } })
+  const now = await deps.observe(STANDARD_ASPECTS, null, signal)
+  expect(getZooKeeperView(now)?.stalled).toBeUndefined()
+  expect(isOutOfService(now, 3)).toBe(true)
 })

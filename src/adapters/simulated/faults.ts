@@ -44,7 +44,7 @@ import {
   startSimNode,
   terminateSimNode,
 } from './lifecycle.ts'
-import { CLEANER_DIED_LOG, formatFailedFetcherLog, formatUncleanableLog, OPEN_FILES_LOG } from './log-lines.ts'
+import { CLEANER_DIED_LOG, formatFailedFetcherLog, formatUncleanableLog } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { createSimSchemasTopic, electRegistryLeader, listSimRegistries } from './registry.ts'
 import { isNodeUp, type SimNode, type SimPartition } from './state.ts'
@@ -338,10 +338,7 @@ const injectRunningFault = async (
   for (const node of nodes) {
     if (fault === 'stall-controller') cluster.controllerStall = 'fenced'
     if (fault === 'expire-certificate') node.refusing = { cause: 'certificate', since: cluster.now }
-    if (fault === 'exhaust-files') {
-      node.refusing = { cause: 'open-files', since: cluster.now }
-      node.log.push(...OPEN_FILES_LOG)
-    }
+    if (fault === 'exhaust-files') node.refusing = { cause: 'open-files', since: cluster.now }
     if (fault === 'lose-broker-id') {
       injectWipe(cluster, node)
       node.idLost = true

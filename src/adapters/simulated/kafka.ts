@@ -53,8 +53,8 @@ import {
   waitForClientTimeout,
   waitForSimState,
 } from './kafka-client.ts'
-import { getSecondLogDir, getSimDataDir } from './lifecycle.ts'
-import { CLEANER_STARTED_LOG } from './log-lines.ts'
+import { appendLog, getSecondLogDir, getSimDataDir } from './lifecycle.ts'
+import { CLEANER_STARTED_LOG, OPEN_FILES_LOG } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { FIRST_FETCH_DELAY_MS } from './quorum.ts'
 import { describeSimGroup } from './registry.ts'
@@ -178,6 +178,7 @@ const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSi
       detail: 'certificate has expired',
       certificateExpiredAt: node.refusing.since,
     }
+  if (node.refusing?.cause === 'open-files' && node.state === 'running') appendLog(cluster, node, OPEN_FILES_LOG)
   if (node.state === 'paused' || node.refusing !== undefined || cluster.hooks.pingIsLost()) {
     await waitForClientTimeout(cluster, signal)
     return { endpoint, answer: 'silent', id: null, detail: 'no answer to ApiVersions in time' }

@@ -43,7 +43,7 @@ const getLogLines = (cluster: SimCluster, node: SimNode): LifecycleLogLines => {
 export const getSimDataDir = (node: SimNode): string => `/var/lib/${node.name}/data`
 export const getSecondLogDir = (node: SimNode): string => `${getSimDataDir(node)}2`
 
-const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly string[] = []): void => {
+export const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly string[] = []): void => {
   for (const line of lines) node.log.push(/^[A-Z]+ /.test(line) ? `${formatLog4jTime(cluster.now)} ${line}` : line)
 }
 

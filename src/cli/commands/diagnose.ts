@@ -2,9 +2,8 @@
 // as JSON (docs/json.md). Repeats with --watch.
 import { type ExitName, errorMessage } from '../../errors.ts'
 import { type ClientImpact, computeClientImpact, listNotChecked } from '../../judgement/diagnosis/diagnose.ts'
-import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { valueOr } from '../../model/known.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, nameNextCommand, nameVerdict, type Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../units.ts'
@@ -47,17 +46,8 @@ interface DiagnosisView {
   readonly impact: ClientImpact
 }
 
-/** Screens of a KRaft cluster do not speak of ZooKeeper. The JSON keeps the released word. */
-const renameOnKraft = (word: string, name: string, { survey }: DiagnosisView): string =>
-  word === 'zookeeper' && usesKraft(survey) ? name : word
-
 const formatNextCommand = (next: readonly string[], view: DiagnosisView): string =>
-  formatKdrCommand(
-    addClusterArgs(
-      next.map((word, at) => (at === 1 ? renameOnKraft(word, 'quorum', view) : word)),
-      view,
-    ),
-  )
+  formatKdrCommand(addClusterArgs(nameNextCommand(next, view.survey), view))
 
 /** The reason stands once on the screen: in the verdict, or else in the impact. */
 const formatClusterLabel = ({ cluster, survey: { target, clusterId }, diagnosis, impact }: DiagnosisView): string => {
@@ -72,7 +62,7 @@ const formatImpact = ({ survey: { partitions }, diagnosis, impact }: DiagnosisVi
     : impact.text
 
 const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>, view: DiagnosisView): string =>
-  `${renameOnKraft(verdict, 'controllers', view)}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
+  `${nameVerdict(verdict, view.survey)}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
 
 const formatEvidenceList = (view: DiagnosisView, side: 'for' | 'against', columns: number): readonly string[] => {
   const { diagnosis } = view
@@ -80,7 +70,7 @@ const formatEvidenceList = (view: DiagnosisView, side: 'for' | 'against', column
     .filter((item) => side in item)
     .map((item) => {
       const verdict = Object.values(item)[0] as string
-      return `${verdict === diagnosis.verdict ? '' : `${renameOnKraft(verdict, 'controllers', view)}: `}${item.what} [${item.source}]`
+      return `${verdict === diagnosis.verdict ? '' : `${nameVerdict(verdict, view.survey)}: `}${item.what} [${item.source}]`
     })
   return formatBulletList(side === 'for' ? 'For:' : 'Against:', items, columns)
 }

@@ -139,8 +139,6 @@ const describeMissingNodeState = ({ member }: SurveyedBroker, node: ClusterNode 
   return node.state.known ? '' : node.state.why
 }
 
-export const OPEN_FILES_PATTERN = /Too many open files/
-
 interface ConnectionFailure {
   readonly cause: 'certificate' | 'open-files'
   readonly because: string
@@ -155,14 +153,12 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
   if (broker === undefined || (node !== undefined && isNodeDown(node))) return null
   const name = `broker ${id}${node === undefined ? '' : ` (${node.name})`} runs, but accepts no new connection`
   if (broker.certificateExpiredAt !== undefined) {
-    const because = `${name}: its certificate has expired, at ${formatInstant(broker.certificateExpiredAt)}`
+    // A wrong clock on this machine looks the same.
+    const [end, now] = [formatInstant(broker.certificateExpiredAt), formatInstant(survey.takenAt)]
+    const because = `${name}: its certificate has expired, at ${end}. The clock of this machine says ${now}`
     return { cause: 'certificate', because }
   }
-  const isOutOfFiles =
-    node !== undefined &&
-    isKnownAs(node.state, 'running') &&
-    !isKnownTrue(broker.reachable) &&
-    valueOr(node.signals, []).some(({ line }) => OPEN_FILES_PATTERN.test(line))
+  const isOutOfFiles = node?.isOutOfFiles === true && isKnownAs(node.state, 'running') && !isKnownTrue(broker.reachable)
   return isOutOfFiles ? { cause: 'open-files', because: `${name}: its log says "Too many open files"` } : null
 }
 

@@ -69,7 +69,12 @@ const getRequiredIsr = (table: PartitionTable, row: PartitionRow): number | null
   return minIsr.known ? Math.max(minIsr.value, 1) : null
 }
 
-const checkMinIsr = (table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
+/** `absent`: other brokers that count in no ISR. */
+const checkMinIsr = (
+  table: PartitionTable,
+  target: BrokerTarget,
+  absent: readonly number[] = [],
+): GuardRefusal | null => {
   const hosted = listHostedPartitions(table, target.broker)
   const unread = hosted.filter((row) => getRequiredIsr(table, row) === null)
   if (unread.length > 0)
@@ -80,15 +85,17 @@ const checkMinIsr = (table: PartitionTable, target: BrokerTarget): GuardRefusal 
     )
   const short = hosted.filter(
     (row) =>
-      row.isr.filter((id) => id !== target.broker).length < (getRequiredIsr(table, row) ?? Number.POSITIVE_INFINITY),
+      row.isr.filter((id) => id !== target.broker && !absent.includes(id)).length <
+      (getRequiredIsr(table, row) ?? Number.POSITIVE_INFINITY),
   )
   const [example] = short
   if (example === undefined) return null
   const names = short.map(formatPartition)
   const force = short.every((row) => row.replicas.length === 1) ? forceAsLoss(names) : null
   const minIsr = getRequiredIsr(table, example)
-  const detail = `${formatPartition(example)}: ISR [${example.isr.join(',')}], min ISR ${minIsr}`
-  const instead = short.some(({ replicas, isr }) => isr.length < replicas.length)
+  const isr = example.isr.filter((id) => !absent.includes(id))
+  const detail = `${formatPartition(example)}: ISR [${isr.join(',')}], min ISR ${minIsr}`
+  const instead = short.some((row) => row.replicas.some((id) => !row.isr.includes(id) || absent.includes(id)))
     ? 'wait until their replicas are in sync again, then run this again'
     : 'give these partitions another replica, or lower their min.insync.replicas for now'
   return buildRefusal(
@@ -117,11 +124,15 @@ const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | nul
  * connections keep it in its ISRs, so they still count. The operator may accept a pause in writes: no record is lost.
  */
 const checkUselessBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
+  // A dead broker stays in its ISRs until its session has ended and a controller has acted.
+  const absent = listSurveyedBrokerIds(now).filter(
+    (id) => !isBrokerUp(now, id) && (findConnectionFailure(now, id) === null || isOutOfService(now, id)),
+  )
   const refusal = now.partitions.known
-    ? checkMinIsr(now.partitions.value, target)
+    ? checkMinIsr(now.partitions.value, target, absent)
     : buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
   // A broker that has just been restarted needs a moment to be in sync.
-  return refusal && { ...refusal, lacksData: true, force: { as: 'stop', partitions: [] } }
+  return refusal && { ...refusal, lacksData: true, force: refusal.force ?? { as: 'stop', partitions: [] } }
 }
 
 const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {

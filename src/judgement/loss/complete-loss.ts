@@ -8,7 +8,7 @@ import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
-import { findClusterMismatch } from '../quorum/identity.ts'
+import { findClusterMismatch, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
 import { getQuorumStatus } from '../quorum/status.ts'
 
 /**
@@ -42,7 +42,8 @@ export const listDataNodes = ({ members }: Survey): readonly ClusterNode[] =>
 
 /** The recovery that keeps the remaining data. The quorum comes first. */
 const adviseRecovery = (now: Survey): string =>
-  `kdr recover ${hasQuorum(now) ? 'multi-broker' : 'zookeeper'} recovers the cluster from the remaining data`
+  `${hasQuorum(now) ? 'kdr recover multi-broker' : formatQuorumCommand(usesKraft(now) ? 'kraft' : 'zookeeper')} ` +
+  'recovers the cluster from the remaining data'
 
 const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: DeclaredLosses): boolean =>
   goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))

@@ -11,7 +11,7 @@ import {
   type PartitionTable,
   type TopicInfo,
 } from '../../model/partitions.ts'
-import { listSurveyedBrokerIds } from '../../model/survey.ts'
+import { listSurveyedBrokerIds, nameVerdict } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedBy, joinTruncatedIds, listNames } from '../findings.ts'
 import { placeReplica } from '../plans/reassignment.ts'
@@ -244,7 +244,7 @@ const checkCurrentHealth = ({
   if (verdict === 'unknown') return unknownReadiness(because)
   const fix = next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do'
   return failReadiness(
-    `not healthy now (${verdict}): ${because}`,
+    `not healthy now (${nameVerdict(verdict, survey)}): ${because}`,
     fix,
     [kdr('diagnose')],
     verdict === 'at-risk' ? 'high' : 'critical',

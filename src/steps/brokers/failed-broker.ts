@@ -6,7 +6,6 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import {
@@ -14,6 +13,7 @@ import {
   findBrokerNode,
   listIdlessStoppedNodes,
   listUnmatchedBrokerNodes,
+  nameVerdict,
   type Survey,
 } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -66,10 +66,8 @@ const resolveFailedBroker = (
   // A broker without a node cannot be started. It does not stop the recovery of another one.
   const runnable = notUp.filter(({ id }) => !isBrokerWithoutNode(now, id))
   const down = runnable.length > 0 ? runnable : notUp
-  if (diagnosis.verdict === 'zookeeper' && usesKraft(now))
-    return { blocked: `controllers: ${diagnosis.because}`, hint: 'kdr diagnose' }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
-    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: 'kdr diagnose' }
+    return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}`, hint: 'kdr diagnose' }
   if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)
   const hint = `name the broker with --broker; ${DOCTOR_HINT}`
   const unreadable = down.find(({ status }) => status === 'unknown')

@@ -13,6 +13,7 @@ import {
   findNodeByName,
   listSurveyedBrokerIds,
   listUnmatchedBrokerNodes,
+  nameVerdict,
   type Survey,
 } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -160,7 +161,7 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
         return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
       const { verdict } = world.diagnose(now)
       if (single === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
-        return { nothing: `kdr starts no broker here while the diagnosis is ${verdict}` }
+        return { nothing: `kdr starts no broker here while the diagnosis is ${nameVerdict(verdict, now)}` }
       const nodes = single === undefined ? listUninspectedBrokers(now) : selectLastReplicaNode(now, single.from.value())
       const members = nodes.map(({ name }) => name)
       return members.length === 0

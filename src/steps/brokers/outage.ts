@@ -10,6 +10,7 @@ import {
   type Diagnosis,
   listPartitionRows,
   listUnmatchedBrokerNodes,
+  nameVerdict,
   STANDARD_ASPECTS,
   type Survey,
   type SurveyAspect,
@@ -77,7 +78,7 @@ const resolveBrokerOutage = (
 ): StepResolution<BrokerOutage> => {
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
-    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: 'kdr diagnose' }
+    return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}`, hint: 'kdr diagnose' }
   const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
   if (!('target' in found)) return found
   const { dead, survivors, unrun } = found.target

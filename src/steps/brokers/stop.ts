@@ -3,7 +3,13 @@
 import { compact } from '../../collections.ts'
 import { type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
+import {
+  findConnectionFailure,
+  getBrokerStatus,
+  hasQuorum,
+  isBrokerUp,
+  isOutOfService,
+} from '../../judgement/brokers/status.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
@@ -37,15 +43,13 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = {
   name: 'G2',
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
-    return node?.known === true && isBrokerUp(now, broker) ? checkBrokerStartOnNode(now, node.value) : null
+    const serves =
+      isBrokerUp(now, broker) || (findConnectionFailure(now, broker) !== null && !isOutOfService(now, broker))
+    return node?.known === true && serves ? checkBrokerStartOnNode(now, node.value) : null
   },
 }
 
-export const stopFailedBroker = ({
-  from,
-  disks,
-  guards = [...brokerStopGuards(), restartPossibleGuard],
-}: BrokerStartInputs): Step =>
+export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: BrokerStartInputs): Step =>
   buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the remains of the failed broker',
@@ -55,7 +59,7 @@ export const stopFailedBroker = ({
     aspects: ['members'],
     // A pod's own terminationGracePeriodSeconds may be longer than 120 s.
     budget: { expected: seconds(30), deadline: minutes(10) },
-    guards: [...guards, recordLossOnRestartGuard(disks.facts)],
+    guards: [...guards, restartPossibleGuard, recordLossOnRestartGuard(disks.facts)],
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: async (world) => {
       const now = await world.survey()

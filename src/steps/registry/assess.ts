@@ -30,7 +30,7 @@ import {
   toSchemaIdentity,
   toSchemaKey,
 } from '../../model/schema-registry.ts'
-import { isKafkaFailing, type Survey } from '../../model/survey.ts'
+import { isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -123,7 +123,7 @@ const resolveRegistryIncident = async (
   const diagnosis = world.diagnose(now)
   if (isKafkaFailing(diagnosis))
     return {
-      blocked: `recover Kafka first (${diagnosis.verdict}): ${diagnosis.because}`,
+      blocked: `recover Kafka first (${nameVerdict(diagnosis.verdict, now)}): ${diagnosis.because}`,
       hint: 'kdr diagnose',
     }
   if (!now.registry.known)

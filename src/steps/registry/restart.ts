@@ -28,16 +28,16 @@ import {
 import { shellQuote } from '../../model/escaping.ts'
 import { isKnownTrue, known, mapKnown } from '../../model/known.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
-import { type Diagnosis, findNodeByName, type Survey } from '../../model/survey.ts'
+import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
 import { projectNode, projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
 
 /** The command that repairs Kafka: the diagnosed recovery, or one that shows the topic. */
-const formatRepairCommand = ({ verdict, next }: Diagnosis, topic: string): string =>
+const formatRepairCommand = ({ verdict, next }: Diagnosis, now: Survey, topic: string): string =>
   next.length > 0 && verdict !== 'schema-registry'
-    ? `kdr ${next.join(' ')}`
+    ? `kdr ${nameNextCommand(next, now).join(' ')}`
     : `kafka-topics --describe --topic ${shellQuote(topic)}`
 
 const REGISTRY_DEPENDENCIES =
@@ -57,7 +57,7 @@ export const checkRegistryDependencies = (): Step =>
       const topic = getRegistryView(now)?.topic ?? '_schemas'
       const problem = findDependencyProblem(now)
       if (problem === null) return { target: { topic } }
-      const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), topic)
+      const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), now, topic)
       if (problem.lacksData) return { unknown: problem.because, hint }
       const repairFirst = problem.instead === undefined ? 'repair Kafka first, and ' : ''
       return { blocked: `${problem.because}: ${repairFirst}do not restart the registry`, hint }

@@ -2,6 +2,7 @@
 // lock.
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { nameNextCommand } from '../../../model/survey.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
@@ -64,7 +65,8 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
       if (survey.target.identity !== started.identity)
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
       const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
-      const command = next.length === 0 ? instead : formatKdrCommand(substituteClusterFlags(world.flags, next))
+      const words = substituteClusterFlags(world.flags, nameNextCommand(next, survey))
+      const command = next.length === 0 ? instead : formatKdrCommand(words)
       return { now: { verdict, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
     })
   } catch (error) {

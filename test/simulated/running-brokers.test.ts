@@ -175,6 +175,16 @@ it('speaks of controllers and the quorum on KRaft', async () => {
   expect(hint, why).toBe('kdr recover quorum --cluster simulated')
 })
 
+it('ends the verification when the controllers come back empty', async () => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  await inject(simulation, 'kill-cleaner')
+  const reformat = atStep('verify-recovery', () => void inject(simulation, 'reformat-controllers'))
+  expect(await run(simulation, 'recover partitions', reformat)).toMatchObject({
+    why: expect.stringContaining('a second failure: the controllers have lost the metadata'),
+    hint: 'kdr recover quorum --cluster simulated',
+  })
+})
+
 it('advises no bare resume for a broker that dies at every start', async () => {
   const simulation = openSimulation()
   getDisasters(simulation).ail('kafka3', 'bad-keystore')

@@ -17,7 +17,7 @@ import {
   NO_PREEXISTING_PROBLEMS,
   type PreexistingProblems,
 } from '../../judgement/preexisting.ts'
-import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { findMetadataLossProof, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
@@ -101,7 +101,8 @@ const findQuorumFailure = (now: Survey, { voters }: RunSubjects, isVerifying: bo
       const mayReturn = down.filter((node) => !mayPlatformRetry(node)).length * 2 < all.length
       return asSecondFailure(toNodeFailure(`the quorum is lost: ${down.map(describeDownNode).join(', ')}`, mayReturn))
     }
-    return stalled === undefined ? null : asSecondFailure(toNodeFailure(stalled))
+    const useless = stalled ?? findMetadataLossProof(now)
+    return useless === null ? null : asSecondFailure(toNodeFailure(useless))
   }
   // A combined node counts as a broker.
   const lost = down.filter(({ roles }) => !roles.includes('broker'))

@@ -114,6 +114,7 @@ it('takes the intact certificates of a bundle, also without a line end between t
 
 it("does not trust the system's authorities in place of a service's unusable ones", async () => {
   vi.stubEnv('SSL_CERT_FILE', keys.file('root.pem'))
+  onTestFinished(() => void vi.unstubAllEnvs())
   const server = createServer({ key: keys.read('broker.key'), cert: keys.read('broker.chain.pem') })
   onTestFinished(() => void server.close())
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -122,6 +123,7 @@ it("does not trust the system's authorities in place of a service's unusable one
     const secure = connectTls(connect((server.address() as AddressInfo).port, '127.0.0.1'), 'localhost', tls)
     await once(secure, 'secureConnect').finally(() => secure.destroy())
   }
-  await shakeHands({})
+  // A process reads the system's authorities once for each client certificate, and other tests have used none.
+  await shakeHands({ cert: 'broker.chain.pem', key: 'broker.key' })
   await expect(shakeHands({ ca: 'kdr.key' })).rejects.toThrow('issuer')
 })

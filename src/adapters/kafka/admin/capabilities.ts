@@ -4,7 +4,7 @@ import { pick } from '../../../collections.ts'
 import { unlessAborted } from '../../../errors.ts'
 import type { Capability, ClusterCapabilities } from '../../../model/capabilities.ts'
 import { type Known, known } from '../../../model/known.ts'
-import { raceAbort } from '../../../ports/async.ts'
+import { createSharedSignal, raceAbort } from '../../../ports/async.ts'
 import { minutes, seconds } from '../../../units.ts'
 import {
   type ClusterClient,
@@ -253,7 +253,7 @@ export const readCapabilities = (cluster: ClusterClient, signal: AbortSignal): P
   const cache = cluster.capabilities
   if (cache.asked === undefined || cache.asked.until < performance.now()) {
     // Other callers wait for the same answer, so no caller's signal ends it. Each request has a timeout.
-    const table = askCapabilities(cluster, new AbortController().signal).then((found) => {
+    const table = askCapabilities(cluster, createSharedSignal()).then((found) => {
       if (!found.isFinal) delete cache.asked
       return found.table
     })

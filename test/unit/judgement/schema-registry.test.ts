@@ -311,8 +311,10 @@ describe('properties', () => {
             subtractSchemas(held, stored).length +
             subtractSchemas(expected, stored).length ===
           0
-        expect(result).toBe(same ? 'PASS' : 'FAIL')
+        const whenSame = stored.length === 0 ? 'NOT_CHECKED' : 'PASS'
+        expect(result).toBe(same ? whenSame : 'FAIL')
       }),
+      { examples: [[[], [], []]] },
     )
   })
 })

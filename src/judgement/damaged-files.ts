@@ -11,7 +11,7 @@ import {
 } from '../model/damaged-files/formats.ts'
 import { FILE_DAMAGES, type FileDamage, listFileDamages, type MoveCondition } from '../model/damaged-files/table.ts'
 import { METADATA_LOG_DIR } from '../model/disks.ts'
-import { isKnownAs, valueOr } from '../model/known.ts'
+import { isKnownAs, listKnownValues, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
 import {
   countConfiguredVoters,
@@ -25,7 +25,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from './findings.t
 import { hasQuorumGuard } from './guards/start-stop.ts'
 import { buildRunningIsrLookup } from './loss/compare-replicas.ts'
 import { usesKraft } from './quorum/identity.ts'
-import { getKraftView, hasDied, listDamageLines } from './survey-views.ts'
+import { getKraftView, hasDied, listBrokersOnNodes, listDamageLines } from './survey-views.ts'
 
 // The files.
 
@@ -134,15 +134,17 @@ const checkOtherVoters = (now: Survey, { name, id, roles }: ClusterNode): MoveOb
   const obstacle = checkQuorum(now)
   const view = getKraftView(now)
   if (obstacle !== null || !roles.includes('controller')) return obstacle
-  if (view?.voters.known !== true || !id.known) return refuseForNow('the voters could not be read')
+  if (view?.voters.known !== true) return refuseForNow('the voters could not be read')
   const voters = view.voters.value
-  const ownEnd = voters.find((voter) => voter.id === id.value)?.logEndOffset ?? -1n
+  // A node that exits before it logs its id may be any voter that no other node is seen to be.
+  const otherIds = listKnownValues(filterNodesByRole(now.members, 'controller').map((each) => each.id))
+  const own = voters.filter((voter) => (id.known ? voter.id === id.value : !otherIds.includes(voter.id)))
   const hasWholeLog = (voter: QuorumVoter): boolean =>
     isKnownAs(view.leaderId, voter.id) ||
     (isVoterActive(view, voter) === true &&
-      voter.logEndOffset >= ownEnd &&
+      own.every(({ logEndOffset }) => voter.logEndOffset >= logEndOffset) &&
       (voter.lastCaughtUpAgo ?? Number.POSITIVE_INFINITY) <= MAX_VOTER_SILENCE_MS)
-  const whole = voters.filter((voter) => voter.id !== id.value && hasWholeLog(voter)).length
+  const whole = voters.filter((voter) => !own.includes(voter) && hasWholeLog(voter)).length
   return whole >= countMajority(voters.length)
     ? null
     : refuseForNow(`without ${name}, only ${whole} of ${voters.length} voters are seen to have the whole log`)
@@ -160,14 +162,16 @@ const createReplicaCheck = (now: Survey, { name, id }: ClusterNode): ((partition
   if (obstacle !== null) return () => obstacle
   const { partitions } = now
   if (!partitions.known) return () => refuseForNow(`the partitions could not be read: ${partitions.why}`)
-  if (!id.known) return () => refuseForNow(`kdr cannot see which broker runs in ${name}`)
-  const listInSync = buildRunningIsrLookup(now, [id.value])
+  // A pod that exits before it logs its id shows none: the survey has matched it to a broker in other ways.
+  const broker = id.known ? id.value : listBrokersOnNodes(now, [name])[0]
+  if (broker === undefined) return () => refuseForNow(`kdr cannot see which broker runs in ${name}`)
+  const listInSync = buildRunningIsrLookup(now, [broker])
   return (folder) => {
     const [, topic = '', index] = /^(.+)-(\d+)/.exec(folder) ?? []
     const row = partitions.value.find({ topic, partition: Number(index) })
     if (row === undefined) return refuse('kdr sees no such partition in the cluster')
     if (listInSync(row).length === 0) return refuse('no other broker that runs has the partition in sync')
-    return row.isr.includes(id.value) ? refuseForNow(`broker ${id.value} is still in the ISR`) : null
+    return row.isr.includes(broker) ? refuseForNow(`broker ${broker} is still in the ISR`) : null
   }
 }
 

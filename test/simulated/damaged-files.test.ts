@@ -1,11 +1,14 @@
 // Nodes whose files are damaged: kdr finds all of them at once, and moves none that may be a last copy.
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
-import { damageSimFiles, type SimFileDamage } from '../../src/adapters/simulated/disks.ts'
+import { damageSimFiles, listSimDataFiles, type SimFileDamage } from '../../src/adapters/simulated/disks.ts'
 import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { findDamagedFiles, listHeldFindings } from '../../src/judgement/damaged-files.ts'
+import { mapKnown, unknown } from '../../src/model/known.ts'
+import type { ClusterNode } from '../../src/model/node.ts'
+import { findNodeByName, STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { minutes } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
@@ -48,6 +51,24 @@ describe('damaged files', () => {
     await expectHealed(simulation)
     expect(listEffects(simulation, 'move-aside')).toEqual([name])
     expect(listEffects(simulation, 'start').length).toBeLessThanOrEqual(1)
+  })
+
+  it.each([
+    ['kafka-2', ALL],
+    ['ctl2', ['snapshot', 'quorum-state']],
+  ] as const)('of %s are moved although it exits before it logs its id', async (name, kinds) => {
+    const simulation = openSimulation({ mode: 'kraft', revives: 'always', set: true })
+    damage(simulation, name, kinds)
+    await simulation.clock.sleep(minutes(1))
+    const now = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
+    const hideId = (node: ClusterNode) =>
+      node.name === name ? { ...node, id: unknown<number>('no id', 'test') } : node
+    const idless = { ...now, members: mapKnown(now.members, (nodes) => nodes.map(hideId)) }
+    const node = findNodeByName(idless, name) as ClusterNode
+    const files = listSimDataFiles(simulation.state, getSimNode(simulation.state, name))
+    const findings = findDamagedFiles(idless, files, [])
+    expect(findings.length).toBeGreaterThanOrEqual(kinds.length)
+    expect(listHeldFindings(idless, node, findings)).toEqual([])
   })
 
   it.each(['zookeeper', 'kraft'] as const)('of two brokers are repaired after a power cut, with %s', async (mode) => {

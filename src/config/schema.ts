@@ -3,6 +3,7 @@
 import * as v from 'valibot'
 import { compact, unique } from '../collections.ts'
 import { usageError } from '../errors.ts'
+import { pairsSectionSchema } from './pairs.ts'
 import {
   backupSectionSchema,
   escalationSectionSchema,
@@ -362,6 +363,7 @@ export const configFileSchema = strictObjectSchema({
   default: v.optional(textSchema("a cluster's name")),
   backup: v.optional(backupSectionSchema),
   escalation: v.optional(escalationSectionSchema),
+  pairs: v.nullish(pairsSectionSchema),
   // A file without a cluster is valid: the example has none.
   clusters: v.nullish(
     v.pipe(

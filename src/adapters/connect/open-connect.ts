@@ -7,14 +7,21 @@ import type { ConnectReader } from '../../ports/services.ts'
 import { type HttpConnection, parseResponseJson, sendHttpRequest } from '../http/client.ts'
 
 const StateSchema = v.object({ state: v.string() })
-const ConnectorStatusesSchema = v.record(
-  v.string(),
-  v.object({
-    status: v.object({ connector: StateSchema, tasks: v.array(v.object({ id: v.number(), state: v.string() })) }),
-  }),
-)
+export const ConnectorStatusSchema = v.object({
+  connector: StateSchema,
+  tasks: v.array(v.object({ id: v.number(), state: v.string() })),
+})
+const ConnectorStatusesSchema = v.record(v.string(), v.object({ status: ConnectorStatusSchema }))
 
-const oddAnswerError = (url: string, what: string): KdrError =>
+export const requireConnectLogin = (url: string, status: number): void => {
+  if (status === 401 || status === 403)
+    throw new KdrError(`Connect at ${url} requires credentials (HTTP ${status})`, {
+      code: 'connect-forbidden',
+      hint: 'set clusters.<name>.connect.auth',
+    })
+}
+
+export const oddAnswerError = (url: string, what: string): KdrError =>
   new KdrError(`Connect at ${url} ${what}`, { code: 'connect-odd-answer' })
 
 /**
@@ -41,11 +48,7 @@ export const openConnect = (connection: HttpConnection): ConnectReader => ({
   connectors: async (url, signal) => {
     const request = { method: 'GET', path: '/connectors?expand=status', accept: 'application/json' } as const
     const { status, text } = await sendHttpRequest('connect', url, request, connection, signal)
-    if (status === 401 || status === 403)
-      throw new KdrError(`Connect at ${url} requires credentials (HTTP ${status})`, {
-        code: 'connect-forbidden',
-        hint: 'set clusters.<name>.connect.auth',
-      })
+    requireConnectLogin(url, status)
     if (status !== 200) throw oddAnswerError(url, `answers HTTP ${status}`)
     return parseConnectors(url, text)
   },

@@ -18,7 +18,7 @@ export interface HttpConnection {
 }
 
 export interface HttpRequest {
-  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE'
   readonly path: string
   readonly accept: string
   readonly body?: { readonly type: string; readonly json: unknown }

@@ -16,6 +16,7 @@ import { resolveClusterSettings } from '../../config/resolve-cluster.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { hasCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
 import { seconds } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
@@ -38,6 +39,7 @@ export interface LabLookup {
     readonly bootstrap: readonly string[]
     readonly zookeeper: readonly string[]
     readonly tls?: { readonly bootstrap: readonly string[]; readonly ca: string }
+    readonly pair?: PairSettings
   } | null
 }
 

@@ -1,0 +1,72 @@
+// Reads, stops, resumes and seeds single connectors through Connect's REST interface.
+import * as v from 'valibot'
+import { KdrError } from '../../errors.ts'
+import type { ConnectorReader, ConnectorWriter } from '../../ports/pair.ts'
+import { type HttpConnection, type HttpRequest, parseResponseJson, sendHttpRequest } from '../http/client.ts'
+import { ConnectorStatusSchema, oddAnswerError, requireConnectLogin } from './open-connect.ts'
+
+const ObjectSchema = v.record(v.string(), v.unknown())
+const ConfigSchema = v.record(v.string(), v.nullable(v.string()))
+const OffsetsSchema = v.object({
+  offsets: v.array(v.object({ partition: ObjectSchema, offset: v.nullable(ObjectSchema) })),
+})
+const NOT_FOUND = 404
+
+/** Keeps no connection between requests. */
+export const openConnectors = (connection: HttpConnection): ConnectorReader & ConnectorWriter => {
+  /** The JSON of the answer; null for HTTP 404. */
+  const send = async (
+    url: string,
+    method: HttpRequest['method'],
+    [name, path]: readonly [string, string],
+    signal: AbortSignal,
+    json?: unknown,
+  ): Promise<unknown> => {
+    const request = {
+      method,
+      path: `/connectors/${encodeURIComponent(name)}/${path}`,
+      accept: 'application/json',
+      ...(json === undefined ? {} : { body: { type: 'application/json', json } }),
+    }
+    const { status, text } = await sendHttpRequest('connect', url, request, connection, signal)
+    requireConnectLogin(url, status)
+    if (status === NOT_FOUND) return null
+    const answer = parseResponseJson(text) ?? {}
+    if (status < 300) return answer
+    const why = v.is(v.object({ message: v.string() }), answer) ? `: ${answer.message}` : ''
+    throw new KdrError(`Connect at ${url} answers HTTP ${status} to ${method} ${request.path}${why}`, {
+      code: 'connect-refused',
+    })
+  }
+  const parse = <Schema extends v.GenericSchema>(url: string, schema: Schema, answer: unknown) => {
+    const parsed = v.safeParse(schema, answer)
+    if (!parsed.success)
+      throw oddAnswerError(url, answer === null ? 'lacks this connector or request' : 'answers oddly')
+    return parsed.output
+  }
+  return {
+    describe: async (url, name, signal) => {
+      const [status, config] = await Promise.all(['status', 'config'].map((at) => send(url, 'GET', [name, at], signal)))
+      if (config === null) return null
+      // A connector that was created a moment ago has no status yet.
+      const { connector, tasks } =
+        status === null ? { connector: { state: 'UNASSIGNED' }, tasks: [] } : parse(url, ConnectorStatusSchema, status)
+      const entries = Object.entries(parse(url, ConfigSchema, config)).map(([key, value]) => [key, value ?? ''])
+      return { name, state: connector.state, tasks, config: Object.fromEntries(entries) }
+    },
+    offsets: async (url, name, signal) =>
+      parse(url, OffsetsSchema, await send(url, 'GET', [name, 'offsets'], signal)).offsets,
+    stop: async (url, name, signal) => {
+      const stopped = await send(url, 'PUT', [name, 'stop'], signal)
+      parse(url, ObjectSchema, stopped ?? (await send(url, 'PUT', [name, 'pause'], signal)))
+    },
+    resume: async (url, name, signal) => {
+      parse(url, ObjectSchema, await send(url, 'PUT', [name, 'resume'], signal))
+      // Refused while the workers rebalance, which restarts the tasks anyway.
+      await send(url, 'POST', [name, 'restart?includeTasks=true&onlyFailed=true'], signal).catch(() => null)
+    },
+    setOffsets: async (url, name, offsets, signal) => {
+      parse(url, ObjectSchema, await send(url, 'PATCH', [name, 'offsets'], signal, { offsets }))
+    },
+  }
+}

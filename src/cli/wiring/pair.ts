@@ -1,0 +1,111 @@
+// Finds the pair that a command is about, in the configuration or among the labs, and opens both of its clusters.
+import { openConnectors } from '../../adapters/connect/connectors.ts'
+import { resolvePairSettings } from '../../config/pairs.ts'
+import { formatDidYouMean } from '../../config/suggest.ts'
+import { usageError } from '../../errors.ts'
+import type { PairMember, PairSettings } from '../../model/pair/pair.ts'
+import type { PairPorts, PairSide, PairSideWriter } from '../../ports/pair.ts'
+import type { Invocation } from '../invocation.ts'
+import { chooseNamedCluster, loadCommandConfig, withClusterName } from './cluster-names.ts'
+import { computeRequestTimeout } from './timeouts.ts'
+import { openLabLookup } from './world.ts'
+import type { World } from './world-type.ts'
+
+/** Those of the configuration, then those of labs. */
+export const listPairs = async (invocation: Invocation): Promise<readonly PairSettings[]> => {
+  const configured = Object.entries(loadCommandConfig(invocation).settings.pairs ?? {})
+  const labs = await openLabLookup(invocation.env)
+  const ofLabs = labs.list().flatMap((name) => {
+    try {
+      const pair = labs.find(name)?.pair
+      return pair?.primary.cluster === name ? [pair] : []
+    } catch {
+      // A damaged lab must not stand in the way of a failover.
+      return []
+    }
+  })
+  return [...configured.map(([name, section]) => resolvePairSettings(name, section)), ...ofLabs]
+}
+
+const hasCluster = ({ primary, standby }: PairSettings, cluster: string): boolean =>
+  primary.cluster === cluster || standby.cluster === cluster
+
+/** null: the cluster belongs to no pair. */
+export const findPairOfCluster = async (invocation: Invocation, cluster: string): Promise<PairSettings | null> =>
+  (await listPairs(invocation)).find((pair) => hasCluster(pair, cluster)) ?? null
+
+/** By its name, or by that of one of its clusters; the only pair needs none. Throws `no-pair` (exit 2). */
+export const selectPair = async (invocation: Invocation, given?: string): Promise<PairSettings> => {
+  const pairs = await listPairs(invocation)
+  const name = given ?? invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || undefined)
+  const named = pairs.find((pair) => pair.name === name)
+  const [only, ...others] = named ? [named] : pairs.filter((pair) => name === undefined || hasCluster(pair, name))
+  if (only !== undefined && others.length === 0) return only
+  const names = pairs.map((pair) => pair.name)
+  if (names.length === 0)
+    throw usageError(
+      'there is no pair of a primary and a standby',
+      'describe one under pairs in the configuration; kdr lab up --with standby makes one to practise on',
+      'no-pair',
+    )
+  const why =
+    only === undefined ? `there is no pair ${name}${formatDidYouMean(name ?? '', names)}` : 'there are several pairs'
+  throw usageError(why, `name one of these: ${names.join(', ')}`, 'no-pair')
+}
+
+export interface PairWorld {
+  readonly ports: PairPorts
+  /** By alias. */
+  readonly worlds: Readonly<Record<string, World>>
+  /** By alias; null unless the pair was opened with `write`. */
+  readonly write: Readonly<Record<string, PairSideWriter>> | null
+  close(): Promise<void>
+}
+
+/** If the platform of a lost cluster cannot even be opened, as without its login server, its Kafka may still answer. */
+const openSideWorld = async (invocation: Invocation, { cluster }: PairMember, access: 'read' | 'write') => {
+  const chosen = chooseNamedCluster(withClusterName(invocation, cluster), await openLabLookup(invocation.env))
+  const { composeWorld } = await import('./compose-world.ts')
+  return composeWorld(chosen, access, invocation).catch((error: Error) => {
+    if (invocation.interruption.signal.aborted || chosen.settings.bootstrap.length === 0) throw error
+    invocation.terminal.err(`note: kdr reaches only the Kafka of ${cluster}, not its platform: ${error.message}`)
+    const settings = { ...chosen.settings, platform: { kind: 'none' } } as const
+    return composeWorld({ ...chosen, settings }, access, invocation)
+  })
+}
+
+/** Connects to no broker yet, so it also opens a pair whose primary is lost. */
+export const openPair = async (
+  invocation: Invocation,
+  settings: PairSettings,
+  access: 'read' | 'write',
+): Promise<PairWorld> => {
+  const open = async (member: PairMember) => {
+    const world = await openSideWorld(invocation, member, access)
+    const { connect, platform } = world.settings
+    const { describe, offsets, ...connectors } = openConnectors({
+      dial: world.ports.platform.dial,
+      ca: connect?.ca ?? null,
+      auth: connect?.auth ?? null,
+      timeout: computeRequestTimeout(platform.kind, world.timeout),
+    })
+    const connectUrls = connect?.urls ?? []
+    const side: PairSide = { ...member, ports: world.ports, connectors: { describe, offsets }, connectUrls }
+    return { world, side, write: world.write && { ...world.write, connectors } }
+  }
+  const results = await Promise.allSettled([open(settings.primary), open(settings.standby)])
+  const opened = results.flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []))
+  const close = async (): Promise<void> => void (await Promise.all(opened.map(({ world }) => world.close())))
+  const [primary, standby] = opened
+  if (primary === undefined || standby === undefined) {
+    await close()
+    throw results.find((result) => result.status === 'rejected')?.reason
+  }
+  const [a, b] = [primary.side.alias, standby.side.alias]
+  return {
+    ports: { settings, primary: primary.side, standby: standby.side },
+    worlds: { [a]: primary.world, [b]: standby.world },
+    write: primary.write && standby.write && { [a]: primary.write, [b]: standby.write },
+    close,
+  }
+}

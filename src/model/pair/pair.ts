@@ -1,0 +1,104 @@
+// A pair is a primary cluster and a standby that MirrorMaker 2 fills: its settings, the state of its mirror, and the
+// record of the active side that kdr keeps on both clusters.
+import type { Instant, Millis } from '../../units.ts'
+
+/** `identity`: a topic keeps its name. `default`: the copy of `orders` is `a.orders`. */
+export const MIRROR_POLICIES = ['identity', 'default'] as const
+export type MirrorPolicy = (typeof MIRROR_POLICIES)[number]
+
+/** How kdr stops and starts one direction of the mirror. It looks beside the target first, then beside the source. */
+export type MirrorControl =
+  | { readonly kind: 'connect'; readonly connectors: readonly string[] }
+  /** A dedicated MirrorMaker, by its name on the platform. */
+  | { readonly kind: 'service'; readonly name: string }
+  | { readonly kind: 'manual' }
+
+/** How kdr keeps applications from writing to the idle side. */
+export type PairFence =
+  | { readonly kind: 'acl'; readonly principals: readonly string[] }
+  /** `size`: max.message.bytes=0. `stop`: the applications are stopped, and nothing else keeps them from writing. */
+  | { readonly kind: 'size' | 'stop' }
+
+export interface PairMember {
+  /** Its name in MirrorMaker's configuration. */
+  readonly alias: string
+  /** Its name in kdr's configuration, or that of a lab. */
+  readonly cluster: string
+}
+
+export interface PairSettings {
+  readonly name: string
+  readonly primary: PairMember
+  readonly standby: PairMember
+  /** null: kdr reads it from the mirror. */
+  readonly policy: MirrorPolicy | null
+  /** From the primary to the standby. */
+  readonly forward: MirrorControl
+  /** null: there is none. A failback then asks the operator to run one. */
+  readonly reverse: MirrorControl | null
+  readonly bookmarks: { readonly every: Millis; readonly keep: Millis }
+  readonly fence: PairFence
+  readonly objectives: { readonly rto: Millis; readonly rpo: Millis }
+}
+
+export const DEFAULT_PAIR_SETTINGS = {
+  policy: null,
+  reverse: null,
+  bookmarks: { every: 5000, keep: 2 * 86_400_000 },
+  fence: { kind: 'stop' },
+  objectives: { rto: 15 * 60_000, rpo: 15 * 60_000 },
+} as const satisfies Partial<PairSettings>
+
+/** One partition at the moment when the mirror had stopped. `topic` is its name on the source. */
+export interface PartitionCut {
+  readonly topic: string
+  readonly partition: number
+  /** The log end offset on the target. */
+  readonly end: bigint
+  /** The last offset of the source that the mirror had noted as copied, up to a minute late; null: not known. */
+  readonly copied: bigint | null
+}
+
+/** On both clusters. MirrorMaker leaves out names that begin with two underscores. */
+export const PAIR_RECORD_TOPIC = '__kdr_pair'
+
+/** Which side takes writes, and what a later run needs to know of the last move. The higher `revision` counts. */
+export interface PairRecord {
+  readonly revision: number
+  readonly at: Instant
+  readonly run: string
+  /** The cluster that clients were last sent to, by its alias. */
+  readonly active: string
+  /** The alias that an unfinished run is moving the clients to; null: none is. */
+  readonly movingTo: string | null
+  /** By alias. */
+  readonly clusterIds: Readonly<Record<string, string>>
+  readonly policy: MirrorPolicy
+  /** Of the move to `active`; empty before the first one. */
+  readonly cut: readonly PartitionCut[]
+  /** The other side may still take writes: the operator has accepted that. */
+  readonly unfenced: boolean
+  /** The last move was unplanned, so the other side may have records that the active one lacks. */
+  readonly unplanned: boolean
+  /** max.message.bytes of the topics that have one of their own, from before a fence of that kind. */
+  readonly sizeLimits: Readonly<Record<string, string>>
+  /** The workloads of the other side that kdr has scaled to 0. */
+  readonly held: readonly { readonly kind: string; readonly name: string; readonly replicas: number }[]
+  /** Where a replay began on the active side; empty: none has. */
+  readonly replayFrom: readonly Omit<PartitionCut, 'copied'>[]
+}
+
+export interface MirrorStatus {
+  /**
+   * `stopped`: it stays stopped until it is started on purpose. `down`: it copies nothing now, but may start again by
+   * itself. `unknown`: kdr cannot see it, also if the operator runs it by hand.
+   */
+  readonly state: 'running' | 'down' | 'stopped' | 'unknown'
+  readonly detail: string
+  /** Where kdr found it: a cluster, and the worker's URL or the name on that cluster's platform. */
+  readonly place: { readonly cluster: string; readonly address: string } | null
+  /** As Connect has them, with logins: never part of a target. Empty for any other mirror. */
+  readonly connectors: readonly { readonly name: string; readonly config: Readonly<Record<string, string>> }[]
+  /** Whether the stored state of a dedicated MirrorMaker pauses its connectors; omitted: kdr found no stored state. */
+  readonly isPaused?: boolean
+}

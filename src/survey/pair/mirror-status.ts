@@ -1,0 +1,149 @@
+// Reads whether one direction of the mirror runs. Connect answers by REST. A dedicated MirrorMaker has no interface, so
+// kdr asks the platform, and reads the state that it stores on its target.
+import { compact, parseJsonObject } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { valueOr } from '../../model/known.ts'
+import type { MirrorStatus } from '../../model/pair/pair.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { KafkaRecord } from '../../ports/kafka.ts'
+import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
+import { readPartitionExtent, readPartitionRecords } from '../schema-registry.ts'
+
+export const SOURCE_CONNECTOR = 'MirrorSourceConnector'
+/** The connectors of a dedicated MirrorMaker that write to topics and groups of the target. */
+export const COPYING_CONNECTORS = [SOURCE_CONNECTOR, 'MirrorCheckpointConnector'] as const
+
+export const nameConfigTopic = ({ source }: MirrorDirection): string => `mm2-configs.${source.alias}.internal`
+export const nameOffsetsTopic = ({ source }: MirrorDirection): string => `mm2-offsets.${source.alias}.internal`
+
+/** The last value of each key of a small compacted topic; null: the cluster has no such topic. */
+export const readCompactedTopic = async (
+  { ports }: Pick<PairSide, 'ports'>,
+  topic: string,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, KafkaRecord['value']> | null> => {
+  const { topics, missing } = await ports.backup.topics([topic], signal)
+  const refused = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+  if (refused !== undefined) throw new Error(`${topic}: ${refused.error}`)
+  if (topics[0] === undefined) return null
+  const all = await mapConcurrently(topics[0].partitions, 8, async ({ partition }) => {
+    const at = { topic, partition }
+    const { start } = await readPartitionExtent(ports.kafka, at, signal)
+    const [stable] = await ports.kafka.offsets({ kind: 'last-stable' }, [at], signal)
+    if (stable?.offset.known !== true) throw new Error(`${topic}-${partition} has no leader that answers`)
+    return readPartitionRecords(ports.kafka, at, { start, end: stable.offset.value }, signal)
+  })
+  return new Map(all.flat().map(({ key, value }) => [key?.toString('utf8') ?? '', value]))
+}
+
+/** The first side on which `find` finds something. The source is asked only if the target has nothing. */
+const findOnEitherSide = async <T>(
+  { source, target }: MirrorDirection,
+  find: (side: PairSide) => Promise<T | null>,
+  signal: AbortSignal,
+): Promise<T | string> => {
+  const problems: string[] = []
+  for (const side of [target, source]) {
+    const found = await find(side).catch(
+      unlessAborted(signal, (error) => {
+        problems.push(`${side.cluster}: ${errorMessage(error)}`)
+        return null
+      }),
+    )
+    if (found !== null) return found
+  }
+  return problems.join('; ') || `neither ${target.cluster} nor ${source.cluster} has it`
+}
+
+const listConnectUrls = async ({ connectUrls, ports }: PairSide, signal: AbortSignal): Promise<readonly string[]> =>
+  connectUrls.length > 0
+    ? connectUrls
+    : (await ports.platform.members(signal)).flatMap(({ roles, addresses: [address] }) =>
+        roles.includes('connect') && address !== undefined ? [`http://${address}`] : [],
+      )
+
+const isHalted = ({ state }: { readonly state: string }): boolean => state === 'STOPPED' || state === 'PAUSED'
+
+const readConnectors = async (side: PairSide, url: string, names: readonly string[], signal: AbortSignal) => {
+  const all = compact(await Promise.all(names.map((name) => side.connectors.describe(url, name, signal))))
+  if (all.length === 0) return null
+  const absent = names.filter((name) => !all.some((each) => each.name === name))
+  if (absent.length > 0) throw new Error(`${url} has no connector ${absent.join(', ')}`)
+  const parts = all.flatMap((connector) => [connector, ...connector.tasks])
+  const running = parts.every(({ state }) => state === 'RUNNING') ? 'running' : 'down'
+  const describe = ({ name, state, tasks }: (typeof all)[number]) =>
+    `${name} is ${state}${tasks.some((task) => task.state === 'FAILED') ? ', with a FAILED task' : ''}`
+  return {
+    state: parts.every(isHalted) ? 'stopped' : running,
+    detail: all.map(describe).join(', '),
+    place: { cluster: side.cluster, address: url },
+    connectors: all,
+  } as const
+}
+
+/** A string: why kdr did not find them. */
+export const findMirrorConnectors = (direction: MirrorDirection, names: readonly string[], signal: AbortSignal) =>
+  findOnEitherSide(
+    direction,
+    async (side) => {
+      const urls = await listConnectUrls(side, signal)
+      for (const url of urls.slice(0, -1)) {
+        const found = await readConnectors(side, url, names, signal).catch(unlessAborted(signal, () => undefined))
+        if (found !== undefined) return found
+      }
+      const last = urls.at(-1)
+      return last === undefined ? null : readConnectors(side, last, names, signal)
+    },
+    signal,
+  )
+
+/** An application where the platform has them; else the nodes of that name, as services on hosts. */
+export const findMirrorService = (direction: MirrorDirection, name: string, signal: AbortSignal) =>
+  findOnEitherSide(
+    direction,
+    async (side) => {
+      const { rebuild, members } = side.ports.platform
+      const application = (await rebuild?.applications([name], signal))?.find((each) => each.name === name) ?? null
+      const isNamed = (node: string) => node === name || node.replace(/\.service$/, '').endsWith(`/${name}`)
+      const nodes = rebuild === null ? (await members(signal)).filter((node) => isNamed(node.name)) : []
+      return application === null && nodes.length === 0 ? null : { side, application, nodes }
+    },
+    signal,
+  )
+
+const readDedicatedStatus = async (direction: MirrorDirection, signal: AbortSignal): Promise<MirrorStatus> => {
+  const { control, target } = direction
+  const [stored, found] = await Promise.all([
+    readCompactedTopic(target, nameConfigTopic(direction), signal).catch(unlessAborted(signal, () => null)),
+    control.kind === 'service' ? findMirrorService(direction, control.name, signal) : null,
+  ])
+  const read = (key: string) => parseJsonObject(stored?.get(key) ?? null)
+  const isPaused = COPYING_CONNECTORS.every((name) => read(`target-state-${name}`)?.['state'] === 'PAUSED')
+  const common = { connectors: [], ...(stored !== null && { isPaused }) }
+  if (control.kind !== 'service' || found === null)
+    return { ...common, state: 'unknown', detail: 'the operator runs it by hand', place: null }
+  if (typeof found === 'string')
+    return { ...common, state: 'unknown', detail: `kdr cannot find ${control.name}: ${found}`, place: null }
+  const { side, application, nodes } = found
+  const place = { cluster: side.cluster, address: control.name }
+  const states = nodes.map(({ state }) => valueOr(state, 'unknown'))
+  const isOff =
+    application === null
+      ? states.every((state) => state === 'stopped')
+      : application.replicas === 0 && valueOr(application.ready, 1) === 0
+  const isUp = application === null ? states.includes('running') : valueOr(application.ready, 0) > 0
+  const running = isUp && !isPaused ? 'running' : 'down'
+  const state = isOff && (isPaused || stored === null) ? 'stopped' : running
+  const detail = `${control.name} ${isUp ? 'runs' : 'does not run'}${isPaused ? ', and its connectors are paused' : ''}`
+  return { ...common, state, detail, place }
+}
+
+/** Throws only the signal's reason. */
+export const readMirrorStatus = async (direction: MirrorDirection, signal: AbortSignal): Promise<MirrorStatus> => {
+  const { control } = direction
+  if (control.kind !== 'connect') return readDedicatedStatus(direction, signal)
+  const found = await findMirrorConnectors(direction, control.connectors, signal)
+  if (typeof found !== 'string') return found
+  const detail = `kdr cannot find ${control.connectors.join(', ')}: ${found}`
+  return { state: 'unknown', detail, place: null, connectors: [] }
+}

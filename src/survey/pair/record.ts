@@ -1,0 +1,50 @@
+// Reads the record of a pair's active side from its clusters.
+import * as v from 'valibot'
+import { parseJsonObject } from '../../collections.ts'
+import { MIRROR_POLICIES, PAIR_RECORD_TOPIC, type PairRecord } from '../../model/pair/pair.ts'
+import type { PairSide } from '../../ports/pair.ts'
+import { readCompactedTopic } from './mirror-status.ts'
+
+const OffsetSchema = v.pipe(
+  v.string(),
+  v.regex(/^\d+$/),
+  v.transform((text) => BigInt(text)),
+)
+const END_ENTRIES = { topic: v.string(), partition: v.number(), end: OffsetSchema }
+
+const PairRecordSchema = v.object({
+  revision: v.number(),
+  at: v.number(),
+  run: v.string(),
+  active: v.string(),
+  movingTo: v.nullable(v.string()),
+  clusterIds: v.record(v.string(), v.string()),
+  policy: v.picklist(MIRROR_POLICIES),
+  cut: v.array(v.object({ ...END_ENTRIES, copied: v.nullable(OffsetSchema) })),
+  unfenced: v.boolean(),
+  unplanned: v.boolean(),
+  sizeLimits: v.record(v.string(), v.string()),
+  held: v.array(v.object({ kind: v.string(), name: v.string(), replicas: v.number() })),
+  replayFrom: v.array(v.object(END_ENTRIES)),
+})
+
+/** The same on every machine, whatever its configuration calls the pair. */
+export const toPairRecordKey = (aliases: readonly string[]): string => aliases.toSorted().join(' ')
+
+/** null: no run has moved this pair yet. Throws if the cluster does not answer, or if the record is damaged. */
+export const readPairRecord = async (
+  side: PairSide,
+  other: Pick<PairSide, 'alias'>,
+  signal: AbortSignal,
+): Promise<PairRecord | null> => {
+  const key = toPairRecordKey([side.alias, other.alias])
+  const value = (await readCompactedTopic(side, PAIR_RECORD_TOPIC, signal))?.get(key) ?? null
+  if (value === null) return null
+  const parsed = v.safeParse(PairRecordSchema, parseJsonObject(value))
+  if (!parsed.success) throw new Error(`the record in ${PAIR_RECORD_TOPIC} of ${side.cluster} is damaged`)
+  return parsed.output
+}
+
+/** A side that was down during a move has an old record. */
+export const pickNewestRecord = (records: readonly (PairRecord | null)[]): PairRecord | null =>
+  records.reduce((newest, each) => ((each?.revision ?? 0) > (newest?.revision ?? 0) ? each : newest), null)

@@ -27,6 +27,7 @@ describe('docs/configuration.md', () => {
     cluster: documented('A cluster'),
     backup: documented('Backup'),
     escalation: documented('Escalation'),
+    pairs: documented('Pairs'),
   }
 
   /** It has a row of its own, or the row of a key above it names it. */
@@ -53,6 +54,7 @@ describe('docs/configuration.md', () => {
     if (key.startsWith('backup.')) expect(isIn(SECTIONS.backup, key.slice('backup.'.length))).toBe(true)
     else if (key.startsWith('escalation.'))
       expect(isIn(SECTIONS.escalation, key.slice('escalation.'.length).replaceAll('.*', ''))).toBe(true)
+    else if (key.startsWith('pairs.*.')) expect(isIn(SECTIONS.pairs, key.slice('pairs.*.'.length))).toBe(true)
     else if (inCluster.startsWith('kafka.sasl.'))
       expect(readSection('docs/secured-clusters.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
     else if (inCluster !== key) expect(isIn(SECTIONS.cluster, inCluster)).toBe(true)

@@ -1,5 +1,7 @@
 // What the faults of every lab share: the primitives that a platform supplies, the choice of brokers, and the wait for
 // an effect.
+import { connect } from 'node:net'
+import { openKafka } from '../adapters/kafka/open-kafka.ts'
 import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
 import { KdrError, usageError } from '../errors.ts'
@@ -7,7 +9,7 @@ import { valueOr } from '../model/known.ts'
 import type { ClusterNode, NodeRole, NodeState } from '../model/node.ts'
 import { ALL_FAULTS, type Fault, impossibleFaultError, type NodeFaultAction } from '../ports/faults.ts'
 import type { PlatformReader } from '../ports/platform.ts'
-import { formatDuration, type Millis, minutes } from '../units.ts'
+import { formatDuration, type Millis, minutes, seconds } from '../units.ts'
 
 export interface FaultCandidate<Target> {
   readonly id: number
@@ -19,12 +21,26 @@ export interface FaultCandidate<Target> {
 
 export type LabKafkaAccess = { readonly bootstrap: readonly string[]; readonly dial?: PlatformReader['dial'] }
 
+export const dialDirectly = (host: string, port: number) => connect({ host, port })
+
+export type LabKafka = ReturnType<typeof openKafka>
+
+export const withLabKafka = <T>(
+  { bootstrap, dial = dialDirectly }: LabKafkaAccess,
+  use: (kafka: LabKafka) => Promise<T>,
+): Promise<T> => {
+  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
+  return use(kafka).finally(() => kafka.close())
+}
+
+type LabNodeAction = NodeFaultAction | 'start' | 'thaw'
+
 /** The primitives of one platform for one injection. A target is a process, a container or a pod. */
 export interface FaultPlatform<Target> {
   readonly cluster: string
   readonly signal: AbortSignal
   /** `address` is that of a broker, and empty for other nodes. */
-  readonly actions: Partial<Record<NodeFaultAction | 'start', (target: Target, address: string) => Promise<unknown>>>
+  readonly actions: Partial<Record<LabNodeAction, (target: Target, address: string) => Promise<unknown>>>
   /** Whether the action is impossible here in a state that the fault table allows. */
   readonly refuses?: (action: NodeFaultAction, state: NodeState) => boolean
   readonly listBrokers: () => Promise<readonly FaultCandidate<Target>[]>
@@ -41,6 +57,17 @@ export interface FaultPlatform<Target> {
   readonly listDataDirs?: (target: Target) => Promise<readonly string[]>
   /** Faults that this platform composes in a way of its own. */
   readonly own: Partial<Record<Fault, (broker: number | undefined) => Promise<readonly Target[]>>>
+}
+
+export const applyFaultAction = <Target>(
+  { actions }: FaultPlatform<Target>,
+  action: LabNodeAction,
+  target: Target,
+  address = '',
+): Promise<unknown> => {
+  const act = actions[action]
+  if (act === undefined) throw new RangeError(`this platform has no action ${action}`)
+  return act(target, address)
 }
 
 export const toFaultCandidate = <Target>(node: ClusterNode, target: Target): FaultCandidate<Target> => {

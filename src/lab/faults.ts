@@ -1,5 +1,6 @@
 // Breaks a lab of processes on purpose; docker/ has the primitives for containers.
 import { rmdirSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
 import { openLocalShell } from '../adapters/log-dir/data-files.ts'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
 import { planJoinFormat } from '../adapters/process/formatting.ts'
@@ -15,7 +16,13 @@ import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import type { NodeRole } from '../model/node.ts'
-import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector } from '../ports/faults.ts'
+import {
+  FAULTS_BY_PLATFORM,
+  type Fault,
+  type FaultInjector,
+  impossibleFaultError,
+  isPairFault,
+} from '../ports/faults.ts'
 import {
   canMountTmpfs,
   damageLabFiles,
@@ -37,8 +44,10 @@ import {
   waitForFaultEffect,
 } from './fault-targets.ts'
 import { injectNamedFault } from './inject-fault.ts'
-import { listPlainBrokerAddresses } from './labs.ts'
+import { getLabStateFile, listPlainBrokerAddresses } from './labs.ts'
 import { listProcessFaults } from './process-faults.ts'
+import { getPairFaultLab, injectPairFault } from './standby/faults.ts'
+import { readLabPair } from './standby/pair-file.ts'
 
 const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
   const running = await readNodeProcess(node)
@@ -51,6 +60,12 @@ const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void>
     signal,
   })
   if (!paused) throw new KdrError(`${node.name} does not stop at SIGSTOP`, { code: 'not-stopped' })
+}
+
+const thawNode = async (node: ProcessNode): Promise<void> => {
+  const running = await readNodeProcess(node)
+  if (running?.paused !== true) throw nothingToBreakError(`${node.name} is not paused`)
+  process.kill(running.pid, 'SIGCONT')
 }
 
 const isCombined = ({ roles }: ProcessNode): boolean => roles.length > 1
@@ -103,7 +118,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     Promise.all(nodes.map(act)).then(() => nodes)
   /** Kills all nodes before it removes disks: a node that still ran would write again. Applications run on and fail. */
   const loseEverything = async () => {
-    const nodes = state.nodes.filter(({ roles }) => !roles.includes('service'))
+    const nodes = state.nodes.filter(({ roles }) => !roles.includes('service') && !roles.includes('connect'))
     await applyToAll(nodes, kill)
     for (const path of (await Promise.all(nodes.map(listNodeDataDirs))).flat()) {
       // A disk that a fault has filled is lost as a whole.
@@ -117,7 +132,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
   const platform: FaultPlatform<ProcessNode> = {
     cluster: state.cluster,
     signal,
-    actions: { kill, start, stop, wipe, damage, fill, freeze: (node) => freezeNode(node, signal) },
+    actions: { kill, start, stop, wipe, damage, fill, freeze: (node) => freezeNode(node, signal), thaw: thawNode },
     listBrokers: async () => {
       const views = await listProcessNodes(state)
       return state.nodes.flatMap((node, at) =>
@@ -170,5 +185,19 @@ const openProcessFaults = (state: ProcessState): FaultInjector => {
  * running one with the highest id. Throws `not-on-this-platform`, `no-such-broker`, `nothing-to-break`, `no-such-role`,
  * all exit usage.
  */
-export const openLabFaults = (stateFile: string): FaultInjector =>
-  isDockerLab(stateFile) ? openDockerFaults(stateFile) : openProcessFaults(readProcessState(stateFile))
+export const openLabFaults = (stateFile: string): FaultInjector => {
+  const own = isDockerLab(stateFile) ? openDockerFaults(stateFile) : openProcessFaults(readProcessState(stateFile))
+  const inject: FaultInjector['inject'] = async (fault, victim, signal) => {
+    if (!isPairFault(fault)) return own.inject(fault, victim, signal)
+    const folder = dirname(stateFile)
+    const pair = readLabPair(folder)
+    if (pair === null)
+      throw impossibleFaultError(
+        `${basename(folder)} has no standby: start a lab with one (kdr lab up --with standby)`,
+        'no-such-role',
+      )
+    const side = getLabStateFile(join(dirname(folder), getPairFaultLab(pair, fault)))
+    return injectPairFault(createProcessPlatform(readProcessState(side), signal), pair, fault)
+  }
+  return { ...own, inject }
+}

@@ -1,6 +1,5 @@
 // Composes the faults of the fault table from a platform's primitives, those in several steps included: loss of the
 // ISR, damage to `_schemas`, and stuck partitions.
-import { connect } from 'node:net'
 import { alterResourceConfigs } from '../adapters/kafka/admin/configs.ts'
 import { alterReassignments } from '../adapters/kafka/admin/controller.ts'
 import { createCanaryTopic, deleteCanaryTopic } from '../adapters/kafka/admin/topics.ts'
@@ -8,7 +7,6 @@ import { ClusterClient } from '../adapters/kafka/connection/cluster.ts'
 import { initProducerId } from '../adapters/kafka/data/raw-produce.ts'
 import { encodePlainBatch, findLeaderEndpoint } from '../adapters/kafka/data/records.ts'
 import { Produce } from '../adapters/kafka/messages/records.ts'
-import { openKafka } from '../adapters/kafka/open-kafka.ts'
 import { encodeRequestBody } from '../adapters/kafka/protocol/message.ts'
 import { pollUntilTrue, systemClock } from '../adapters/system/clock.ts'
 import { KdrError } from '../errors.ts'
@@ -17,45 +15,31 @@ import { patchForProduce } from '../model/batches/rewrite.ts'
 import { isGroupRunning } from '../model/contents.ts'
 import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
 import { formatPartition } from '../model/partitions.ts'
-import {
-  type Fault,
-  type FaultVictim,
-  getFaultRecipe,
-  isPartitionFault,
-  type NodeFaultAction,
-  type PartitionFault,
-} from '../ports/faults.ts'
+import { type Fault, type FaultVictim, getFaultRecipe, isPartitionFault, type PartitionFault } from '../ports/faults.ts'
 import type { TopicPartition } from '../ports/kafka.ts'
 import { isStillBeingDeleted } from '../ports/kafka-backup.ts'
 import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { damageCleanerCheckpoint, damageLabSegment, type SegmentDamage } from './disk-faults.ts'
 import {
+  applyFaultAction,
   chooseFaultTargets,
+  dialDirectly,
   FAULT_TIMEOUT_MS,
   type FaultCandidate,
   type FaultPlatform,
+  type LabKafka,
   type LabKafkaAccess,
   nothingToBreakError,
   pickLastRunning,
   requireFaultEffect,
   waitForFaultEffect,
+  withLabKafka,
 } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
 
 /** The controller shrinks ISRs and informs the brokers in one step, but not at the same moment. */
 const ISR_SETTLE_MS: Millis = seconds(2)
-
-const applyAction = <Target>(
-  { actions }: FaultPlatform<Target>,
-  action: NodeFaultAction | 'start',
-  target: Target,
-  address = '',
-): Promise<unknown> => {
-  const act = actions[action]
-  if (act === undefined) throw new RangeError(`this platform has no action ${action}`)
-  return act(target, address)
-}
 
 /**
  * Which brokers are lost, and in which order, decides which replica can become leader. Only `survivor` comes back.
@@ -79,7 +63,7 @@ const injectIsrFault = async <Target>(
     return found
   }
   const apply = (action: 'kill' | 'wipe' | 'start', ...ids: readonly number[]) =>
-    Promise.all(ids.map((id) => applyAction(platform, action, getBroker(id).target)))
+    Promise.all(ids.map((id) => applyFaultAction(platform, action, getBroker(id).target)))
   const waitForBrokerList = async (id: number, expected: readonly number[]) => {
     const isListed = async () =>
       (await probeBrokerIds(getBroker(id).address))?.toSorted().join() === expected.toSorted().join()
@@ -108,8 +92,6 @@ const injectIsrFault = async <Target>(
 
 const SCHEMAS_TOPIC_NAME = '_schemas'
 const REASSIGN_TIMEOUT_MS: Millis = seconds(60)
-
-const dialDirectly = (host: string, port: number) => connect({ host, port })
 
 export const withLabCluster = async <T>(
   access: LabKafkaAccess,
@@ -167,13 +149,6 @@ export const shrinkSchemasToOneReplica = (
       code: 'not-reassigned',
     })
   })
-
-type LabKafka = ReturnType<typeof openKafka>
-
-const withLabKafka = <T>({ bootstrap, dial = dialDirectly }: LabKafkaAccess, use: (kafka: LabKafka) => Promise<T>) => {
-  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
-  return use(kafka).finally(() => kafka.close())
-}
 
 /** Kafka 3.6 and later ask the coordinator before they take the records of a transaction (KIP-890). */
 const VERIFY_TRANSACTIONS_KEY = 'transaction.partition.verification.enable'
@@ -263,11 +238,11 @@ const injectPartitionFault = async <Target>(
     await kafka.alterConfigs({ type: 'topic', name: topic }, { [list]: `0:${victim.id}` }, signal)
     await kafka.alterConfigs({ type: 'broker', name: String(victim.id) }, { [rate]: '2000' }, signal)
   }
-  await applyAction(platform, 'stop', victim.target)
+  await applyFaultAction(platform, 'stop', victim.target)
   await waitForVictim(false)
   await (fault === 'leave-throttle' ? write(20, 600_000) : write(5, 100))
   const undo = fault === 'leave-throttle' ? null : await damage(leader, fault === 'fail-follower' ? 'offset' : 'value')
-  await applyAction(platform, 'start', victim.target)
+  await applyFaultAction(platform, 'start', victim.target)
   await waitForVictim(true)
   await systemClock.sleep(ISR_SETTLE_MS, signal)
   // As if the bytes had changed on their way. The fetcher does not try again.
@@ -326,12 +301,12 @@ export const injectLabFault = async <Target>(
         broker,
         from,
       })
-      await Promise.all(chosen.map(({ target, address }) => applyAction(platform, recipe.action, target, address)))
+      await Promise.all(chosen.map(({ target, address }) => applyFaultAction(platform, recipe.action, target, address)))
       return chosen.map(({ target }) => target)
     }
     case 'one': {
       const target = await pickLastRunning(platform, recipe.role)
-      await applyAction(platform, recipe.action, target)
+      await applyFaultAction(platform, recipe.action, target)
       return [target]
     }
     case 'quorum': {

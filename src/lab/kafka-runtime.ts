@@ -12,7 +12,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { basename, delimiter, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
@@ -92,15 +92,26 @@ export interface LabTask {
 const listJars = (folder: string): readonly string[] =>
   existsSync(folder) ? readdirSync(folder).filter((name) => name.endsWith('.jar')) : []
 
+/** A set of jars, with a folder of its own in the cache. */
+interface JarSet {
+  readonly title: string
+  readonly folder: string
+  readonly version: string
+  /** As `group:artifact:version`. */
+  readonly dependencies: readonly string[]
+  readonly transitive: boolean
+  /** How the name of one of its jars begins. A folder without that jar is from an earlier kdr. */
+  readonly newest: string
+}
+
 /** Whether every fetched jar still exists, with its size. */
-const isCacheComplete = (folder: string): boolean => {
+const isCacheComplete = ({ folder, newest }: JarSet): boolean => {
   try {
     const sizes = Object.entries(
       JSON.parse(readFileSync(join(folder, COMPLETE_MARKER_FILE), 'utf8')) as Record<string, number>,
     )
-    // A cache without Connect is from an earlier kdr.
     return (
-      sizes.some(([name]) => name.startsWith('connect-file-')) &&
+      sizes.some(([name]) => name.startsWith(newest)) &&
       sizes.every(([name, size]) => statSync(join(folder, name)).size === size)
     )
   } catch {
@@ -115,12 +126,11 @@ const renderCoordinates = (coordinates: string): string => {
 
 const renderDependency = (coordinates: string): string => `<dependency>${renderCoordinates(coordinates)}</dependency>`
 
-const renderPom = (release: KafkaRelease): string => {
-  const kafka = ['kafka_2.13', 'kafka-tools', 'connect-runtime', 'connect-file'].map(
-    (artifact) => `org.apache.kafka:${artifact}:${release.version}`,
-  )
-  const dependencies = [...kafka, release.logging]
-  const project = `<groupId>kdr.lab</groupId><artifactId>kafka</artifactId><version>${release.version}</version>`
+const toKafkaArtifacts = ({ version }: KafkaRelease, ...artifacts: readonly string[]): readonly string[] =>
+  artifacts.map((artifact) => `org.apache.kafka:${artifact}:${version}`)
+
+const renderPom = ({ version, dependencies, transitive }: JarSet): string => {
+  const project = `<groupId>kdr.lab</groupId><artifactId>kafka</artifactId><version>${version}</version>`
   const copySettings = `<outputDirectory>\${project.basedir}</outputDirectory><includeScope>runtime</includeScope>`
   return `<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -128,14 +138,14 @@ const renderPom = (release: KafkaRelease): string => {
   <dependencies>${dependencies.map(renderDependency).join('')}</dependencies>
   <build><plugins><plugin>
     <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version>
-    <configuration>${copySettings}</configuration>
+    <configuration>${copySettings}<excludeTransitive>${!transitive}</excludeTransitive></configuration>
   </plugin></plugins></build>
 </project>
 `
 }
 
 /** Runs Maven in `folder` and reports its progress. Throws `download-failed`, or the signal's reason. */
-const runMaven = async (folder: string, release: KafkaRelease, { progress, signal }: LabTask): Promise<void> => {
+const runMaven = async (folder: string, title: string, { progress, signal }: LabTask): Promise<void> => {
   const started = performance.now()
   const { child, exit } = await startProgram(requireMaven(), ['-B', 'dependency:copy-dependencies'], {
     cwd: folder,
@@ -145,7 +155,7 @@ const runMaven = async (folder: string, release: KafkaRelease, { progress, signa
   let fetched = 0
   const elapsed = () => `${Math.round((performance.now() - started) / 1000)} s`
   const reportProgress = () =>
-    progress(`Kafka ${release.version}: ${Math.max(fetched, listJars(folder).length)} jars so far, ${elapsed()}`)
+    progress(`${title}: ${Math.max(fetched, listJars(folder).length)} jars so far, ${elapsed()}`)
   const timer = setInterval(reportProgress, PROGRESS_INTERVAL_MS)
   createInterface({ input: child.stdout }).on('line', (line) => {
     if (/Downloaded from .*\.jar( |$)/.test(line)) fetched += 1
@@ -162,7 +172,7 @@ const runMaven = async (folder: string, release: KafkaRelease, { progress, signa
   const hint =
     'Check that Maven Central, or the mirror in ~/.m2/settings.xml, can be reached; ' +
     'or set KAFKA_HOME to an unpacked Kafka'
-  throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${why}`, {
+  throw new KdrError(`Maven cannot fetch ${title}: ${why}`, {
     code: 'download-failed',
     hint,
     cause: error ?? undefined,
@@ -179,29 +189,37 @@ const removeStaleDownloads = (root: string): void => {
 }
 
 /** Moves a finished download to its place. If another kdr was faster, this download is thrown away. */
-const commitDownload = (temporary: string, folder: string): void => {
+const commitDownload = (temporary: string, jars: JarSet): void => {
+  const { folder } = jars
   const sizes = Object.fromEntries(listJars(temporary).map((name) => [name, statSync(join(temporary, name)).size]))
   writeFileSync(join(temporary, COMPLETE_MARKER_FILE), JSON.stringify(sizes))
-  if (existsSync(folder) && !isCacheComplete(folder)) rmSync(folder, { recursive: true, force: true })
+  if (existsSync(folder) && !isCacheComplete(jars)) rmSync(folder, { recursive: true, force: true })
   try {
     renameSync(temporary, folder)
   } catch (cause) {
-    if (!isCacheComplete(folder)) throw cause
+    if (!isCacheComplete(jars)) throw cause
   }
 }
 
-const fetchJars = async (folder: string, root: string, release: KafkaRelease, task: LabTask): Promise<void> => {
+/** Returns the folder. */
+const ensureJars = async (jars: JarSet, task: LabTask): Promise<string> => {
+  const { title, folder } = jars
+  if (isCacheComplete(jars)) return folder
+  const root = dirname(folder)
   requireMaven()
   mkdirSync(root, { recursive: true })
   removeStaleDownloads(root)
-  const temporary = join(root, `.${release.version}-${process.pid}-${Date.now()}`)
+  const temporary = join(root, `.${basename(folder)}-${process.pid}-${Date.now()}`)
   mkdirSync(temporary)
   try {
-    writeFileSync(join(temporary, 'pom.xml'), renderPom(release))
-    task.progress(`Kafka ${release.version}: fetching its jars with Maven into ${folder} (about 50 MB, once)`)
-    await runMaven(temporary, release, task)
-    commitDownload(temporary, folder)
-    task.progress(`Kafka ${release.version}: ${listJars(folder).length} jars in the cache`)
+    writeFileSync(join(temporary, 'pom.xml'), renderPom(jars))
+    task.progress(
+      `${title}: fetching its jars with Maven into ${folder} (${jars.transitive ? 'about 50 MB, ' : ''}once)`,
+    )
+    await runMaven(temporary, title, task)
+    commitDownload(temporary, jars)
+    task.progress(`${title}: ${listJars(folder).length} jars in the cache`)
+    return folder
   } finally {
     rmSync(temporary, { recursive: true, force: true })
   }
@@ -228,10 +246,20 @@ export const ensureKafkaJars = async (
   task: LabTask,
 ): Promise<string> => {
   if (kafkaHome !== null) return resolveKafkaHomeJars(kafkaHome, release)
-  const root = join(cache, 'kafka')
-  const folder = join(root, release.version)
-  if (!isCacheComplete(folder)) await fetchJars(folder, root, release, task)
-  return folder
+  const { version, logging } = release
+  const kafka = toKafkaArtifacts(release, 'kafka_2.13', 'kafka-tools', 'connect-runtime', 'connect-file')
+  const [title, folder] = [`Kafka ${version}`, join(cache, 'kafka', version)]
+  const dependencies = [...kafka, logging]
+  return ensureJars({ title, folder, version, dependencies, transitive: true, newest: 'connect-file-' }, task)
+}
+
+/** Folder of the two jars that MirrorMaker adds to Kafka's. An unpacked Kafka has them. Throws as `ensureKafkaJars`. */
+export const ensureMirrorJars: typeof ensureKafkaJars = async (release, cache, kafkaHome, task) => {
+  if (kafkaHome !== null) return resolveKafkaHomeJars(kafkaHome, release)
+  const { version } = release
+  const [title, folder] = [`MirrorMaker ${version}`, join(cache, 'kafka-mirror', version)]
+  const dependencies = toKafkaArtifacts(release, 'connect-mirror', 'connect-mirror-client')
+  return ensureJars({ title, folder, version, dependencies, transitive: false, newest: 'connect-mirror-' }, task)
 }
 
 // Keeps the classes that Kafka loads at its start as an archive for the JVM (JEP 350). A lab's node then needs little

@@ -4,11 +4,13 @@ import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'n
 import { dirname, join, resolve } from 'node:path'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
 import { listRoleAddresses, type ProcessState, readProcessState } from '../adapters/process/state-file.ts'
+import { pick } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { valueOr } from '../model/known.ts'
-import type { LabStatus } from '../model/lab.ts'
+import type { LabPair, LabStatus } from '../model/lab.ts'
 import type { ClusterNode } from '../model/node.ts'
 import { DOCKER_APP_SERVICE, isDockerLab, readDockerLab } from './docker/lab-file.ts'
+import { isStandbyLab, readLabPair } from './standby/pair-file.ts'
 
 export interface LabInfo {
   readonly name: string
@@ -37,6 +39,8 @@ export interface LabInfo {
   readonly application: { readonly name: string; readonly address: string } | null
   /** False while the lab is being set up, or when its setup was interrupted. */
   readonly complete: boolean
+  /** Set for both sides of a lab with a standby. */
+  readonly pair?: LabPair
 }
 
 /** A name becomes a folder, so it has no separators and no leading dot. Throws `bad-lab-name`, exit usage. */
@@ -94,7 +98,7 @@ const describeProcessLab = (name: string, stateFile: string): LabInfo => {
   const [bootstrap, zookeeper] = [listPlainBrokerAddresses(state), listRoleAddresses(state, 'zookeeper')]
   const certificates = getLabCertificatesFile(dirname(stateFile))
   const settings = { kind: 'process', state: stateFile } as const
-  const service = state.nodes.find(({ roles }) => roles.includes('service'))
+  const service = state.nodes.find(({ roles, listeners }) => roles.includes('service') && listeners.length > 0)
   const application = service?.listeners[0] === undefined ? null : { name: service.name, address: service.listeners[0] }
   return {
     name,
@@ -116,7 +120,9 @@ const describeProcessLab = (name: string, stateFile: string): LabInfo => {
 export const findLab = (name: string, home: string): LabInfo | null => {
   const stateFile = getLabStateFile(resolveLabFolder(name, home))
   if (!existsSync(stateFile)) return null
-  return isDockerLab(stateFile) ? describeDockerLab(name, stateFile) : describeProcessLab(name, stateFile)
+  const lab = isDockerLab(stateFile) ? describeDockerLab(name, stateFile) : describeProcessLab(name, stateFile)
+  const pair = readLabPair(dirname(stateFile))
+  return pair === null ? lab : { ...lab, pair }
 }
 
 /** Names of all labs under `home`, sorted, damaged ones included. */
@@ -128,6 +134,10 @@ export const listLabs = (home: string): readonly string[] => {
   )
   return folders.map((entry) => entry.name).sort()
 }
+
+/** Without the standbys of other labs: a lab with a standby counts as one where no name is given. */
+export const listMainLabs = (home: string): readonly string[] =>
+  listLabs(home).filter((name) => !isStandbyLab(join(home, name)))
 
 const toLabNode = (
   { name, roles, id, uid, state, addresses }: ClusterNode,
@@ -149,7 +159,11 @@ export const readLabStatus = async (name: string, home: string): Promise<LabStat
     lab.platform === 'docker'
       ? await (await import('./docker/project.ts')).listDockerLabNodes(lab.stateFile)
       : await listProcessNodes(readProcessState(lab.stateFile))
-  const { platform, kafka, complete, bootstrap } = lab
+  const { platform, kafka, complete, bootstrap, pair } = lab
+  const standby =
+    pair?.primary === name && findLab(pair.standby, home) !== null
+      ? { ...(await readLabStatus(pair.standby, home)), ...pick(pair, ['mirror', 'policy', 'connect', 'logins']) }
+      : null
   return {
     schema: 'kdr/lab/1',
     name,
@@ -158,5 +172,6 @@ export const readLabStatus = async (name: string, home: string): Promise<LabStat
     complete,
     bootstrap: bootstrap.join(','),
     members: nodes.map((node) => toLabNode(node, lab)),
+    ...(standby && { standby }),
   }
 }

@@ -19,18 +19,18 @@ import { generateClusterId } from '../adapters/system/cluster-id.ts'
 import { SIGKILL_TIMEOUT_MS } from '../adapters/system/platforms.ts'
 import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
-import type { LabStatus } from '../model/lab.ts'
+import { LAB_MIRROR, type LabPair, type LabStandbyOptions, type LabStatus } from '../model/lab.ts'
 import { poll } from '../ports/retry.ts'
 import { formatDuration } from '../units.ts'
 import { unmountLabDisks } from './disk-faults.ts'
 import { isDockerLab } from './docker/lab-file.ts'
 import { removeDockerLab } from './docker/project.ts'
 import { startDockerLab } from './docker/up.ts'
-import { ensureClassArchive, ensureKafkaJars, type LabTask, requireJava } from './kafka-runtime.ts'
+import { ensureClassArchive, ensureKafkaJars, ensureMirrorJars, type LabTask, requireJava } from './kafka-runtime.ts'
 import { getLabStateFile, labNotFoundError, readLabStatus, resolveLabFolder } from './labs.ts'
-import { type ProcessLabPlan, planProcessLab } from './plan.ts'
+import { listBrokerAddresses, type ProcessLabInput, type ProcessLabPlan, planProcessLab } from './plan.ts'
 import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBrokerIds } from './probe.ts'
-import { listLabPortOffsets } from './properties.ts'
+import { getLabPorts, LAB_LOOPBACK, listLabPortOffsets } from './properties.ts'
 import { writeLabSampleData } from './sample-data.ts'
 import {
   claimLabFolder,
@@ -42,7 +42,9 @@ import {
   reuseOrRemoveLab,
   setUpOrRollBack,
 } from './setup-claims.ts'
-import { getKafkaRelease, LAB_PROFILE_SPECS } from './versions.ts'
+import { getLabPairFile, listPairFolders, toStandbyName } from './standby/pair-file.ts'
+import { completeLabMirror, grantLabLogin, requireFreeStandbyName, requireSameStandby } from './standby/set-up.ts'
+import { buildPairProfile, getKafkaRelease, KAFKA_RELEASES, LAB_PROFILE_SPECS } from './versions.ts'
 
 // Removes a lab completely, even if it is half-started or damaged, or has lost its state file. It uses
 // SIGKILL, because a graceful stop is slow without the other nodes, and the data is thrown away.
@@ -93,16 +95,19 @@ const killLabProcesses = async (folder: string): Promise<number> => {
   return killed.size
 }
 
-/** Removes processes, folder and ports of a lab. */
-const removeProcessLab = async (folder: string): Promise<{ readonly killed: number }> => {
-  const killed = await killLabProcesses(folder)
-  await unmountLabDisks(folder)
-  rmSync(folder, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 })
-  releaseLabPorts(folder)
+/** Removes processes, folder and ports of a lab, and of the other lab of its pair. */
+const removeProcessLab = async (named: string): Promise<{ readonly killed: number }> => {
+  let killed = 0
+  for (const folder of listPairFolders(named)) {
+    killed += await killLabProcesses(folder)
+    await unmountLabDisks(folder)
+    rmSync(folder, { recursive: true, force: true, maxRetries: 5, retryDelay: 100 })
+    releaseLabPorts(folder)
+  }
   return { killed }
 }
 
-/** Stops and removes the lab. Throws `lab-not-found` (exit usage), `not-stopped`, `docker-unreachable`. */
+/** Stops and removes the lab, with both sides of a pair. Throws `lab-not-found` (exit usage), `not-stopped`, `docker-unreachable`. */
 export const takeLabDown = async (name: string, home: string): Promise<void> => {
   const folder = resolveLabFolder(name, home)
   const existed = existsSync(folder)
@@ -127,10 +132,13 @@ const writeLabFiles = (folder: string, plan: ProcessLabPlan): void =>
 
 type LabelNode = (node: ProcessNode) => string | null
 
-const startLabNodes = async (plan: ProcessLabPlan, { progress, signal }: LabTask): Promise<void> => {
+const startLabNodes = async (
+  plan: ProcessLabPlan,
+  nodes: readonly ProcessNode[],
+  { progress, signal }: LabTask,
+): Promise<void> => {
   const started = performance.now()
   const elapsed = () => formatDuration(performance.now() - started)
-  const { nodes } = plan.state
   const startOne = async (node: ProcessNode, taskSignal: AbortSignal) => {
     const argv = plan.formats.find((each) => each.node === node.name)?.argv
     const format = argv === undefined ? undefined : { argv, dirs: node.dataDirs, guarded: true }
@@ -172,15 +180,15 @@ const requireSameLab = (state: ProcessState, options: LabUpOptions): void => {
   const requested = options.profile ?? 'tidy'
   const { version } = getKafkaRelease(options.kafka, requested)
   const actual =
-    state.nodes.filter((node) => node.roles.includes('broker')).length === LAB_PROFILE_SPECS.tidy.ids.length
-      ? 'tidy'
-      : 'messy'
+    state.nodes.filter((node) => node.roles.includes('broker')).length === LAB_PROFILE_SPECS.messy.ids.length
+      ? 'messy'
+      : 'tidy'
   if (actual !== requested) throw labExistsError(options.name, `a ${actual} cluster`, `a ${requested} one`)
   const { registries, application } = toServiceFlags(options)
   const roles = state.nodes.flatMap((node) => node.roles)
   const missing = compact([
     registries && !roles.includes('schema-registry') && 'Schema Registry',
-    application && !roles.includes('service') && 'application',
+    application && !state.nodes.some(({ name }) => name === 'app1') && 'application',
   ])
   if (state.kafka === version && missing.length === 0) return
   const without = missing.length === 0 ? '' : ` without ${missing.join(' and ')}`
@@ -201,53 +209,107 @@ export const startLab = async (options: LabUpOptions): Promise<LabStatus> => {
     const [actual, requested] = platform === 'docker' ? ['as processes', 'in Docker'] : ['in Docker', 'as processes']
     throw labExistsError(name, actual, requested)
   }
+  if (options.standby !== undefined) {
+    resolveLabFolder(toStandbyName(name), home)
+    requireFreeStandbyName(dirname(stateFile), name)
+  }
   if (platform === 'docker') await startDockerLab(options)
   else await startProcessLab(options)
   return readLabStatus(name, home)
 }
 
-const startProcessLab = async (options: LabUpOptions): Promise<void> => {
-  const { name, home, signal } = options
-  const profile = LAB_PROFILE_SPECS[options.profile ?? 'tidy']
+/** Fetches what the lab needs, and claims its ports. */
+const prepareProcessLab = async (name: string, options: LabUpOptions): Promise<ProcessLabInput> => {
+  const { home, signal, standby } = options
+  const profile = standby ? buildPairProfile(standby.brokers) : LAB_PROFILE_SPECS[options.profile ?? 'tidy']
   const release = getKafkaRelease(options.kafka, profile.name)
-  const controllers = options.controllers ?? (profile.name === 'messy' && release.mode === 'kraft' ? 'combined' : 'own')
+  const isCombined = standby !== undefined || (profile.name === 'messy' && release.mode === 'kraft')
+  const topology = { release, profile, controllers: options.controllers ?? (isCombined ? 'combined' : 'own') }
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)
-  const existing = await reuseOrRemoveLab(
-    folder,
-    options,
-    () => readProcessState(getLabStateFile(folder)),
-    removeProcessLab,
-  )
-  if (existing !== null) return requireSameLab(existing, options)
   const java = await requireJava()
   const jars = await ensureKafkaJars(release, options.cache, options.kafkaHome, options)
   const classArchive =
     options.kafkaHome === null ? await ensureClassArchive({ release, java, jars }, options.cache, options) : null
   signal.throwIfAborted()
-  const base = await claimLabPorts(folder, listLabPortOffsets({ release, controllers, profile }, services))
+  const base = await claimLabPorts(folder, listLabPortOffsets(topology, services))
   const [id, clusterId, settingUp] = [randomUUID(), generateClusterId(), await getOwnSetupOwner()]
-  const plan = planProcessLab({
-    name,
-    id,
-    folder,
-    release,
-    controllers,
-    profile,
-    services,
-    java,
-    jars,
-    classArchive,
-    base,
-    clusterId,
-    settingUp,
+  return { ...topology, name, id, folder, services, java, jars, classArchive, base, clusterId, settingUp }
+}
+
+const isMirror = ({ name }: ProcessNode): boolean => Object.values(LAB_MIRROR).some(({ service }) => service === name)
+
+/** Starts these nodes of the lab, and fills it if the options say so. */
+const setUpProcessLab = async (
+  { profile, release }: ProcessLabInput,
+  plan: ProcessLabPlan,
+  starts: (node: ProcessNode) => boolean,
+  options: LabUpOptions,
+): Promise<void> => {
+  for (const node of plan.state.nodes) writeStartScript(node)
+  await startLabNodes(plan, plan.state.nodes.filter(starts), options)
+  if (options.sample)
+    await writeLabSampleData(listRoleAddresses(plan.state, 'broker'), { profile: profile.name, release }, options)
+}
+
+const markComplete = (folder: string, { state }: ProcessLabPlan): void =>
+  writeProcessState(getLabStateFile(folder), { ...state, settingUp: null })
+
+/** The standby has the same services as the primary, but they stay stopped: only the mirror may write there. */
+const startProcessPair = async (options: LabUpOptions, standby: LabStandbyOptions): Promise<void> => {
+  const { name, signal } = options
+  const jars = await ensureMirrorJars(KAFKA_RELEASES[options.kafka], options.cache, options.kafkaHome, options)
+  const [a, b] = [await prepareProcessLab(name, options), await prepareProcessLab(toStandbyName(name), options)]
+  const mirror = { ...standby, jars, servers: { a: listBrokerAddresses(a), b: listBrokerAddresses(b) } }
+  const listLogins = ({ base, profile }: ProcessLabInput) =>
+    profile.ids.map((id) => `${LAB_LOOPBACK}:${getLabPorts(base).login(id)}`)
+  const connect = standby.mirror === 'connect' ? `http://${LAB_LOOPBACK}:${getLabPorts(b.base).connect}` : null
+  const logins = { a: listLogins(a), b: listLogins(b) }
+  const pair: LabPair = { ...standby, primary: a.name, standby: b.name, connect, logins }
+  const writeSide = (input: ProcessLabInput, side: 'a' | 'b') => {
+    const plan = planProcessLab({ ...input, mirror: { ...mirror, side } })
+    const files = new Map([...plan.files, [getLabPairFile(input.folder), JSON.stringify(pair, null, 2)]])
+    writeLabFiles(input.folder, { ...plan, files })
+    return plan
+  }
+  const primaryPlan = writeSide(a, 'a')
+  await setUpOrRollBack(a.folder, name, removeProcessLab, async () => {
+    const standbyPlan = writeSide(b, 'b')
+    const forStandby = { ...options, sample: false, progress: (line: string) => options.progress(`standby: ${line}`) }
+    const sides = [
+      () => setUpProcessLab(a, primaryPlan, (node) => !isMirror(node), options),
+      () => setUpProcessLab(b, standbyPlan, ({ roles }) => hasKafkaRole(roles), forStandby),
+    ]
+    // Both end before a failure is thrown: the other side could start a node after the removal.
+    for (const result of await Promise.allSettled(sides.map((setUp) => setUp())))
+      if (result.status === 'rejected') throw result.reason
+    await grantLabLogin({ bootstrap: mirror.servers.a.split(',') }, signal)
+    for (const node of standbyPlan.state.nodes.filter(isMirror)) {
+      options.progress(`starting ${node.name}`)
+      await startNodeProcess(node, { name: node.name, uid: null }, signal)
+      const waitFor = (serves: () => Promise<boolean>) => waitForNodeServing(node, serves, signal)
+      await completeLabMirror({ ...mirror, connect }, { bootstrap: mirror.servers.b.split(',') }, waitFor, options)
+    }
+    markComplete(b.folder, standbyPlan)
+    markComplete(a.folder, primaryPlan)
   })
+}
+
+const startProcessLab = async (options: LabUpOptions): Promise<void> => {
+  const { name, home, standby } = options
+  const folder = resolveLabFolder(name, home)
+  const readState = () => readProcessState(getLabStateFile(folder))
+  const existing = await reuseOrRemoveLab(folder, options, readState, removeProcessLab)
+  if (existing !== null) {
+    requireSameStandby(folder, options)
+    return requireSameLab(existing, options)
+  }
+  if (standby !== undefined) return startProcessPair(options, standby)
+  const input = await prepareProcessLab(name, options)
+  const plan = planProcessLab(input)
   writeLabFiles(folder, plan)
   await setUpOrRollBack(folder, name, removeProcessLab, async () => {
-    for (const node of plan.state.nodes) writeStartScript(node)
-    await startLabNodes(plan, options)
-    if (options.sample)
-      await writeLabSampleData(listRoleAddresses(plan.state, 'broker'), { profile: profile.name, release }, options)
-    writeProcessState(getLabStateFile(folder), { ...plan.state, settingUp: null })
+    await setUpProcessLab(input, plan, () => true, options)
+    markComplete(folder, plan)
   })
 }

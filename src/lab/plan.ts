@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import type { ProcessNode, ProcessState } from '../adapters/process/state-file.ts'
 import { getMyidPath } from '../adapters/process/volumes.ts'
 import { compact } from '../collections.ts'
-import { LAB_APPLICATION_TOPIC } from '../model/lab.ts'
+import { LAB_APPLICATION_TOPIC, LAB_MIRROR } from '../model/lab.ts'
 import { INSTALL_PATHS } from './installed.ts'
 import {
   buildBrokerProperties,
@@ -22,9 +22,15 @@ import {
   listLabPortOffsets,
   renderLabProperties,
 } from './properties.ts'
+import {
+  buildDedicatedMirrorProperties,
+  buildMirrorWorkerProperties,
+  type LabMirrorInput,
+  MIRROR_MAIN_CLASSES,
+} from './standby/mirror-settings.ts'
 import { getToolClasses } from './versions.ts'
 
-interface ProcessLabInput extends LabTopology {
+export interface ProcessLabInput extends LabTopology {
   readonly name: string
   readonly id: string
   readonly folder: string
@@ -37,6 +43,8 @@ interface ProcessLabInput extends LabTopology {
   /** 22 characters of base64url; KRaft only. */
   readonly clusterId: string
   readonly settingUp: ProcessState['settingUp']
+  /** Set for both sides of a lab with a standby. `jars`: the folder of MirrorMaker's own. */
+  readonly mirror?: LabMirrorInput & { readonly side: 'a' | 'b'; readonly jars: string }
 }
 
 interface PlannedLabNode {
@@ -47,7 +55,8 @@ interface PlannedLabNode {
 interface LabNodeSpec {
   readonly name: string
   readonly roles: ProcessNode['roles']
-  readonly port: number
+  /** null: the node does not listen. */
+  readonly port: number | null
   /** The command line, without the properties file at its end. */
   readonly command: readonly string[]
   /** Data directories, as folders below its own. */
@@ -64,7 +73,7 @@ const planNode = (
   const home = join(input.folder, name)
   const file = join(home, 'node.properties')
   const dataDirs = dirs.map((dir) => join(home, dir))
-  const listeners = [`${LAB_LOOPBACK}:${port}`]
+  const listeners = port === null ? [] : [`${LAB_LOOPBACK}:${port}`]
   const node = {
     name,
     roles,
@@ -80,7 +89,7 @@ const planNode = (
 
 // What a lab runs in addition to Kafka itself: kdr's own replacements for Schema Registry and for an application.
 
-const listBrokerAddresses = ({ base, profile }: LabTopology, scheme = ''): string =>
+export const listBrokerAddresses = ({ base, profile }: LabTopology, scheme = ''): string =>
   listLabBrokerNumbers(profile)
     .map((number) => `${scheme}${LAB_LOOPBACK}:${getLabPorts(base).broker(number)}`)
     .join(',')
@@ -98,8 +107,8 @@ const planRegistry = (input: ProcessLabInput, id: number): PlannedLabNode => {
     listeners: `http://${LAB_LOOPBACK}:${port}`,
     'host.name': LAB_LOOPBACK,
     'kafkastore.bootstrap.servers': listBrokerAddresses(input, 'PLAINTEXT://'),
-    'kafkastore.topic.replication.factor': 3,
-    'kafkastore.topic.min.insync.replicas': 2,
+    'kafkastore.topic.replication.factor': Math.min(3, input.profile.ids.length),
+    'kafkastore.topic.min.insync.replicas': Math.min(2, input.profile.ids.length),
     'kafkastore.timeout.ms': 5000,
   })
   const command = buildProgramCommand(input, 'registry', 'schema-registry')
@@ -121,7 +130,7 @@ const planApplication = (input: ProcessLabInput, name: string): PlannedLabNode =
     'bootstrap.servers': listBrokerAddresses(input),
     topic: LAB_APPLICATION_TOPIC,
     'group.id': name,
-    'replication.factor': 3,
+    'replication.factor': Math.min(3, input.profile.ids.length),
   })
   return planNode(input, {
     name,
@@ -164,8 +173,8 @@ const buildJvmArgs = (input: ProcessLabInput, heap: string, level: string): read
     `${input.jars}/*`,
   ])
 
-const buildServerCommand = (input: ProcessLabInput, heap: string, main: string): readonly string[] => {
-  const [java = '', ...options] = buildJvmArgs(input, heap, 'INFO')
+const buildServerCommand = (input: ProcessLabInput, heap: string, main: string, level = 'INFO'): readonly string[] => {
+  const [java = '', ...options] = buildJvmArgs(input, heap, level)
   return [java, '-Xms48m', '-XX:+ExitOnOutOfMemoryError', ...options, main]
 }
 
@@ -214,6 +223,27 @@ const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode =>
     format: input.release.mode === 'kraft' && input.controllers !== 'combined',
   })
 
+/** The mirror that writes to this side. On Connect, the standby's worker runs both directions. */
+const planMirror = (input: ProcessLabInput): PlannedLabNode | null => {
+  const { mirror, jars } = input
+  if (mirror === undefined || (mirror.mirror === 'connect' && mirror.side === 'a')) return null
+  const flow = mirror.side === 'b' ? LAB_MIRROR.forward : LAB_MIRROR.reverse
+  const port = mirror.mirror === 'connect' ? getLabPorts(input.base).connect : null
+  // Kafka's jars come first, or the JVM would not use the class archive. At INFO, every client logs all its settings.
+  const withMirrorJars = { ...input, jars: `${jars}/*:${mirror.jars}` }
+  return planNode(input, {
+    name: flow.service,
+    roles: [port === null ? 'service' : 'connect'],
+    port,
+    command: buildServerCommand(withMirrorJars, '448m', MIRROR_MAIN_CLASSES[mirror.mirror], 'WARN'),
+    dirs: [],
+    properties: () =>
+      port === null
+        ? buildDedicatedMirrorProperties(mirror, flow)
+        : buildMirrorWorkerProperties(mirror, `${LAB_LOOPBACK}:${port}`),
+  })
+}
+
 const LOG4J_CONFIG = `log4j.rootLogger=\${kdr.level}, out
 log4j.appender.out=org.apache.log4j.ConsoleAppender
 log4j.appender.out.target=System.err
@@ -246,7 +276,7 @@ export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
       ? LAB_NODE_NUMBERS.map((id) => planController(input, id))
       : []
   const brokers = listLabBrokerNumbers(input.profile).map((number) => planBroker(input, number))
-  const all = [...zookeepers, ...controllers, ...brokers, ...planPrograms(input)]
+  const all = compact([...zookeepers, ...controllers, ...brokers, ...planPrograms(input), planMirror(input)])
   const nodes = all.map((each) => each.node)
   const tools = join(input.folder, 'bin')
   const voters = input.release.mode === 'kraft' ? nodes.filter(({ roles }) => roles.includes('controller')) : []

@@ -1,6 +1,7 @@
 // The fewest properties with which a lab's brokers, controllers and ZooKeeper servers behave like real
 // ones: they listen on loopback only, sessions last 6 s, and no topic is created by accident.
 import { compact, omitUndefined } from '../collections.ts'
+import { LAB_LOGIN } from '../model/lab.ts'
 import { capsMinIsrAtReplicas, type KafkaRelease, type LabProfileSpec } from './versions.ts'
 
 /** `combined`: KRaft brokers are also the voters, for tests of guard G5. */
@@ -22,10 +23,12 @@ export type LabProperties = Readonly<Record<string, string | number | boolean>>
 export const getLabPorts = (base: number) => ({
   broker: (id: number) => base + id,
   zookeeper: (id: number) => base + 10 + id,
+  login: (id: number) => base + 15 + id,
   peer: (id: number) => base + 20 + id,
   election: (id: number) => base + 30 + id,
   controller: (id: number) => base + 40 + id,
   registry: (id: number) => base + 45 + id,
+  connect: base + 48,
   application: base + 49,
 })
 
@@ -62,6 +65,7 @@ export const listLabPortOffsets = (
       : listVoters(topology).map(([id]) => at.controller(id))
   return compact([
     ...listLabBrokerNumbers(topology.profile).map(at.broker),
+    ...(topology.profile.logins ? [...listLabBrokerNumbers(topology.profile).map(at.login), at.connect] : []),
     ...quorum,
     ...(registries ? LAB_REGISTRY_NUMBERS.map(at.registry) : []),
     application && at.application,
@@ -100,11 +104,11 @@ const buildQuorumProperties = (topology: LabTopology): LabProperties => ({
 })
 
 /** Defaults for topics. Controllers need them, too, because in KRaft they create topics. */
-const buildTopicDefaults = ({ profile: { replicas }, release }: LabTopology): LabProperties => ({
+const buildTopicDefaults = ({ profile: { replicas, ids }, release }: LabTopology): LabProperties => ({
   'num.partitions': 1,
   'default.replication.factor': replicas,
   // Above the number of replicas only where Kafka accepts it: otherwise no consumer could commit offsets.
-  'min.insync.replicas': replicas >= 2 || capsMinIsrAtReplicas(release) ? 2 : 1,
+  'min.insync.replicas': replicas >= 2 || (ids.length >= 2 && capsMinIsrAtReplicas(release)) ? 2 : 1,
   'auto.create.topics.enable': false,
   // Leaders move back only on request, not after 5 min, so that each run of a lab is the same.
   'auto.leader.rebalance.enable': false,
@@ -123,6 +127,20 @@ export const buildControllerProperties = (topology: LabTopology, id: number, dat
   ...buildQuorumProperties(topology),
   ...buildTopicDefaults(topology),
   'log.dirs': data,
+})
+
+/** Adds the listener for applications. Every other listener is the administrator's. */
+export const addLoginListener = (properties: LabProperties, bound: string, advertised = bound): LabProperties => ({
+  ...properties,
+  listeners: `${properties['listeners']},APPS://${bound}`,
+  'advertised.listeners': `${properties['advertised.listeners']},APPS://${advertised}`,
+  'listener.security.protocol.map': `${properties['listener.security.protocol.map']},APPS:SASL_PLAINTEXT`,
+  'listener.name.apps.sasl.enabled.mechanisms': 'PLAIN',
+  'listener.name.apps.plain.sasl.jaas.config':
+    'org.apache.kafka.common.security.plain.PlainLoginModule required ' +
+    `user_${LAB_LOGIN.username}="${LAB_LOGIN.password}";`,
+  'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
+  'super.users': 'User:ANONYMOUS',
 })
 
 /** `number` is the node's number, which may differ from the broker's id. */
@@ -156,8 +174,9 @@ export const buildBrokerProperties = (
           'broker.heartbeat.interval.ms': 1000,
           ...buildQuorumProperties(topology),
         }
+  const login = `${LAB_LOOPBACK}:${getLabPorts(topology.base).login(number)}`
   return {
-    ...coordination,
+    ...(topology.profile.logins ? addLoginListener(coordination, login) : coordination),
     ...omitUndefined({ 'broker.rack': rack }),
     ...buildTopicDefaults(topology),
     'log.dirs': logDirs.join(','),

@@ -1,10 +1,8 @@
-// Fills a new lab, so that there is data to lose: records and, for the messy profile, a consumer group
-// whose offsets have one replica.
-import { connect } from 'node:net'
-import { openKafka } from '../adapters/kafka/open-kafka.ts'
+// Fills a new lab, so that there is data to lose: records and, for the messy profile or with a standby, a consumer
+// group. In the messy profile, its offsets have one replica.
 import { KdrError } from '../errors.ts'
 import { LAB_SAMPLE_TOPIC, type LabProfile } from '../model/lab.ts'
-import { seconds } from '../units.ts'
+import { withLabKafka } from './fault-targets.ts'
 import type { LabTask } from './kafka-runtime.ts'
 import { capsMinIsrAtReplicas, type KafkaRelease } from './versions.ts'
 
@@ -35,19 +33,17 @@ const buildRecords = (topic: string, partition: number) =>
 export const writeLabSampleData = async (
   bootstrap: readonly string[],
   { profile, release }: { readonly profile: LabProfile; readonly release: KafkaRelease },
-  { progress, signal }: LabTask,
+  { progress, signal, standby }: LabTask & { readonly standby?: unknown },
 ): Promise<void> => {
-  const dial = (host: string, port: number) => connect({ host, port })
-  const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
   const topics = TOPICS_BY_PROFILE[profile]
   const partitions = topics.flatMap(({ name, partitions: count }) =>
     Array.from({ length: count }, (_, partition) => ({ topic: name, partition })),
   )
-  try {
+  await withLabKafka({ bootstrap }, async (kafka) => {
     const newTopics = topics.map(({ name, partitions: count, replicas }) => ({
       name,
       partitions: count,
-      replicationFactor: replicas,
+      replicationFactor: Math.min(replicas, bootstrap.length),
       configs: {},
     }))
     const [refused] = await kafka.createTopics(newTopics, signal)
@@ -60,14 +56,12 @@ export const writeLabSampleData = async (
       leaderEpoch: -1,
       metadata: '',
     }))
-    if (profile === 'messy') await kafka.commitOffsets(SAMPLE_GROUP, offsets, signal)
+    if (profile === 'messy' || standby !== undefined) await kafka.commitOffsets(SAMPLE_GROUP, offsets, signal)
     for (const { name, replicas } of topics) {
       // Above the number of replicas only where Kafka accepts it: otherwise no producer could write.
-      if (replicas < MIN_ISR && !capsMinIsrAtReplicas(release)) continue
+      if (bootstrap.length < MIN_ISR || (replicas < MIN_ISR && !capsMinIsrAtReplicas(release))) continue
       await kafka.alterConfigs({ type: 'topic', name }, { 'min.insync.replicas': String(MIN_ISR) }, signal)
     }
     progress(`${partitions.length * RECORDS_PER_PARTITION} records in ${topics.map(({ name }) => name).join(', ')}`)
-  } finally {
-    await kafka.close()
-  }
+  })
 }

@@ -13,7 +13,7 @@ import { tmpdir, userInfo } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { readProcessTable } from '../adapters/process/process-table.ts'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
-import type { LabProfile, LabService, LabVersion } from '../model/lab.ts'
+import type { LabProfile, LabService, LabStandbyOptions, LabVersion } from '../model/lab.ts'
 import type { LabTask } from './kafka-runtime.ts'
 import { probeLoopbackPort } from './probe.ts'
 import type { LabControllerMode } from './properties.ts'
@@ -34,6 +34,8 @@ export interface LabUpOptions extends LabTask {
   readonly controllers?: LabControllerMode
   /** Services in addition to brokers and their quorum; Connect only in Docker. */
   readonly with?: readonly LabService[]
+  /** A second cluster, and a mirror to it. Not with ZooKeeper, and only for the tidy profile. */
+  readonly standby?: LabStandbyOptions
   /** Whether to add topics, records and a consumer group. Default: no. */
   readonly sample?: boolean
 }

@@ -63,6 +63,8 @@ export interface LabProfileSpec {
   readonly fourLetterWords: string | null
   /** Replicas of topics that Kafka itself creates, and of topics that are created without a number. */
   readonly replicas: number
+  /** Whether the brokers check ACLs, and have a second listener at which applications log in. */
+  readonly logins?: true
 }
 
 export const LAB_PROFILE_SPECS: Readonly<Record<LabProfile, LabProfileSpec>> = {
@@ -77,6 +79,14 @@ export const LAB_PROFILE_SPECS: Readonly<Record<LabProfile, LabProfileSpec>> = {
     replicas: 1,
   },
 }
+
+/** Each side of a lab with a standby. */
+export const buildPairProfile = (brokers: number): LabProfileSpec => ({
+  ...LAB_PROFILE_SPECS.tidy,
+  ids: LAB_PROFILE_SPECS.tidy.ids.slice(0, brokers),
+  replicas: brokers,
+  logins: true,
+})
 
 /** `messy` runs with ZooKeeper where Kafka still supports it: clusters older than KRaft have often kept it. */
 export const getKafkaRelease = (kafka: LabVersion, profile: LabProfile): KafkaRelease =>

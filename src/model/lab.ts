@@ -17,6 +17,36 @@ export const LAB_SAMPLE_TOPIC = 'sample-orders'
 /** The lab's application writes to this topic and reads it. */
 export const LAB_APPLICATION_TOPIC = 'app-events'
 
+/** Where a lab's MirrorMaker 2 runs, and how it names topics on the standby. The first of each is the default. */
+export const LAB_MIRROR_KINDS = ['dedicated', 'connect'] as const
+export const LAB_MIRROR_POLICIES = ['identity', 'default'] as const
+
+export interface LabStandbyOptions {
+  readonly mirror: (typeof LAB_MIRROR_KINDS)[number]
+  readonly policy: (typeof LAB_MIRROR_POLICIES)[number]
+  /** On each side. They are also its controllers. */
+  readonly brokers: number
+}
+
+/** Two labs and a mirror. MirrorMaker knows the primary as `a`, and the standby as `b`. */
+export interface LabPair extends LabStandbyOptions {
+  readonly primary: string
+  readonly standby: string
+  /** The URL of the Connect worker that runs both directions; null: the mirror is dedicated. */
+  readonly connect: string | null
+  /** The listeners at which applications log in, as `host:port`. */
+  readonly logins: { readonly a: readonly string[]; readonly b: readonly string[] }
+}
+
+/** A dedicated mirror is a service in the lab that it writes to. The Connect worker has the name of the forward one. */
+export const LAB_MIRROR = {
+  forward: { from: 'a', to: 'b', service: 'mirror', connectors: ['a-to-b-source', 'a-to-b-checkpoint'] },
+  reverse: { from: 'b', to: 'a', service: 'mirror-back', connectors: ['b-to-a-source', 'b-to-a-checkpoint'] },
+} as const
+
+/** The SASL/PLAIN login of applications in a lab with a standby. It protects nothing: it exists to be fenced. */
+export const LAB_LOGIN = { username: 'app', password: 'app' } as const
+
 /** The output of `kdr lab up|status --output json`; docs/json.md documents these fields. */
 export interface LabStatus {
   readonly schema: 'kdr/lab/1'
@@ -34,4 +64,6 @@ export interface LabStatus {
     readonly state: 'running' | 'stopped' | 'paused' | 'unknown'
     readonly address: string
   }[]
+  /** Only in the status of a lab that has a standby. */
+  readonly standby?: LabStatus & Pick<LabPair, 'mirror' | 'policy' | 'connect' | 'logins'>
 }

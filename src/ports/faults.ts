@@ -125,6 +125,15 @@ const RUNNING_TABLE = {
   'stall-controller': [SEQUENCE, 'with ZooKeeper: the controller keeps its role, and no longer acts'],
   'lose-broker-id': [SEQUENCE, 'with ZooKeeper: one broker loses its disk, and its settings have no id'],
 } as const
+/** Only for a lab with a standby. */
+const PAIR_TABLE = {
+  'kill-primary': [SEQUENCE, 'with a standby: every broker of the primary is killed'],
+  'return-primary': [SEQUENCE, 'with a standby: the brokers of the primary start again, unasked'],
+  'freeze-link': [SEQUENCE, 'with a standby: the mirror is paused, so nothing crosses'],
+  'thaw-link': [SEQUENCE, 'with a standby: the paused mirror goes on'],
+  'kill-mirror': [SEQUENCE, 'with a standby: the mirror is killed'],
+  'fail-mirror-task': [SEQUENCE, 'with a standby: the task that copies fails, and its process runs on'],
+} as const
 const STATEFULSET_TABLE = {
   'scale-to-zero': [SEQUENCE, 'all brokers except one are killed, then the StatefulSet is scaled to 0'],
 } as const
@@ -143,6 +152,7 @@ const FAULT_TABLE = {
   ...PARTITION_TABLE,
   ...DISK_TABLE,
   ...RUNNING_TABLE,
+  ...PAIR_TABLE,
   ...STATEFULSET_TABLE,
   ...CONTAINER_TABLE,
 }
@@ -160,6 +170,9 @@ export type PartitionFault = keyof typeof PARTITION_TABLE
 export const isPartitionFault = (fault: Fault): fault is PartitionFault => fault in PARTITION_TABLE
 export const DISK_FAULTS = listFaultNames(DISK_TABLE)
 export const RUNNING_FAULTS = listFaultNames(RUNNING_TABLE)
+const PAIR_FAULTS = listFaultNames(PAIR_TABLE)
+export type PairFault = keyof typeof PAIR_TABLE
+export const isPairFault = (fault: Fault): fault is PairFault => fault in PAIR_TABLE
 export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
 export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
 
@@ -188,7 +201,7 @@ const LAB_FAULTS = [
 ]
 
 export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulated' | 'hosts'>, readonly Fault[]>> = {
-  process: [...LAB_FAULTS, ...RUNNING_FAULTS],
+  process: [...LAB_FAULTS, ...RUNNING_FAULTS, ...PAIR_FAULTS],
   docker: [...LAB_FAULTS, ...listFaultNames(CONTAINER_TABLE)],
   kubernetes: [...LAB_FAULTS.filter((fault) => !FAULTS_IMPOSSIBLE_IN_PODS.includes(fault)), ...STATEFULSET_FAULTS],
 }

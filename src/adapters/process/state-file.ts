@@ -20,7 +20,7 @@ const ProcessNodeSchema = v.pipe(
     name: v.pipe(TextSchema, v.regex(/^[A-Za-z0-9._-]+$/)),
     /** `service`: a program that uses this cluster and is not part of it. */
     roles: v.pipe(
-      v.array(v.picklist(['broker', 'controller', 'zookeeper', 'schema-registry', 'service'])),
+      v.array(v.picklist(['broker', 'controller', 'zookeeper', 'schema-registry', 'connect', 'service'])),
       v.minLength(1),
     ),
     /** The node's own properties file: an argument of its process, and of no other node's. */

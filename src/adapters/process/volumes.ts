@@ -214,7 +214,7 @@ export const readProcessSettings = async (node: ProcessNode): Promise<Known<Node
  */
 export const readProcessNodeId = async (node: ProcessNode, volumes: readonly NodeVolume[]): Promise<Known<number>> => {
   if (!keepsClusterData(node))
-    return unknown(`a ${node.roles.includes('service') ? 'service' : 'Schema Registry'} has no id`, node.file)
+    return unknown(`a ${node.roles.includes('schema-registry') ? 'Schema Registry' : 'service'} has no id`, node.file)
   try {
     if (isZooKeeper(node)) return parseNodeId(await readFile(getMyidPath(node), 'utf8'), getMyidPath(node))
     const ids = await Promise.all(volumes.map(({ path }) => readDiskNodeId(path)))

@@ -34,6 +34,8 @@ export interface ChosenCluster {
 /** Finds labs by name. `openLabLookup` provides it: only the wiring may import labs. */
 export interface LabLookup {
   list(): readonly string[]
+  /** Without the standbys of other labs. Omitted: there are none. */
+  listMain?(): readonly string[]
   find(name: string): {
     readonly settings: PlatformSettings
     readonly bootstrap: readonly string[]
@@ -91,10 +93,10 @@ export const formatNoClusterHint = ({ config, configured, labs }: NamedClusters,
     : `describe your cluster in ${config.path}: remove the # from its example, then run kdr config check`
 }
 
-const resolveClusterName = (clusters: NamedClusters): string => {
+const resolveClusterName = (clusters: NamedClusters, labs: LabLookup): string => {
   if (clusters.requestedName !== undefined) return clusters.requestedName
   // A single cluster needs no name, whether it is configured or a lab.
-  const [only, ...others] = [...clusters.configured, ...clusters.labs]
+  const [only, ...others] = [...clusters.configured, ...(labs.listMain?.() ?? clusters.labs)]
   if (only !== undefined && others.length === 0) return only
   const hint = formatNoClusterHint(clusters, 'name one with --cluster <name>, or set default: in the configuration')
   throw usageError(`no cluster was named; ${describeNamedClusters(clusters)}`, hint, 'no-cluster')
@@ -159,7 +161,7 @@ export const readNamedClusters = (invocation: Invocation, labs: LabLookup): Name
 /** Throws `no-cluster`, `cluster-not-found`, `cluster-ambiguous` (all exit 2), and the errors of the configuration. */
 export const chooseFromNamedClusters = (clusters: NamedClusters, labs: LabLookup): ChosenCluster => {
   const { config, configured, request } = clusters
-  const name = resolveClusterName(clusters)
+  const name = resolveClusterName(clusters, labs)
   if (configured.includes(name) && clusters.labs.includes(name)) {
     const hint = `rename one of them, or remove the lab: kdr lab down --name ${shellQuote(name)}`
     throw usageError(`${name} is both a cluster in ${config.path} and a lab`, hint, 'cluster-ambiguous')

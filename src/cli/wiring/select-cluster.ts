@@ -221,7 +221,7 @@ const selectDiscoveredCluster = async (
   )
   const found = filterUnnamedClusters(searches, labs)
   const [only, ...others] = found
-  if (found.length + named.labs.length > 1)
+  if (found.length + (labs.listMain?.() ?? named.labs).length > 1)
     throw ambiguousClusterError([...named.labs.map(describeLabChoice), ...found], searches)
   if (only !== undefined && others.length === 0) {
     if (access === 'write') throw unnamedClusterError(only)

@@ -49,9 +49,9 @@ export const isProcessRunning = async (pid: number): Promise<boolean> =>
   (await import('../../adapters/system/actor.ts')).readProcessStart(pid) !== null
 
 export const openLabLookup = async (env: Invocation['env']): Promise<LabLookup> => {
-  const { findLab, listLabs } = await import('../../lab/labs.ts')
+  const { findLab, listLabs, listMainLabs } = await import('../../lab/labs.ts')
   const home = getLabsFolder(env)
-  return { list: () => listLabs(home), find: (name) => findLab(name, home) }
+  return { list: () => listLabs(home), listMain: () => listMainLabs(home), find: (name) => findLab(name, home) }
 }
 
 /** Reads the operator's files. */

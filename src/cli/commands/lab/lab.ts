@@ -1,8 +1,16 @@
 // What the commands for labs and drills share: how they choose and print a lab, and the help on faults.
 import { Help } from 'commander'
 import { usageError } from '../../../errors.ts'
-import type { LabStatus } from '../../../model/lab.ts'
+import {
+  LAB_MIRROR_KINDS,
+  LAB_MIRROR_POLICIES,
+  type LabProfile,
+  type LabStandbyOptions,
+  type LabStatus,
+  type LabVersion,
+} from '../../../model/lab.ts'
 import { FAULT_DESCRIPTIONS, FAULTS_BY_PLATFORM, type Fault } from '../../../ports/faults.ts'
+import type { OptionsOf } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable } from '../../output/text.ts'
 import type { Terminal } from '../../terminal.ts'
@@ -14,19 +22,50 @@ export const LAB_PROFILE_HELP =
   'messy: as irregular as real clusters (ids from 101, racks, two log directories, topics with one replica, ' +
   'a chroot or combined nodes)'
 
+export const STANDBY_FLAGS = {
+  '--mirror <kind>': {
+    help: 'with a standby: how MirrorMaker 2 runs; dedicated by default',
+    choices: LAB_MIRROR_KINDS,
+  },
+  '--policy <policy>': {
+    help: 'with a standby: how the mirror names topics; identity (the same names) by default',
+    choices: LAB_MIRROR_POLICIES,
+  },
+  '--brokers <count>': { help: 'with a standby: brokers on each side; 1 by default', choices: ['1', '3'] },
+} as const
+
+type StandbyFlagOptions = OptionsOf<typeof STANDBY_FLAGS> & {
+  readonly kafka?: LabVersion
+  readonly profile?: LabProfile
+}
+
+/** For a cluster without a standby. `hint` says how to get one. Throws `usageError`. */
+export const rejectStandbyFlags = (options: StandbyFlagOptions, hint: string): void => {
+  const given = (['mirror', 'policy', 'brokers'] as const).find((name) => options[name] !== undefined)
+  if (given !== undefined) throw usageError(`--${given} applies only with a standby`, `remove --${given}, or ${hint}`)
+}
+
+/** Throws `usageError` for a cluster that cannot have a standby. */
+export const toStandbyOptions = (options: StandbyFlagOptions): LabStandbyOptions => {
+  const { mirror = 'dedicated', policy = 'identity', brokers = '1', kafka, profile = 'tidy' } = options
+  if (kafka === '3.5') throw usageError('a standby needs Kafka 3.9 or 4', 'change or remove --kafka')
+  if (profile !== 'tidy') throw usageError(`a ${profile} cluster has no standby`, 'remove --profile')
+  return { mirror, policy, brokers: Number(brokers) }
+}
+
 /**
  * The named lab, else the only one. Throws `lab-not-found` (exit usage) if there are several labs and none is called
  * `lab`.
  */
 export const resolveLabName = async (named: string | undefined, env: Invocation['env']): Promise<string> => {
   if (named !== undefined) return named
-  const labs = (await openLabLookup(env)).list()
+  const labs = (await openLabLookup(env)).listMain?.() ?? []
   if (labs.length <= 1) return labs[0] ?? DEFAULT_LAB_NAME
   if (labs.includes(DEFAULT_LAB_NAME)) return DEFAULT_LAB_NAME
   throw usageError(`no lab was named; known labs: ${labs.join(', ')}`, 'name one with --name <lab>', 'lab-not-found')
 }
 
-export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
+const formatLabStatus = (lab: LabStatus): readonly string[] => {
   const incomplete = lab.complete ? '' : ', INCOMPLETE: the lab is still starting, or its start was interrupted'
   const platform = lab.platform === 'docker' ? 'in Docker' : 'as processes'
   const heading = `${lab.name}: Kafka ${lab.kafka} ${platform}${incomplete}`
@@ -38,13 +77,18 @@ export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
     node.state,
     node.address,
   ])
+  const table = formatTable([['NODE', 'ROLE', 'ID', 'PID', 'STATE', 'ADDRESS'], ...rows])
+  const own = [heading, ...table, `Bootstrap: ${lab.bootstrap}`]
+  const { standby } = lab
+  if (standby === undefined) return own
+  const runs = standby.connect === null ? 'dedicated' : `on Connect at ${standby.connect}`
+  const mirror = `Mirror: MirrorMaker 2, ${runs}, ${standby.policy} policy; it calls ${lab.name} a and ${standby.name} b`
+  return [...own, '', ...formatLabStatus(standby), '', mirror]
+}
+
+export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
   if (terminal.format === 'json') terminal.json(lab)
-  else
-    terminal.out(
-      heading,
-      ...formatTable([['NODE', 'ROLE', 'ID', 'PID', 'STATE', 'ADDRESS'], ...rows]),
-      `Bootstrap: ${lab.bootstrap}`,
-    )
+  else terminal.out(...formatLabStatus(lab))
 }
 
 const FAULT_PLATFORMS = ['process', 'docker', 'kubernetes'] as const

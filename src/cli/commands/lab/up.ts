@@ -3,16 +3,25 @@ import { join } from 'node:path'
 import { compact } from '../../../collections.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { LAB_PROFILES, LAB_SAMPLE_TOPIC, LAB_SERVICES, LAB_VERSIONS } from '../../../model/lab.ts'
+import { LAB_PROFILES, LAB_SAMPLE_TOPIC, LAB_SERVICES, LAB_VERSIONS, type LabStatus } from '../../../model/lab.ts'
 import { createListParser } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'
 import { getLabPaths, loadLabApi } from '../../wiring/labs.ts'
-import { DEFAULT_LAB_NAME, LAB_PROFILE_HELP, printLabStatus } from './lab.ts'
+import {
+  DEFAULT_LAB_NAME,
+  LAB_PROFILE_HELP,
+  printLabStatus,
+  rejectStandbyFlags,
+  STANDBY_FLAGS,
+  toStandbyOptions,
+} from './lab.ts'
+
+const LAB_EXTRAS = [...LAB_SERVICES, 'standby'] as const
 
 const parseServicesFlag = createListParser(
-  LAB_SERVICES,
-  (word) => `A lab has no service ${word}; the services are ${LAB_SERVICES.join(', ')}.`,
+  LAB_EXTRAS,
+  (word) => `A lab has no service ${word}; the services are ${LAB_EXTRAS.join(', ')}.`,
 )
 
 export const spec = defineCommand({
@@ -24,10 +33,13 @@ export const spec = defineCommand({
       choices: LAB_VERSIONS,
     },
     '--with <services>': {
-      help: `also start, separated by commas: ${LAB_SERVICES.join(', ')} (Connect in Docker only)`,
+      help:
+        `also start, separated by commas: ${LAB_SERVICES.join(', ')} (Connect in Docker only), ` +
+        'standby (a second cluster that MirrorMaker 2 fills)',
       parse: parseServicesFlag,
     },
     '--profile <profile>': { help: LAB_PROFILE_HELP, choices: LAB_PROFILES, default: 'tidy' },
+    ...STANDBY_FLAGS,
     '--empty': 'without the sample topic',
   },
   examples: [
@@ -35,6 +47,7 @@ export const spec = defineCommand({
     'kdr lab up --name old --kafka 3.5',
     'kdr lab up --profile messy',
     'kdr lab up --with schema-registry',
+    'kdr lab up --with standby --mirror connect',
     'kdr lab up --platform docker --name boxes --with schema-registry,kafka-connect',
     'kdr diagnose --cluster lab',
   ],
@@ -52,6 +65,8 @@ export const run = async ({
     throw usageError('only a lab in Docker has Kafka Connect', 'add --platform docker, or remove --with kafka-connect')
   if (profile !== 'tidy' && platform === 'docker')
     throw usageError(`--profile ${profile} needs a lab of processes`, 'remove --platform docker or --profile')
+  const standby = options.with?.includes('standby') ? toStandbyOptions(options) : null
+  if (standby === null) rejectStandbyFlags(options, 'add --with standby')
   const progress = terminal.quiet ? () => {} : (line: string) => terminal.err(line)
   const { startLab } = await loadLabApi()
   const status = await startLab({
@@ -63,6 +78,7 @@ export const run = async ({
     progress,
     signal,
     with: services,
+    ...(standby && { standby }),
     sample: !empty,
   })
   printLabStatus(terminal, status)
@@ -72,18 +88,15 @@ export const run = async ({
 }
 
 /** Commands for the new lab, in the usual order. */
-const formatNextSteps = (
-  folder: string,
-  { name, platform, bootstrap }: { name: string; platform: string; bootstrap: string },
-): readonly string[] => {
+const formatNextSteps = (folder: string, { name, platform, bootstrap, standby }: LabStatus): readonly string[] => {
   const consumer =
     `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} ` +
     `--topic ${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
   const rows = compact([
     platform === 'process' && ['Read', consumer],
     ['Look', `kdr diagnose --cluster ${shellQuote(name)}`],
-    ['Break', `kdr lab break kill-broker --name ${shellQuote(name)}`],
-    ['Recover', `kdr recover single-broker --cluster ${shellQuote(name)}`],
+    ['Break', `kdr lab break ${standby ? 'kill-primary' : 'kill-broker'} --name ${shellQuote(name)}`],
+    ['Recover', `kdr ${standby ? 'failover' : 'recover single-broker'} --cluster ${shellQuote(name)}`],
     ['Back up', `kdr backup create --cluster ${shellQuote(name)} --store ./backups`],
     ['Remove', `kdr lab down --name ${shellQuote(name)}`],
   ])

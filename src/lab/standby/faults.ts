@@ -1,0 +1,82 @@
+// The faults of a lab with a standby, from the primitives of the platform of one side.
+import { systemClock } from '../../adapters/system/clock.ts'
+import { LAB_MIRROR, type LabPair } from '../../model/lab.ts'
+import type { PairFault } from '../../ports/faults.ts'
+import {
+  applyFaultAction,
+  type FaultPlatform,
+  type LabKafka,
+  nothingToBreakError,
+  waitForFaultEffect,
+  withLabKafka,
+} from '../fault-targets.ts'
+import { MIRROR_STATUS_TOPICS } from './mirror-settings.ts'
+import { MIRRORED_HEARTBEATS } from './set-up.ts'
+
+/** The lab whose platform a fault needs. */
+export const getPairFaultLab = ({ primary, standby }: LabPair, fault: PairFault): string =>
+  fault === 'kill-primary' || fault === 'return-primary' ? primary : standby
+
+/**
+ * The standby refuses the next heartbeat as too large. That ends the task, and with it the copying of every topic. The
+ * mirror resets the limit every few seconds, so it is set again until the task has failed.
+ */
+const failMirrorTask = async (kafka: LabKafka, { mirror }: LabPair, signal: AbortSignal): Promise<void> => {
+  const status = { topic: MIRROR_STATUS_TOPICS[mirror], partition: 0 }
+  const [end] = await kafka.offsets({ kind: 'high-watermark' }, [status], signal)
+  if (end?.offset.known !== true) throw nothingToBreakError(`the standby has no topic ${status.topic}`)
+  const from = end.offset.value
+  const setLimit = (bytes: string | null, until: AbortSignal) =>
+    kafka.alterConfigs({ type: 'topic', name: MIRRORED_HEARTBEATS.topic }, { 'max.message.bytes': bytes }, until)
+  const hasFailed = async () => {
+    await setLimit('0', signal)
+    const { records } = await kafka.fetch(status, from, { maxBytes: 1 << 20, maxWait: 1000 }, signal)
+    return records.some(({ value }) => value?.includes('"FAILED"'))
+  }
+  await waitForFaultEffect("the failure of the mirror's task", hasFailed, signal).finally(() =>
+    setLimit(null, systemClock.deadline(15_000)),
+  )
+}
+
+/** Returns the names of the nodes that were hit. */
+export const injectPairFault = async <Target extends { readonly name: string }>(
+  platform: FaultPlatform<Target>,
+  pair: LabPair,
+  fault: PairFault,
+): Promise<readonly string[]> => {
+  const { cluster, signal } = platform
+  const apply = async (action: 'kill' | 'start' | 'freeze' | 'thaw', targets: readonly Target[], none: string) => {
+    if (targets.length === 0) throw nothingToBreakError(none)
+    await Promise.all(targets.map((target) => applyFaultAction(platform, action, target)))
+    return targets.map(({ name }) => name)
+  }
+  const listBrokers = async (stopped: boolean) =>
+    (await platform.listBrokers()).flatMap(({ state, target }) => ((state === 'stopped') === stopped ? [target] : []))
+  if (fault === 'kill-primary') return apply('kill', await listBrokers(false), `no broker of ${cluster} runs`)
+  if (fault === 'return-primary') {
+    const names = await apply('start', await listBrokers(true), `every broker of ${cluster} runs`)
+    const hasLeaders = (kafka: LabKafka) =>
+      kafka.topics(null, signal).then(
+        ({ brokers, topics }) =>
+          brokers.length === pair.brokers &&
+          topics.every(({ partitions }) => partitions.every(({ leader }) => leader >= 0)),
+        () => false,
+      )
+    await withLabKafka(await platform.getKafkaAccess(), (kafka) =>
+      waitForFaultEffect(`the return of ${cluster}`, () => hasLeaders(kafka), signal),
+    )
+    return names
+  }
+  const running = await platform.listRunning(pair.mirror === 'connect' ? 'connect' : 'service')
+  const mirrors = running.filter(({ name }) => name.includes(LAB_MIRROR.forward.service))
+  const none = `the mirror to ${cluster} does not run`
+  if (fault !== 'fail-mirror-task')
+    return apply(
+      ({ 'kill-mirror': 'kill', 'freeze-link': 'freeze', 'thaw-link': 'thaw' } as const)[fault],
+      mirrors,
+      none,
+    )
+  if (mirrors.length === 0) throw nothingToBreakError(none)
+  await withLabKafka(await platform.getKafkaAccess(), (kafka) => failMirrorTask(kafka, pair, signal))
+  return mirrors.map(({ name }) => name)
+}

@@ -1,0 +1,127 @@
+// Saves bookmarks on the standby, round after round. A round reads the offsets of all groups, but records only where a
+// group has moved, and it writes only what has changed.
+import { KdrError, onKdrError } from '../../errors.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
+import type { WritePorts } from '../../ports/world.ts'
+import { type LogAnchor, readAnchor } from '../../survey/mirror/anchors.ts'
+import {
+  type BookmarkRound,
+  encodeBookmarkRound,
+  type PartitionBookmarks,
+  readSourcePositions,
+  toBookmarksTopic,
+} from '../../survey/mirror/bookmarks.ts'
+import { MIRROR_READ_CONCURRENCY, type MirrorLink, requireMirrorLog } from '../../survey/mirror/records.ts'
+import { GIB, type Instant, MIB, type Millis, minutes } from '../../units.ts'
+
+/** A reader goes back to the beginning of a series. */
+const SERIES_LENGTH_MS = minutes(5)
+/** Each costs a fetch. Positions without an anchor are saved all the same, and an earlier anchor serves them. */
+const MAX_ANCHORS_PER_ROUND = 1000
+
+type BookmarkWritePorts = Pick<WritePorts, 'kafka' | 'restore'>
+
+const createBookmarksTopic = async (
+  { target, route }: MirrorLink,
+  { restore }: BookmarkWritePorts,
+  keep: Millis,
+  signal: AbortSignal,
+): Promise<void> => {
+  const name = toBookmarksTopic(route)
+  const { topics, brokers } = await target.backup.topics([name], signal)
+  if (topics.length > 0) return
+  const needed = { 'cleanup.policy': 'delete', 'retention.ms': `${keep}` }
+  const limited = { ...needed, 'retention.bytes': `${GIB}`, 'segment.bytes': `${128 * MIB}` }
+  let refusal: string | undefined
+  // A managed service may refuse the limits.
+  for (const configs of [limited, needed]) {
+    const topic = { name, partitions: 1, replicationFactor: Math.min(3, brokers.length), configs }
+    refusal = (await restore.createTopics([topic], signal)).get(name)
+    if (refusal === undefined || refusal.startsWith('TOPIC_ALREADY_EXISTS')) return
+  }
+  throw new KdrError(`kdr cannot create ${name} on the standby: ${refusal}`, { code: 'bookmarks-refused' })
+}
+
+export interface SavedBookmarks extends BookmarkRound {
+  /** The positions on mirrored topics, and those of them for which kdr has read no records yet. */
+  readonly positions: number
+  readonly unanchored: number
+  /** Why kdr could not read the records of a partition; null: it could. */
+  readonly problem: string | null
+}
+
+interface AnchoredPartition {
+  readonly row: PartitionBookmarks
+  /** By offset; null: the log has no record before it. */
+  readonly anchors: Map<bigint, LogAnchor | null>
+  /** The offsets that have no anchor yet, or one that compaction may have outdated. */
+  readonly due: Set<bigint>
+  readAt: Instant
+}
+
+const haveSameGroups = ({ groups }: PartitionBookmarks, other: PartitionBookmarks): boolean =>
+  groups.length === other.groups.length &&
+  groups.every(({ group, offset }, at) => group === other.groups[at]?.group && offset === other.groups[at].offset)
+
+const carryOver = (row: PartitionBookmarks, before: AnchoredPartition | undefined, refresh: boolean) => {
+  const next: AnchoredPartition = { row, anchors: new Map(), due: new Set(), readAt: before?.readAt ?? 0 }
+  for (const { offset } of row.groups) {
+    const anchor = before?.row.topicId === row.topicId ? before.anchors.get(offset) : undefined
+    if (anchor !== undefined) next.anchors.set(offset, anchor)
+    if (anchor === undefined || before?.due.has(offset) === true || (refresh && row.compacted)) next.due.add(offset)
+  }
+  return next
+}
+
+/** Returns the function for one round. It throws if it has saved nothing. `write` is that of the target. */
+export const createBookmarkSaver = (link: MirrorLink, write: BookmarkWritePorts, keep: Millis) => {
+  const { source, route, clock } = link
+  let last = new PartitionMap<AnchoredPartition>()
+  let series: { readonly id: string; readonly began: Instant; readonly rounds: number } | null = null
+  return async (signal: AbortSignal): Promise<SavedBookmarks> => {
+    const { at, partitions, logs } = await readSourcePositions(link, signal)
+    const isOver = series === null || at - series.began >= SERIES_LENGTH_MS
+    const now = new PartitionMap(partitions.map((row) => [row, carryOver(row, last.get(row), isOver)]))
+    const mirrored = [...now.values()].filter(({ row }) => logs.get(row) !== undefined)
+    const isResting = ({ row }: AnchoredPartition, offset: bigint) =>
+      last.get(row)?.due.has(offset) === true || last.get(row)?.anchors.has(offset) === true
+    // The partitions take turns. In each, a group at rest comes first: it needs only this one anchor.
+    const wanted = mirrored
+      .flatMap((entry) => [...entry.due].map((offset) => ({ entry, offset, resting: isResting(entry, offset) })))
+      .sort((a, b) => a.entry.readAt - b.entry.readAt || Number(b.resting) - Number(a.resting))
+      .slice(0, MAX_ANCHORS_PER_ROUND)
+    const fresh = new Set<LogAnchor>()
+    const problems = new Map<string, string>()
+    await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ entry, offset }) => {
+      const { row, anchors, due } = entry
+      entry.readAt = at
+      if (problems.has(formatPartition(row))) return
+      const read = async () => {
+        const anchor = await readAnchor(source, requireMirrorLog(logs, row), offset, {}, signal)
+        if (anchor !== null) fresh.add(anchor)
+        anchors.set(offset, anchor ?? anchors.get(offset) ?? null)
+        due.delete(offset)
+      }
+      await read().catch(onKdrError(signal, ({ message }) => problems.set(formatPartition(row), message)))
+    })
+    const hasLostRow = [...last.values()].some(({ row }) => now.get(row) === undefined)
+    const { id, began, rounds } =
+      series === null || isOver || hasLostRow ? { id: clock.randomHex(8), began: at, rounds: 0 } : series
+    const rows = [...now.values()].flatMap(({ row, anchors }) => {
+      const added = [...anchors.values()].flatMap((each) => (each && (rounds === 0 || fresh.has(each)) ? each : []))
+      const before = last.get(row)?.row
+      const isSame = rounds > 0 && added.length === 0 && before !== undefined && haveSameGroups(row, before)
+      return isSame ? [] : { ...row, anchors: added }
+    })
+    ;[last, series] = [now, null]
+    if (rounds === 0) await createBookmarksTopic(link, write, keep, signal)
+    for (const record of encodeBookmarkRound({ series: id, round: rounds, at }, rows))
+      await write.kafka.append({ topic: toBookmarksTopic(route), partition: 0 }, [record], signal)
+    series = { id, began, rounds: rounds + 1 }
+    const positions = mirrored.flatMap(({ row, anchors }) => row.groups.map(({ offset }) => anchors.has(offset)))
+    const unanchored = positions.filter((isAnchored) => !isAnchored).length
+    const [problem = null] = problems.values()
+    return { at, partitions, ends: [], positions: positions.length, unanchored, problem }
+  }
+}

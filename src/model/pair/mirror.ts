@@ -1,0 +1,180 @@
+// One direction of a MirrorMaker 2: how it names topics, and what its connectors are configured to copy. Names and
+// defaults are those of org.apache.kafka.connect.mirror.
+import { compact } from '../../collections.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { MirrorPolicy } from './pair.ts'
+
+/** `source` and `target` are MirrorMaker's aliases of the clusters. */
+export interface MirrorRoute {
+  readonly source: string
+  readonly target: string
+  readonly policy: MirrorPolicy
+  readonly separator: string
+}
+
+/** The header of a record that kdr has written again after a failover. Such a record is out of order. */
+export const REPLAYED_HEADER = 'kdr-replayed'
+
+/** Heartbeats get the prefix under both policies. */
+export const toTargetTopic = ({ source, policy, separator }: MirrorRoute, topic: string): string =>
+  policy === 'identity' && !topic.endsWith('heartbeats') ? topic : `${source}${separator}${topic}`
+
+/** null: the mirror gives no topic this name. */
+export const toSourceTopic = (route: MirrorRoute, topic: string): string | null =>
+  [topic, topic.slice(route.source.length + route.separator.length)].find(
+    (name) => toTargetTopic(route, name) === topic,
+  ) ?? null
+
+/** Where a dedicated MirrorMaker keeps its configuration, its progress and its translated offsets. */
+export const isMirrorStateTopic = (topic: string): boolean =>
+  /^mm2-(?:configs|offsets|status|offset-syncs)[._-].+[._-]internal$|[._-]checkpoints[._-]+internal$/.test(topic)
+
+/**
+ * Also the heartbeats. `device.heartbeats` may be a topic of an application, so a prefix counts only if it is one of
+ * these aliases.
+ */
+export const isMirrorOwnTopic = (topic: string, aliases: readonly string[]): boolean =>
+  isMirrorStateTopic(topic) ||
+  topic === 'heartbeats' ||
+  aliases.some(
+    (alias) => topic.startsWith(alias) && isMirrorOwnTopic(topic.slice(alias.length).replace(/^[._-]+/, ''), aliases),
+  )
+
+/** Regular expressions, each for a whole name. */
+interface MirrorNameFilter {
+  readonly include: readonly string[]
+  readonly exclude: readonly string[]
+}
+
+export interface MirrorSettings extends MirrorRoute {
+  /** The names of the source connectors. */
+  readonly connectors: readonly string[]
+  /** false: a dedicated MirrorMaker runs this direction only for its heartbeats. */
+  readonly enabled: boolean
+  /** One for each source connector. */
+  readonly topics: readonly MirrorNameFilter[]
+  /** One for each connector that writes checkpoints. */
+  readonly groups: readonly MirrorNameFilter[]
+  /** false: records of aborted transactions are copied as ordinary ones. */
+  readonly readsCommitted: boolean
+  readonly syncsOnTarget: boolean
+  /** It commits translated offsets on the target, at this interval. */
+  readonly syncsGroups: boolean
+  readonly syncInterval: Millis
+  /** It may change or drop records of applications. */
+  readonly transforms: boolean
+  /** A filter drops the records that kdr has replayed. */
+  readonly dropsReplayed: boolean
+  /** It copies `max.message.bytes` of a topic to the target. */
+  readonly copiesSizeLimit: boolean
+  /** It is older than 3.5, so its checkpoints can skip records (KAFKA-12468); null: not known. */
+  readonly isOld: boolean | null
+}
+
+export interface MirrorConnectorConfig {
+  readonly name: string
+  readonly config: Readonly<Record<string, string>>
+  /** The configuration of one of its tasks, if it is known. */
+  readonly task?: Readonly<Record<string, string>>
+}
+
+const splitList = (list: string): string[] => list.split(',').flatMap((item) => item.trim() || [])
+
+const DEFAULT_EXCLUDES = {
+  topics: 'mm2.*\\.internal, .*\\.replica, __.*',
+  groups: 'console-consumer-.*, connect-.*, __.*',
+}
+
+const toNameFilter = (config: MirrorConnectorConfig['config'], kind: 'topics' | 'groups'): MirrorNameFilter => ({
+  include: splitList(config[kind] ?? '.*'),
+  exclude: splitList(config[`${kind}.exclude`] ?? config[`${kind}.blacklist`] ?? DEFAULT_EXCLUDES[kind]),
+})
+
+/** Java knows some syntax that JavaScript lacks. Such a pattern gives `otherwise`. */
+const matchesAny = (patterns: readonly string[], name: string, otherwise: boolean): boolean =>
+  patterns.some((pattern) => {
+    try {
+      return new RegExp(`^(?:${pattern})$`).test(name)
+    } catch {
+      return otherwise
+    }
+  })
+
+const passesFilters = (filters: readonly MirrorNameFilter[], name: string): boolean =>
+  filters.some(({ include, exclude }) => matchesAny(include, name, true) && !matchesAny(exclude, name, false))
+
+/** Whether the mirror copies this topic of an application. Without settings: by MirrorMaker's defaults. */
+export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | null, topic: string): boolean =>
+  !topic.startsWith('__') &&
+  !isMirrorOwnTopic(topic, [route.source, route.target]) &&
+  !(route.policy === 'default' && topic.startsWith(`${route.target}${route.separator}`)) &&
+  passesFilters(settings?.topics ?? [toNameFilter({}, 'topics')], topic)
+
+/** Whether the mirror writes checkpoints for this group. */
+export const isGroupMirrored = (settings: MirrorSettings | null, group: string): boolean =>
+  passesFilters(settings?.groups ?? [toNameFilter({}, 'groups')], group)
+
+const hasReplayFilter = (config: MirrorConnectorConfig['config']): boolean =>
+  splitList(config['transforms'] ?? '').some((name) => {
+    const predicate = `predicates.${config[`transforms.${name}.predicate`]}`
+    return (
+      config[`transforms.${name}.type`]?.endsWith('.Filter') === true &&
+      config[`transforms.${name}.negate`] !== 'true' &&
+      config[`${predicate}.type`]?.endsWith('.HasHeaderKey') === true &&
+      config[`${predicate}.name`] === REPLAYED_HEADER
+    )
+  })
+
+/** Of the source connectors and the checkpoint connectors of one direction; null: it has no source connector. */
+export const toMirrorSettings = (
+  connectors: readonly MirrorConnectorConfig[],
+  source: string,
+  target: string,
+): MirrorSettings | null => {
+  const listOfClass = (name: string) =>
+    connectors.filter(
+      ({ config }) =>
+        config['connector.class']?.endsWith(name) === true &&
+        (config['source.cluster.alias'] ?? 'source') === source &&
+        (config['target.cluster.alias'] ?? 'target') === target,
+    )
+  const sources = listOfClass('MirrorSourceConnector')
+  const configs = sources.map(({ config }) => config)
+  const checkpoints = listOfClass('MirrorCheckpointConnector').map(({ config }) => config)
+  const [first] = configs
+  if (first === undefined) return null
+  const isOn = (value = 'true') => value.trim().toLowerCase() === 'true'
+  const tasks = compact(sources.map(({ task }) => task))
+  return {
+    source,
+    target,
+    policy: /(Identity|Legacy)ReplicationPolicy$/.test(first['replication.policy.class'] ?? '')
+      ? 'identity'
+      : 'default',
+    separator: first['replication.policy.separator'] ?? '.',
+    connectors: sources.map(({ name }) => name),
+    enabled: configs.some((config) => isOn(config['enabled'])),
+    topics: configs.map((config) => toNameFilter(config, 'topics')),
+    groups: checkpoints
+      .filter((config) => isOn(config['emit.checkpoints.enabled']))
+      .map((config) => toNameFilter(config, 'groups')),
+    readsCommitted: configs.every(
+      (config) =>
+        (config['source.consumer.isolation.level'] ?? config['consumer.isolation.level'])?.trim() === 'read_committed',
+    ),
+    syncsOnTarget: first['offset-syncs.topic.location'] === 'target',
+    syncsGroups: checkpoints.some((config) => isOn(config['sync.group.offsets.enabled'] ?? 'false')),
+    syncInterval: seconds(Number(checkpoints[0]?.['sync.group.offsets.interval.seconds']) || 60),
+    transforms: configs.some(
+      (config) => splitList(config['transforms'] ?? '').length > Number(hasReplayFilter(config)),
+    ),
+    dropsReplayed: configs.every(hasReplayFilter),
+    copiesSizeLimit: configs.some(
+      (config) =>
+        isOn(config['sync.topic.configs.enabled']) &&
+        !matchesAny(splitList(config['config.properties.exclude'] ?? ''), 'max.message.bytes', false),
+    ),
+    // Tasks have an index since 3.5 (KAFKA-14838).
+    isOld: tasks.length === 0 ? null : tasks.some((task) => task['task.index'] === undefined),
+  }
+}

@@ -1,0 +1,186 @@
+// Finds a place in one log again in the log of the other cluster, by the records before it. Offsets cannot do that:
+// transaction markers, compaction and records that the mirror has copied twice shift them.
+//
+// The mirror keeps the order. So a record that comes after the place has a copy after the first copy of any record
+// before it. The only danger is a first copy that is gone, by compaction or retention, while a later equal record is
+// there. Where that is possible, the timestamps decide, and the result is early.
+
+import { pushToGroup } from '../../collections.ts'
+import type { DecodedRecord } from '../../model/batches/records.ts'
+import { type Instant, minutes } from '../../units.ts'
+import {
+  clampOffset,
+  findOffsetSince,
+  hashKeyAndValue,
+  isReplayedRecord,
+  type MirrorLog,
+  type MirrorSide,
+  readCommitted,
+  readRecordsBefore,
+} from './records.ts'
+
+export interface RecordMark {
+  /** How many offsets it is before the place. */
+  readonly back: number
+  readonly timestamp: Instant
+  readonly hash: string
+  /** At least so many records with this timestamp and hash are in the log up to this one. */
+  readonly nth: number
+}
+
+export interface LogAnchor {
+  readonly offset: bigint
+  /** The last records before the offset, in their order; at least one. */
+  readonly marks: readonly RecordMark[]
+  /** The latest timestamp of the records that kdr has read before the offset. */
+  readonly latest: Instant
+}
+
+const MARKS_PER_ANCHOR = 8
+/** How many records kdr reads to count the equal ones. */
+const LOOKBACK_RECORDS = { quick: 2048, thorough: 100_000 }
+
+const toFingerprint = ({ timestamp, hash }: Pick<RecordMark, 'timestamp' | 'hash'>): string => `${timestamp} ${hash}`
+
+interface AnchorOptions {
+  /** Count the equal records of the same millisecond also if the last ones differ. */
+  readonly thorough?: boolean
+  readonly withReplayed?: boolean
+}
+
+/** null: the log has no record before the offset. */
+export const readAnchor = async (
+  side: MirrorSide,
+  log: MirrorLog,
+  offset: bigint,
+  { thorough = false, withReplayed = false }: AnchorOptions,
+  signal: AbortSignal,
+): Promise<LogAnchor | null> => {
+  const select = (records: readonly DecodedRecord[]) =>
+    withReplayed ? records : records.filter((record) => !isReplayedRecord(record))
+  const isEnough = (read: readonly DecodedRecord[]): boolean => {
+    const selected = select(read)
+    if (selected.length >= LOOKBACK_RECORDS[thorough ? 'thorough' : 'quick']) return true
+    const last = selected.slice(-MARKS_PER_ANCHOR)
+    if (last.length < MARKS_PER_ANCHOR) return false
+    if (last.every(({ timestamp }) => timestamp > (read[0]?.timestamp ?? 0))) return true
+    return !thorough && new Set(last.map(hashKeyAndValue)).size === last.length
+  }
+  const records = select(await readRecordsBefore(side, log, offset, isEnough, signal))
+  const firstMarked = records.length - MARKS_PER_ANCHOR
+  const times = new Set(records.slice(-MARKS_PER_ANCHOR).map(({ timestamp }) => timestamp))
+  const counts = new Map<string, number>()
+  const marks: RecordMark[] = []
+  let latest = Number.NEGATIVE_INFINITY
+  for (const [index, record] of records.entries()) {
+    latest = Math.max(latest, Number(record.timestamp))
+    if (!times.has(record.timestamp)) continue
+    const mark = { timestamp: Number(record.timestamp), hash: hashKeyAndValue(record) }
+    const nth = (counts.get(toFingerprint(mark)) ?? 0) + 1
+    counts.set(toFingerprint(mark), nth)
+    if (index >= firstMarked) marks.push({ back: Number(offset - record.offset), ...mark, nth })
+  }
+  return marks.length === 0 ? null : { offset, marks, latest }
+}
+
+export interface AnchorMatch {
+  /** No record from the anchor's place on is only before this offset. */
+  readonly offset: bigint
+  /** About how many records before the place come from this offset on. */
+  readonly early: number
+  /** The last record before the place is there, with all that are equal to it. */
+  readonly hasLast: boolean
+}
+
+/** `absent`: kdr has read to the end of the log. `unsure`: it has given up, or does not trust what it has found. */
+export type AnchorSearch = AnchorMatch | 'absent' | 'unsure'
+
+/** The clocks of two clusters may differ by this much, and timestamps may be out of order by this much. */
+export const CLOCK_SLACK_MS = minutes(1)
+/** A search ends after so many offsets, or after so many records in a row that are much later than the marks. */
+const MAX_SEARCHED_OFFSETS = 5_000_000n
+const MAX_LATER_RECORDS = 1000
+
+interface ScannedRecord {
+  readonly offset: bigint
+  readonly timestamp: Instant
+  /** Its number among the records that were read. */
+  readonly index: number
+}
+
+/** The records that equal a mark, and each record that is later than all before it. */
+const scanForMarks = async (
+  side: MirrorSide,
+  log: MirrorLog,
+  from: bigint,
+  { marks, latest }: LogAnchor,
+  { ignoreTime, withReplayed }: { readonly ignoreTime: boolean; readonly withReplayed: boolean },
+  signal: AbortSignal,
+) => {
+  const toKey = (mark: Pick<RecordMark, 'timestamp' | 'hash'>) => (ignoreTime ? mark.hash : toFingerprint(mark))
+  const times = new Set(marks.map(({ timestamp }) => timestamp))
+  const keys = new Set(marks.map(toKey))
+  const last = marks.at(-1) as RecordMark
+  const equal = new Map<string, ScannedRecord[]>()
+  const peaks: ScannedRecord[] = []
+  const finish = (isComplete: boolean) => ({ peaks, isComplete, copies: marks.map((mark) => equal.get(toKey(mark))) })
+  const to = clampOffset(from + MAX_SEARCHED_OFFSETS, log)
+  let [index, later] = [0, 0]
+  for await (const records of readCommitted(side, log, from, to, signal, ignoreTime ? undefined : Math.min(...times)))
+    for (const record of records) {
+      if (!withReplayed && isReplayedRecord(record)) continue
+      const seen = { offset: record.offset, timestamp: Number(record.timestamp), index: index++ }
+      if (seen.timestamp > (peaks.at(-1)?.timestamp ?? Number.NEGATIVE_INFINITY)) peaks.push(seen)
+      later = !ignoreTime && seen.timestamp > latest + CLOCK_SLACK_MS ? later + 1 : 0
+      if (later > MAX_LATER_RECORDS) return finish(false)
+      if (!ignoreTime && !times.has(seen.timestamp)) continue
+      const key = toKey({ timestamp: seen.timestamp, hash: hashKeyAndValue(record) })
+      if (keys.has(key)) pushToGroup(equal, key, seen)
+      if (key === toKey(last) && equal.get(key)?.length === last.nth) return finish(true)
+    }
+  return finish(to === log.end)
+}
+
+interface LocateOptions {
+  /** The two logs have different timestamps. Default: this log has the brokers' own. */
+  readonly ignoreTime?: boolean
+  /** The place is known to be here or later. */
+  readonly from?: bigint
+  readonly withReplayed?: boolean
+}
+
+/** `log.compacted` must also be true if only the anchor's own log is compacted. */
+export const locateAnchor = async (
+  side: MirrorSide,
+  log: MirrorLog,
+  anchor: LogAnchor,
+  options: LocateOptions,
+  signal: AbortSignal,
+): Promise<AnchorSearch> => {
+  const { marks } = anchor
+  const earliest = Math.min(...marks.map(({ timestamp }) => timestamp))
+  // The mirror's producer stamps a record that has no timestamp.
+  const { ignoreTime = log.appendTime || earliest < 0, withReplayed = false } = options
+  const from = options.from ?? (await findOffsetSince(side, log, earliest - (ignoreTime ? CLOCK_SLACK_MS : 0), signal))
+  const scan = await scanForMarks(side, log, from, anchor, { ignoreTime, withReplayed }, signal)
+  const found = marks.flatMap((mark, at) => {
+    const copy = scan.copies[at]?.slice(0, mark.nth).at(-1)
+    return copy === undefined ? [] : [{ ...copy, mark, isCounted: (scan.copies[at]?.length ?? 0) >= mark.nth }]
+  })
+  const [first] = found
+  if (first === undefined) return scan.isComplete ? 'absent' : 'unsure'
+  const best = found.reduce((a, b) => (b.offset >= a.offset ? b : a))
+  const isWhole =
+    found.length === marks.length &&
+    found.every(({ index, mark }, at) => mark.nth === 1 && index === first.index + at) &&
+    (marks.length === MARKS_PER_ANCHOR || first.offset === 0n)
+  const mayLackFirstCopy = log.compacted || (log.start > 0n && from <= log.start)
+  if (ignoreTime && (mayLackFirstCopy || (!isWhole && from > 0n))) return 'unsure'
+  const isDoubted = ({ timestamp }: ScannedRecord) =>
+    timestamp > anchor.latest || (!isWhole && timestamp >= best.timestamp)
+  const doubted = mayLackFirstCopy ? scan.peaks.find(isDoubted)?.offset : undefined
+  const offset = doubted !== undefined && doubted <= best.offset ? doubted : best.offset + 1n
+  const hasLast = found.at(-1)?.mark === marks.at(-1) && found.at(-1)?.isCounted === true
+  const unmatched = best.mark === marks.at(-1) ? 0 : best.mark.back - 1
+  return { offset, early: unmatched + Number(best.offset + 1n - offset), hasLast }
+}

@@ -1,0 +1,256 @@
+// Bookmarks: the committed offsets of all groups on the source, each with an anchor by which kdr finds the place on the
+// target. Groups at the same offset share an anchor, and any earlier anchor of the partition serves a group too.
+//
+// kdr protect keeps them on the target, in one partition. A record's value is JSON, with `version` 1. A round is all
+// records with the same `series` and `round`, and counts only with all its `parts`. Round 0 of a series has every
+// partition; later ones have only those that have changed, and only their new anchors.
+import { groupBy, inChunksBySize } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { isMirrorOwnTopic, isTopicMirrored, type MirrorRoute, toTargetTopic } from '../../model/pair/mirror.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
+import type { RecordInput, TopicPartition } from '../../ports/kafka.ts'
+import { type Instant, KIB, MIB } from '../../units.ts'
+import { type LogAnchor, readAnchor } from './anchors.ts'
+import {
+  clampOffset,
+  describeMirrorLogs,
+  listTopicPartitions,
+  MIRROR_READ_CONCURRENCY,
+  type MirrorLink,
+  type MirrorLog,
+  type MirrorSide,
+  readCommitted,
+  requireMirrorLog,
+} from './records.ts'
+
+export interface BookmarkedGroup {
+  readonly group: string
+  readonly offset: bigint
+  readonly metadata: string | null
+}
+
+/** A partition of the source. */
+export interface PartitionBookmarks extends TopicPartition {
+  readonly topicId: string | null
+  readonly compacted: boolean
+  readonly groups: readonly BookmarkedGroup[]
+  readonly anchors: readonly LogAnchor[]
+}
+
+export interface BookmarkRound {
+  /** Just before kdr read the offsets. */
+  readonly at: Instant
+  readonly partitions: readonly PartitionBookmarks[]
+  /** Only from `takeBookmarks`: a group that has reached `source` has read everything before `target`. */
+  readonly ends: readonly (TopicPartition & { readonly source: bigint; readonly target: bigint })[]
+}
+
+/** The positions of all groups, without anchors, and the logs of the mirrored partitions among them. */
+export const readSourcePositions = async ({ source, route, settings, clock }: MirrorLink, signal: AbortSignal) => {
+  const at = clock.now()
+  const commits = (await source.backup.groupOffsets(null, signal)).flatMap(({ group, offsets }) =>
+    offsets.filter(({ offset }) => offset >= 0n).map((row) => ({ ...row, group })),
+  )
+  const names = [...new Set(commits.map(({ topic }) => topic))].filter(
+    (topic) => !topic.startsWith('__') && !isMirrorOwnTopic(topic, [route.source, route.target]),
+  )
+  const topics = names.length === 0 ? [] : (await source.backup.topics(names, signal)).topics
+  const ids = new Map(topics.map(({ name, id }) => [name, id]))
+  const mirrored = new Set(names.filter((name) => isTopicMirrored(route, settings, name)))
+  const rows = [...groupBy(commits, formatPartition).values()].flatMap((same) =>
+    same[0] !== undefined && ids.has(same[0].topic) ? { topic: same[0].topic, partition: same[0].partition, same } : [],
+  )
+  const logs = await describeMirrorLogs(
+    source,
+    rows.filter(({ topic }) => mirrored.has(topic)),
+    signal,
+  )
+  const partitions = rows.map(({ same, ...place }): PartitionBookmarks => {
+    const described = logs.get(place)
+    const log = described?.known ? described.value : null
+    // Nothing says what a group beyond the end of the log has read.
+    const groups = same.map(({ group, offset, metadata }) => ({
+      group,
+      offset: log !== null && offset > log.highWatermark ? 0n : offset,
+      metadata,
+    }))
+    return { ...place, topicId: ids.get(place.topic) ?? null, compacted: log?.compacted ?? true, groups, anchors: [] }
+  })
+  return { at, partitions, logs }
+}
+
+/** Exact bookmarks of every group, for a planned move. Throws if it cannot read a partition. */
+export const takeBookmarks = async (link: MirrorLink, signal: AbortSignal): Promise<BookmarkRound> => {
+  const { source, target, route } = link
+  // The target first: all that it has then is from before the ends of the source.
+  const copies = listTopicPartitions((await target.backup.topics(null, signal)).topics)
+  const copyEnds = await target.kafka.offsets({ kind: 'last-stable' }, copies, signal)
+  const targetEnds = new PartitionMap(copyEnds.map((row) => [row, valueOr(row.offset, 0n)]))
+  const { at, partitions, logs } = await readSourcePositions(link, signal)
+  const rows = partitions.map((row) => ({ ...row, anchors: [] as LogAnchor[] }))
+  const mirrored = rows.filter((row) => logs.get(row) !== undefined)
+  const wanted = mirrored.flatMap((row) =>
+    [...new Set(row.groups.map(({ offset }) => offset))].map((offset) => ({ row, offset })),
+  )
+  await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ row, offset }) => {
+    const anchor = await readAnchor(source, requireMirrorLog(logs, row), offset, { thorough: true }, signal)
+    if (anchor !== null) row.anchors.push(anchor)
+  })
+  const ends = mirrored.map(({ topic, partition }) => ({
+    topic,
+    partition,
+    source: requireMirrorLog(logs, { topic, partition }).highWatermark,
+    target: targetEnds.get({ topic: toTargetTopic(route, topic), partition }) ?? 0n,
+  }))
+  return { at, partitions: rows, ends }
+}
+
+// The stored form.
+
+export const toBookmarksTopic = ({ source }: Pick<MirrorRoute, 'source'>): string => `__kdr_bookmarks_${source}`
+
+const BOOKMARKS_VERSION = 1
+const MAX_PART_BYTES = 256 * KIB
+
+type StoredMark = readonly [back: number, timestamp: Instant, hash: string, nth: number]
+
+type StoredBookmarkRow = readonly [
+  topic: string,
+  partition: number,
+  topicId: string | null,
+  compacted: boolean,
+  groups: readonly (readonly [group: string, offset: string, metadata: string | null])[],
+  anchors: readonly (readonly [offset: string, latest: Instant, marks: readonly StoredMark[]])[],
+]
+
+interface BookmarkRoundLabel {
+  /** A new one after each start and each failed write, and every few minutes. */
+  readonly series: string
+  readonly round: number
+  readonly at: Instant
+}
+
+interface StoredBookmarkPart extends BookmarkRoundLabel {
+  readonly version: number
+  readonly part: number
+  readonly parts: number
+  readonly rows: readonly StoredBookmarkRow[]
+}
+
+const toStoredRow = ({ groups, anchors, ...row }: PartitionBookmarks): StoredBookmarkRow => [
+  row.topic,
+  row.partition,
+  row.topicId,
+  row.compacted,
+  groups.map(({ group, offset, metadata }) => [group, `${offset}`, metadata]),
+  anchors.map(({ offset, latest, marks }) => [
+    `${offset}`,
+    latest,
+    marks.map(({ back, timestamp, hash, nth }) => [back, timestamp, hash, nth]),
+  ]),
+]
+
+const fromStoredRow = ([topic, partition, topicId, compacted, groups, anchors]: StoredBookmarkRow) => ({
+  topic,
+  partition,
+  topicId,
+  compacted,
+  groups: groups.map(([group, offset, metadata]) => ({ group, offset: BigInt(offset), metadata })),
+  anchors: anchors.map(([offset, latest, marks]) => ({
+    offset: BigInt(offset),
+    latest,
+    marks: marks.map(([back, timestamp, hash, nth]) => ({ back, timestamp, hash, nth })),
+  })),
+})
+
+/** At least one record: a round without changes shows that the source is alive and the positions still hold. */
+export const encodeBookmarkRound = (label: BookmarkRoundLabel, rows: readonly PartitionBookmarks[]): RecordInput[] => {
+  const chunks = [...inChunksBySize(rows.map(toStoredRow), (row) => JSON.stringify(row).length, MAX_PART_BYTES)]
+  return (chunks.length === 0 ? [[]] : chunks).map((some, part, { length: parts }) => {
+    const stored: StoredBookmarkPart = { version: BOOKMARKS_VERSION, ...label, part, parts, rows: some }
+    return { key: null, value: Buffer.from(JSON.stringify(stored)) }
+  })
+}
+
+/** null: not a record of this version. */
+const decodeBookmarkPart = (value: Buffer | null) => {
+  try {
+    const stored = JSON.parse(String(value)) as StoredBookmarkPart
+    return stored.version === BOOKMARKS_VERSION ? { ...stored, rows: stored.rows.map(fromStoredRow) } : null
+  } catch {
+    return null
+  }
+}
+
+type DecodedBookmarkPart = NonNullable<ReturnType<typeof decodeBookmarkPart>>
+
+export interface BookmarkHistory extends BookmarkRound {
+  /** Every row that kdr has read, also those of earlier rounds. */
+  readonly earlier: readonly PartitionBookmarks[]
+}
+
+/**
+ * The newest state that one series shows without a gap. Two processes may write at a time, and each leaves out what has
+ * not changed since its own last round: so their rounds cannot be mixed.
+ */
+const foldBookmarkParts = (parts: readonly DecodedBookmarkPart[]): BookmarkHistory | null => {
+  let newest: { readonly at: Instant; readonly partitions: readonly PartitionBookmarks[] } | null = null
+  for (const series of groupBy(parts, (part) => part.series).values()) {
+    const rounds = groupBy(series, ({ round }) => round)
+    const state = new PartitionMap<PartitionBookmarks>()
+    let at: Instant | null = null
+    for (let round = 0; ; round += 1) {
+      const found = rounds.get(round) ?? []
+      if (found[0] === undefined || new Set(found.map(({ part }) => part)).size < found[0].parts) break
+      for (const row of found.flatMap(({ rows }) => rows)) state.set(row, row)
+      at = found[0].at
+    }
+    if (at !== null && at >= (newest?.at ?? 0)) newest = { at, partitions: [...state.values()] }
+  }
+  return newest && { ...newest, ends: [], earlier: parts.flatMap(({ rows }) => rows) }
+}
+
+/** How much kdr reads of the rounds before the newest series. They serve a mirror that had fallen far behind. */
+const HISTORY_BYTES = 24 * MIB
+
+const readBookmarkLog = async (side: MirrorSide, log: MirrorLog, historyBytes: number, signal: AbortSignal) => {
+  let parts: DecodedBookmarkPart[] = []
+  let history: BookmarkHistory | null = null
+  let [bytes, count] = [0, 0]
+  for (let to = log.end; to > log.start && (history === null || bytes < historyBytes); ) {
+    // Twice as many records each time, but at most about 8 MiB.
+    const span = BigInt(Math.max(32, Math.min(count, Math.floor((8 * MIB * count) / Math.max(bytes, 1)))))
+    const from = clampOffset(to - span, log)
+    const values: (Buffer | null)[] = []
+    for await (const records of readCommitted(side, log, from, to, signal))
+      for (const { value } of records) values.push(value)
+    for (const value of values) bytes += value?.length ?? 0
+    count += values.length
+    parts = values.flatMap((value) => decodeBookmarkPart(value) ?? []).concat(parts)
+    history = foldBookmarkParts(parts)
+    to = from
+  }
+  return history
+}
+
+/** What kdr protect has saved on the target. `at` is the last sign of life of the source. */
+export const readBookmarks = (
+  target: MirrorSide,
+  route: MirrorRoute,
+  signal: AbortSignal,
+  { withHistory = false } = {},
+): Promise<Known<BookmarkHistory>> => {
+  const at = { topic: toBookmarksTopic(route), partition: 0 }
+  const read = async (): Promise<Known<BookmarkHistory>> => {
+    if ((await target.backup.topics([at.topic], signal)).topics.length === 0)
+      return unknown('kdr protect has saved no bookmarks', 'Metadata')
+    const log = requireMirrorLog(await describeMirrorLogs(target, [at], signal), at)
+    const history = await readBookmarkLog(target, log, withHistory ? HISTORY_BYTES : 0, signal)
+    return history === null
+      ? unknown(`${at.topic} has no bookmarks that this kdr can read`, at.topic)
+      : known(history, at.topic)
+  }
+  return read().catch(onKdrError(signal, ({ message }) => unknown(message, at.topic)))
+}

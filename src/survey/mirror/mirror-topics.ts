@@ -1,0 +1,207 @@
+// Reads what MirrorMaker 2 writes on the target of a direction: mirrored heartbeats, checkpoints, its progress and its
+// stored configuration. Numbers are big-endian, and a string has a length of two bytes.
+import { compact, isPlainObject, parseJsonObject } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import type { DecodedRecord } from '../../model/batches/records.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import {
+  type MirrorConnectorConfig,
+  type MirrorRoute,
+  type MirrorSettings,
+  toMirrorSettings,
+  toTargetTopic,
+} from '../../model/pair/mirror.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import type { Instant } from '../../units.ts'
+import {
+  describeMirrorLogs,
+  listTopicPartitions,
+  type MirrorOffset,
+  type MirrorSide,
+  readCommitted,
+  readRecordsBefore,
+  requireMirrorLog,
+} from './records.ts'
+
+/** The last record of each key, without deleted keys. */
+const readLatestByKey = async (side: MirrorSide, topics: readonly TopicMetadata[], signal: AbortSignal) => {
+  const partitions = listTopicPartitions(topics)
+  const logs = await describeMirrorLogs(side, partitions, signal)
+  const latest = new Map<string, { readonly key: Buffer; readonly value: Buffer; readonly at: Instant }>()
+  for (const at of partitions) {
+    const { start, end } = requireMirrorLog(logs, at)
+    for await (const records of readCommitted(side, at, start, end, signal))
+      for (const { key, value, timestamp } of records) {
+        if (key === null) continue
+        const name = `${at.topic} ${key.toString('latin1')}`
+        if (value === null) latest.delete(name)
+        else latest.set(name, { key: Buffer.from(key), value: Buffer.from(value), at: Number(timestamp) })
+      }
+  }
+  return [...latest.values()]
+}
+
+/** Leaves out records of another layout: other programs may write to these topics too. */
+const decodeEach = <In, Out>(records: readonly In[], decode: (record: In) => Out | null): Out[] =>
+  records.flatMap((record) => {
+    try {
+      return compact([decode(record)])
+    } catch (error) {
+      if (error instanceof RangeError || error instanceof SyntaxError) return []
+      throw error
+    }
+  })
+
+/** The text, and the position after it. */
+const readShortString = (bytes: Buffer, at: number): readonly [string, number] => {
+  const end = at + 2 + bytes.readUInt16BE(at)
+  if (end > bytes.length) throw new RangeError('a string is incomplete')
+  return [bytes.toString('utf8', at + 2, end), end]
+}
+
+const decodeHeartbeat = ({ value }: DecodedRecord): Instant | null =>
+  value?.length === 10 && value.readInt16BE(0) === 0 ? Number(value.readBigInt64BE(2)) : null
+
+/**
+ * The time of the newest heartbeat that the mirror has copied from the source. Only this shows that records cross: with
+ * a dead source, tasks stay RUNNING and the target's own `heartbeats` stays fresh.
+ */
+export const readMirroredHeartbeat = (
+  target: MirrorSide,
+  route: MirrorRoute,
+  signal: AbortSignal,
+): Promise<Known<Instant>> => {
+  const at = { topic: toTargetTopic(route, 'heartbeats'), partition: 0 }
+  const read = async (): Promise<Known<Instant>> => {
+    if ((await target.backup.topics([at.topic], signal)).topics.length === 0)
+      return unknown(`there is no topic ${at.topic}, so no heartbeat has been mirrored`, 'Metadata')
+    const log = requireMirrorLog(await describeMirrorLogs(target, [at], signal), at)
+    const records = await readRecordsBefore(target, log, log.end, ({ length }) => length > 0, signal)
+    const time = decodeEach(records, decodeHeartbeat).at(-1)
+    return time === undefined ? unknown(`${at.topic} has no heartbeat`, at.topic) : known(time, at.topic)
+  }
+  return read().catch(onKdrError(signal, ({ message }) => unknown(message, at.topic)))
+}
+
+/** `topic` and `offset` are those on the target. */
+export interface MirrorCheckpoint extends MirrorOffset {
+  readonly group: string
+  /** What the group had committed on the source. */
+  readonly upstream: bigint
+  readonly metadata: string
+  readonly at: Instant
+}
+
+const decodeCheckpoint = ({ key, value, at }: { key: Buffer; value: Buffer; at: Instant }): MirrorCheckpoint | null => {
+  if (value.readInt16BE(0) !== 0) return null
+  const [group, afterGroup] = readShortString(key, 0)
+  const [topic, afterTopic] = readShortString(key, afterGroup)
+  const [upstream, offset] = [value.readBigInt64BE(2), value.readBigInt64BE(10)]
+  const [metadata] = readShortString(value, 18)
+  return { group, topic, partition: key.readInt32BE(afterTopic), upstream, offset, metadata, at }
+}
+
+/** The last one of each group and partition. Throws `partition-unreadable`. */
+export const readCheckpoints = async (
+  target: MirrorSide,
+  { source, separator }: MirrorRoute,
+  signal: AbortSignal,
+): Promise<MirrorCheckpoint[]> => {
+  // Some releases use the separator for this name, and others do not (KIP-949).
+  const names = [...new Set([separator, '.'])].map((between) => [source, 'checkpoints', 'internal'].join(between))
+  const { topics } = await target.backup.topics(names, signal)
+  const records = await readLatestByKey(target, topics, signal)
+  return decodeEach(records, decodeCheckpoint).toSorted((a, b) => a.at - b.at)
+}
+
+/** The topic of a dedicated MirrorMaker, and those that may be of a Connect worker, which can have any name. */
+const selectStorageTopics = (topics: readonly TopicMetadata[], kind: 'config' | 'offset', source: string) =>
+  topics.filter(({ name }) =>
+    name.startsWith('mm2-') && name.endsWith('.internal')
+      ? name === `mm2-${kind}s.${source}.internal`
+      : /connect|mirror|mm2/i.test(name) && new RegExp(`${kind}s?(?:[._-](?:topic|storage))*$`, 'i').test(name),
+  )
+
+/** The last offset that the mirror has copied of each partition of the source. It writes them once a minute. */
+export const readSourceOffsets = (
+  target: MirrorSide,
+  { source }: MirrorRoute,
+  signal: AbortSignal,
+): Promise<Known<readonly MirrorOffset[]>> => {
+  const read = async (): Promise<Known<readonly MirrorOffset[]>> => {
+    const topics = selectStorageTopics((await target.backup.topics(null, signal)).topics, 'offset', source)
+    const records = (await readLatestByKey(target, topics, signal)).sort((a, b) => a.at - b.at)
+    const offsets = decodeEach(records, ({ key, value }): MirrorOffset | null => {
+      const place = parseJsonObject(key)?.[1]
+      const offset = parseJsonObject(value)?.['offset']
+      if (!isPlainObject(place) || place['cluster'] !== source || !Number.isInteger(offset)) return null
+      return { topic: String(place['topic']), partition: Number(place['partition']), offset: BigInt(offset as number) }
+    })
+    return offsets.length === 0
+      ? unknown(`kdr has found no stored offsets of the mirror from ${source}`, 'Fetch')
+      : known([...new PartitionMap(offsets.map((row) => [row, row])).values()], 'Fetch')
+  }
+  return read().catch(onKdrError(signal, ({ message }) => unknown(message, 'Fetch')))
+}
+
+/** They have passwords: only `toMirrorSettings` may see them. */
+const readStoredConnectors = async (
+  side: MirrorSide,
+  topics: readonly TopicMetadata[],
+  signal: AbortSignal,
+): Promise<MirrorConnectorConfig[]> => {
+  const stored = decodeEach(await readLatestByKey(side, topics, signal), ({ key, value }) => {
+    const properties = parseJsonObject(value)?.['properties']
+    if (!isPlainObject(properties)) return null
+    const texts = Object.entries(properties).filter((entry): entry is [string, string] => typeof entry[1] === 'string')
+    return { key: key.toString(), config: Object.fromEntries(texts) }
+  })
+  return stored.flatMap(({ key, config }) => {
+    if (!key.startsWith('connector-')) return []
+    const name = key.slice('connector-'.length)
+    const task = stored.find((other) => other.key === `task-${name}-0`)?.config
+    return [task === undefined ? { name, config } : { name, config, task }]
+  })
+}
+
+type MirrorRouteQuery = Pick<MirrorRoute, 'source' | 'target'> & {
+  readonly [Key in 'policy' | 'separator']?: MirrorRoute[Key] | null | undefined
+}
+
+/** Where the configuration cannot be read, the names of the topics show separator and policy. */
+const guessRoute = (names: readonly string[], { source, target, ...given }: MirrorRouteQuery): MirrorRoute => {
+  const rests = names.filter((name) => name.startsWith(source)).map((name) => name.slice(source.length))
+  const separators = rests.flatMap((rest) => /^([._-]+)heartbeats$/.exec(rest)?.[1] ?? [])
+  const separator = given.separator ?? separators[0] ?? '.'
+  const hasPrefixes = rests.some((rest) => rest.startsWith(separator) && !/heartbeats$|internal$/.test(rest))
+  return { source, target, separator, policy: given.policy ?? (hasPrefixes ? 'default' : 'identity') }
+}
+
+/** The names and settings of a direction, from its target. A given policy or separator has priority. */
+export const readMirrorRoute = async (
+  side: MirrorSide,
+  direction: MirrorRouteQuery,
+  signal: AbortSignal,
+): Promise<{ readonly route: MirrorRoute; readonly settings: Known<MirrorSettings> }> => {
+  const { source, target } = direction
+  const { topics } = await side.backup.topics(null, signal)
+  let why = `kdr has found no stored configuration of a mirror from ${source} to ${target}`
+  const connectors: MirrorConnectorConfig[] = []
+  for (const topic of selectStorageTopics(topics, 'config', source).filter(({ partitions }) => partitions.length === 1))
+    await readStoredConnectors(side, [topic], signal).then(
+      (stored) => connectors.push(...stored),
+      onKdrError(signal, ({ message }) => (why = message)),
+    )
+  const found = toMirrorSettings(connectors, source, target)
+  const settings = found === null ? unknown<MirrorSettings>(why, 'Fetch') : known(found, 'Fetch')
+  const stored = valueOr(settings, null)
+  // A class of the company's own may name topics in either way.
+  const isCustom = connectors.some(({ config }) => !/^org\.apache\.|^$/.test(config['replication.policy.class'] ?? ''))
+  const policy = direction.policy ?? (isCustom ? undefined : stored?.policy)
+  const names = topics.map(({ name }) => name)
+  return {
+    route: guessRoute(names, { source, target, policy, separator: direction.separator ?? stored?.separator }),
+    settings,
+  }
+}

@@ -1,0 +1,316 @@
+// Finds where each consumer group of the source goes on reading on the target: by bookmarks, else by MirrorMaker's
+// checkpoints, else at the start of the log. When in doubt, a group reads again. It needs only the target.
+import { compact, groupBy, sumBy } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import { known, valueOr } from '../../model/known.ts'
+import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
+import type { Instant, Millis } from '../../units.ts'
+import { type AnchorSearch, CLOCK_SLACK_MS, type LogAnchor, locateAnchor, readAnchor } from './anchors.ts'
+import { type BookmarkedGroup, type BookmarkHistory, type BookmarkRound, readBookmarks } from './bookmarks.ts'
+import { type MirrorCheckpoint, readCheckpoints } from './mirror-topics.ts'
+import {
+  clampOffset,
+  describeMirrorLogs,
+  listTopicPartitions,
+  MIRROR_READ_CONCURRENCY,
+  type MirrorLink,
+  type MirrorLog,
+  type MirrorOffset,
+  requireMirrorLog,
+} from './records.ts'
+
+/** The most exact first. */
+const POSITION_METHODS = ['bookmark', 'checkpoint', 'log-start'] as const
+
+export interface RereadForecast {
+  readonly group: string
+  readonly method: (typeof POSITION_METHODS)[number]
+  /** null: the group has no bookmark. */
+  readonly bookmarkAge: Millis | null
+  /** The most records that it reads again: also if it had read to the end when the source failed. */
+  readonly reread: number
+  /** An estimate for the case that it has not read since its bookmark; null: not known. */
+  readonly rereadIfIdle: number | null
+}
+
+/** Topic and offset are those on the target. */
+export interface GroupPosition extends GroupOffset, RereadForecast {}
+
+export interface GroupPlacement {
+  readonly positions: readonly GroupPosition[]
+  /** Positions in partitions of the source that the target has no copy of. */
+  readonly missing: readonly (TopicPartition & { readonly group: string })[]
+  readonly bookmarkedAt: Instant | null
+  /** What makes the positions less exact. */
+  readonly notes: readonly string[]
+}
+
+interface PlacementOptions {
+  /** From `takeBookmarks`, while the consumers are stopped. Default: those that kdr protect has saved. */
+  readonly bookmarks?: BookmarkRound
+  /** Where the copied records end on the target. Default: at the end of each log. */
+  readonly ends?: readonly MirrorOffset[]
+  /** Groups of the source that are known from elsewhere. Without a better position, they get the start of the log. */
+  readonly alsoGroups?: readonly GroupOffsets[]
+}
+
+type TargetLink = Omit<MirrorLink, 'source'>
+
+/** What is known of one group in one partition. The topic is that on the target. */
+interface PositionSources extends TopicPartition {
+  readonly group: string
+  bookmark?: BookmarkedGroup
+  checkpoint?: MirrorCheckpoint
+}
+
+interface FoundPosition extends Pick<GroupPosition, 'method' | 'offset'> {
+  readonly early: number | null
+}
+
+/** So many earlier anchors are tried, ever further back. */
+const MAX_EARLIER_ANCHORS = 14
+
+/** Searches one log of the target. Groups share the results. `anchors`: the highest offset first. */
+const createLogSearch = (link: TargetLink, log: MirrorLog, anchors: readonly LogAnchor[], signal: AbortSignal) => {
+  const { target, settings } = link
+  const searches = new Map<LogAnchor, Promise<AnchorSearch>>()
+  const locate = (anchor: LogAnchor) => {
+    const search = searches.get(anchor) ?? locateAnchor(target, log, anchor, {}, signal)
+    searches.set(anchor, search)
+    return search
+  }
+  let tail: Promise<LogAnchor | null> | undefined
+
+  const findByBookmark = async (position: bigint): Promise<FoundPosition | null> => {
+    const [newest, ...earlier] = anchors.filter(({ offset }) => offset <= position)
+    if (newest === undefined) return null
+    const toFound = (offset: bigint, early: number, anchor: LogAnchor): FoundPosition => ({
+      method: 'bookmark',
+      offset,
+      early: early + Number(position - anchor.offset),
+    })
+    const first = await locate(newest)
+    if (typeof first !== 'string') return toFound(first.offset, first.early, newest)
+    tail ??= readAnchor(target, log, log.end, {}, signal)
+    const latest = (await tail)?.latest ?? Number.NEGATIVE_INFINITY
+    // Nothing removes records here, and none is later than the bookmark: the mirror had not come so far.
+    const isAhead = first === 'absent' && !log.compacted && settings?.transforms !== true && latest <= newest.latest
+    const copied = earlier.filter(({ marks }) => marks.some(({ timestamp }) => timestamp <= latest))
+    for (let tried = 0; tried < MAX_EARLIER_ANCHORS; tried += 1) {
+      const anchor = copied[tried < 4 ? tried : 2 ** (tried - 2)]
+      if (anchor === undefined) break
+      const match = await locate(anchor)
+      if (typeof match === 'string') continue
+      return isAhead && !log.appendTime ? toFound(log.end, 0, newest) : toFound(match.offset, match.early, anchor)
+    }
+    return null
+  }
+
+  /** A checkpoint may point into a second copy that the mirror has not finished. So kdr looks for the first copy. */
+  const findByCheckpoint = async ({ offset }: MirrorCheckpoint): Promise<FoundPosition | null> => {
+    const anchor = await readAnchor(target, log, clampOffset(offset, log), {}, signal)
+    if (anchor === null) return null
+    const marks = anchor.marks.map((mark) => ({ ...mark, nth: 1 }))
+    const match = await locateAnchor(target, log, { ...anchor, marks }, { ignoreTime: false }, signal)
+    return { method: 'checkpoint', offset: typeof match === 'string' ? anchor.offset : match.offset, early: null }
+  }
+  return { findByBookmark, findByCheckpoint }
+}
+
+interface PositionContext {
+  readonly link: TargetLink
+  readonly history: BookmarkHistory | null
+  /** The bookmarks are from this moment, and the consumers are stopped. */
+  readonly isPlanned: boolean
+  /** Topics whose checkpoints cannot be right. */
+  readonly distrusted: ReadonlySet<string>
+}
+
+const choosePosition = async (
+  { link, history, distrusted }: PositionContext,
+  search: ReturnType<typeof createLogSearch>,
+  { topic, bookmark, checkpoint }: PositionSources,
+  wasRewound: boolean,
+): Promise<FoundPosition | null> => {
+  const isOld = link.settings?.isOld ?? null
+  const usable = isOld === true || distrusted.has(topic) ? undefined : checkpoint
+  if (bookmark === undefined || history === null) return usable === undefined ? null : search.findByCheckpoint(usable)
+  const lead = (checkpoint?.at ?? 0) - history.at
+  // A newer checkpoint with a lower offset: the group was rewound after its last bookmark.
+  const isBehind = checkpoint !== undefined && lead > 0 && checkpoint.upstream < bookmark.offset
+  const found = await search.findByBookmark(isBehind ? checkpoint.upstream : bookmark.offset)
+  // A checkpoint with a higher offset is from before a rewind, unless it is the newer one.
+  if (usable === undefined || (usable.upstream > bookmark.offset && lead <= (wasRewound ? CLOCK_SLACK_MS : 0)))
+    return found
+  if (found !== null && (isOld === null || (found.early === 0 && lead <= CLOCK_SLACK_MS))) return found
+  const translated = await search.findByCheckpoint(usable)
+  return found === null || (translated !== null && translated.offset > found.offset) ? translated : found
+}
+
+const placeGroupsOfPartition = async (
+  context: PositionContext,
+  log: MirrorLog,
+  all: readonly PositionSources[],
+  rows: BookmarkHistory['earlier'],
+  end: BookmarkRound['ends'][number] | undefined,
+  signal: AbortSignal,
+): Promise<readonly GroupPosition[]> => {
+  const { link, history, isPlanned } = context
+  // Of two anchors for one offset, the later one counts.
+  const anchors = new Map(rows.flatMap((row) => row.anchors).map((anchor) => [anchor.offset, anchor]))
+  const sorted = [...anchors.values()].sort((a, b) => Number(b.offset - a.offset))
+  const compacted = log.compacted || rows.some((row) => row.compacted)
+  const search = createLogSearch(link, { ...log, compacted }, sorted, signal)
+  const past = groupBy(
+    rows.flatMap(({ groups }) => groups),
+    ({ group }) => group,
+  )
+  return mapConcurrently(all, 4, async (sources) => {
+    const { group, topic, partition, bookmark, checkpoint } = sources
+    const wasRewound = past.get(group)?.some(({ offset }) => offset > (bookmark?.offset ?? 0n)) === true
+    const hasReadAll = end !== undefined && bookmark !== undefined && bookmark.offset >= end.source && end.source > 0n
+    const chosen = await choosePosition(context, search, sources, wasRewound)
+    const isAtEnd = hasReadAll && end.target <= log.end && end.target >= (chosen?.offset ?? log.start)
+    const found: FoundPosition = isAtEnd
+      ? { method: 'bookmark', offset: end.target, early: 0 }
+      : (chosen ?? { method: bookmark?.offset === 0n ? 'bookmark' : 'log-start', offset: log.start, early: null })
+    const left = Math.max(0, Number(log.end - found.offset))
+    const early = bookmark?.offset === 0n ? 0 : found.early
+    return {
+      group,
+      topic,
+      partition,
+      offset: found.offset,
+      leaderEpoch: -1,
+      metadata: bookmark?.metadata ?? checkpoint?.metadata ?? '',
+      method: found.method,
+      bookmarkAge: bookmark === undefined || history === null ? null : Math.max(0, link.clock.now() - history.at),
+      // The consumers of a planned move are stopped.
+      reread: isPlanned ? Math.min(early ?? left, left) : left,
+      rereadIfIdle: early === null ? null : Math.min(early, left),
+    }
+  })
+}
+
+/** Every group and partition that needs a position, by the name of the partition on the target. */
+const collectSources = (
+  { link: { route, settings }, history, isPlanned }: PositionContext,
+  checkpoints: readonly MirrorCheckpoint[],
+  alsoGroups: readonly GroupOffsets[],
+  existing: readonly TopicPartition[],
+) => {
+  const partitions = groupBy(existing, ({ topic }) => topic)
+  const sources = new Map<string, PositionSources>()
+  const missing = new Map<string, GroupPlacement['missing'][number]>()
+  const mirrored = new Map<string, boolean>()
+  const toKey = ({ topic, partition, group }: PositionSources) => `${topic} ${partition} ${group}`
+  const add = (group: string, { topic: name, partition }: TopicPartition): PositionSources => {
+    const row = { group, topic: toTargetTopic(route, name), partition }
+    const key = toKey(row)
+    if (!mirrored.has(name)) mirrored.set(name, isTopicMirrored(route, settings, name))
+    if (mirrored.get(name) !== true || partition >= (partitions.get(row.topic)?.length ?? 0))
+      missing.set(key, { ...row, topic: name })
+    else if (!sources.has(key)) sources.set(key, row)
+    return sources.get(key) ?? row
+  }
+  for (const row of history?.partitions ?? [])
+    for (const bookmark of row.groups) add(bookmark.group, row).bookmark = bookmark
+  for (const checkpoint of checkpoints) {
+    const topic = toSourceTopic(route, checkpoint.topic)
+    if (topic === null) continue
+    // The bookmarks have every commit. An older checkpoint alone is of an offset that was deleted since.
+    const entry =
+      isPlanned || checkpoint.at <= (history?.at ?? 0)
+        ? sources.get(toKey(checkpoint))
+        : add(checkpoint.group, { topic, partition: checkpoint.partition })
+    if (entry !== undefined) entry.checkpoint = checkpoint
+  }
+  if (!isPlanned) {
+    for (const { group, offsets } of alsoGroups) for (const at of offsets) add(group, at)
+    // MirrorMaker writes no checkpoint for a partition in which the group is far behind.
+    for (const [first] of groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())
+      for (const { topic, partition } of partitions.get(first?.topic ?? '') ?? [])
+        add(first?.group ?? '', { topic: toSourceTopic(route, topic) ?? topic, partition })
+  }
+  return { byPartition: groupBy(sources.values(), formatPartition), missing: [...missing.values()] }
+}
+
+/** Throws `partition-unreadable` (exit 7) if it cannot read a partition that a group needs. */
+export const findGroupPositions = async (
+  link: TargetLink,
+  { bookmarks, ends = [], alsoGroups = [] }: PlacementOptions,
+  signal: AbortSignal,
+): Promise<GroupPlacement> => {
+  const { target, route, settings } = link
+  const notes: string[] = []
+  const isPlanned = bookmarks !== undefined
+  const noteUnread = onKdrError(signal, ({ message }): MirrorCheckpoint[] => {
+    notes.push(message)
+    return []
+  })
+  const [saved, checkpoints, { topics }] = await Promise.all([
+    isPlanned
+      ? known({ ...bookmarks, earlier: bookmarks.partitions }, 'OffsetFetch')
+      : readBookmarks(target, route, signal, { withHistory: true }),
+    readCheckpoints(target, route, signal).catch(noteUnread),
+    target.backup.topics(null, signal),
+  ])
+  const history = valueOr(saved, null)
+  const distrusted = new Set<string>()
+  const context = { link, history, isPlanned, distrusted }
+  const existing = listTopicPartitions(topics)
+  const { byPartition, missing } = collectSources(context, checkpoints, alsoGroups, existing)
+  const needed = existing.filter((at) => byPartition.has(formatPartition(at)))
+  const logs = await describeMirrorLogs(target, needed, signal)
+  for (const { topic, partition, checkpoint } of [...byPartition.values()].flat())
+    if ((checkpoint?.offset ?? 0n) > requireMirrorLog(logs, { topic, partition }).highWatermark) distrusted.add(topic)
+  const toTargetName = ({ topic, partition }: TopicPartition) =>
+    formatPartition({ topic: toTargetTopic(route, topic), partition })
+  const earlier = groupBy(history?.earlier ?? [], toTargetName)
+  const topicIds = new Map(history?.partitions.map((row) => [toTargetName(row), row.topicId]))
+  const plannedEnds = new Map(history?.ends.map((row) => [toTargetName(row), row]))
+  const cut = new PartitionMap(ends.map((row) => [row, row.offset]))
+  const positions = await mapConcurrently(needed, MIRROR_READ_CONCURRENCY, (at) => {
+    const [log, name] = [requireMirrorLog(logs, at), formatPartition(at)]
+    const rows = (earlier.get(name) ?? []).filter(({ topicId }) => topicId === topicIds.get(name))
+    const copied = { ...log, end: clampOffset(cut.get(at) ?? log.end, log) }
+    return placeGroupsOfPartition(context, copied, byPartition.get(name) ?? [], rows, plannedEnds.get(name), signal)
+  })
+  const fallback = settings?.isOld === true ? 'the start of each log' : "MirrorMaker's checkpoints"
+  return {
+    positions: positions.flat(),
+    missing,
+    bookmarkedAt: history?.at ?? null,
+    notes: compact([
+      !saved.known && `${saved.why}: kdr uses ${fallback}, so groups may read many records again`,
+      ...notes,
+      settings?.isOld === true &&
+        'this MirrorMaker is older than 3.5: its checkpoints can skip records, and are not used',
+      distrusted.size > 0 && `checkpoints point beyond the log, and are not used: ${[...distrusted].join(', ')}`,
+    ]),
+  }
+}
+
+/** One row for each group, with the least exact method among its partitions. */
+export const summarizeGroupPositions = (positions: readonly GroupPosition[]): RereadForecast[] =>
+  Array.from(
+    groupBy(positions, ({ group }) => group),
+    ([group, rows]) => {
+      // A partition without records says nothing about the method.
+      const telling = rows.filter(({ method, reread }) => method !== 'log-start' || reread > 0)
+      const isUsed = (method: string) => telling.some((row) => row.method === method)
+      return {
+        group,
+        method: POSITION_METHODS.findLast(isUsed) ?? 'log-start',
+        bookmarkAge: rows.find(({ bookmarkAge }) => bookmarkAge !== null)?.bookmarkAge ?? null,
+        reread: sumBy(rows, ({ reread }) => reread),
+        rereadIfIdle: rows.every(({ rereadIfIdle }) => rereadIfIdle === null)
+          ? null
+          : sumBy(rows, ({ reread, rereadIfIdle }) => rereadIfIdle ?? reread),
+      }
+    },
+  )

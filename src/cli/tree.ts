@@ -18,13 +18,13 @@ const RUNS: readonly CommandRow[] = [
   ],
   [
     'report [run]',
-    'draft the lessons-learned page of a run as Markdown (default: the latest run)',
+    'draft the lessons-learned page of a run as Markdown (default: the latest recovery)',
     () => import('./commands/runs/report.ts'),
   ],
   [
     'handover [run]',
     'one screen for the next shift: what happened, what stands now, what comes next ' +
-      '(default: the latest unfinished run)',
+      '(default: the open run, else the latest recovery)',
     () => import('./commands/runs/handover.ts'),
   ],
   [

@@ -5,7 +5,7 @@ import { errorMessage, hasCode } from '../errors.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
 import { type Known, known, unknown } from '../model/known.ts'
-import type { TargetIdentity } from '../model/node.ts'
+import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -57,11 +57,18 @@ const sumConsumerLag = (access: Known<AccessAndGroups>, contents: Known<ClusterC
   return lag === null ? null : Number(lag)
 }
 
+/** Brokers that kdr only cannot reach are no outage. Without any broker node, the platform may have hidden them. */
+const isEveryBrokerDown = (members: Survey['members']): boolean => {
+  const brokers = members.known ? members.value.filter(({ roles }) => roles.includes('broker')) : []
+  return brokers.length > 0 && brokers.every(isNodeDown)
+}
+
 export type ClusterSampler = ReturnType<typeof createSampler>
 
 export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void) => {
-  let previous: Pick<Survey, 'partitions' | 'rights' | 'contents'> | null = null
+  let previous: Pick<Survey, 'partitions' | 'rights' | 'contents' | 'members'> | null = null
   let now: ClusterSample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
+  // The first survey differs from it by `outage`, so that a run which sees nothing says so.
   let recorded = JSON.stringify(now)
   let next = Number.NEGATIVE_INFINITY
   const flush = (): void => {
@@ -75,15 +82,17 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
     }
   }
   return {
-    take: ({ partitions, rights, contents }: Survey): void => {
+    take: ({ partitions, rights, contents, members }: Survey): void => {
       // A survey that did not read a part has the same object as the one before.
       const counted = previous?.partitions === partitions ? now : countUnhealthyPartitions(partitions)
       const consumerLag =
         previous?.rights === rights && previous.contents === contents
           ? now.consumerLag
           : sumConsumerLag(rights, contents)
-      now = { ...counted, consumerLag }
-      previous = { partitions, rights, contents }
+      const hasAnswered = counted !== now && counted.partitions !== null
+      const outage = previous?.members === members ? now.outage === true && !hasAnswered : isEveryBrokerDown(members)
+      now = { ...counted, consumerLag, outage }
+      previous = { partitions, rights, contents, members }
       const at = clock.now()
       if (at < next) return
       const before = recorded

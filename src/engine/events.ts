@@ -174,6 +174,8 @@ type DurableEntry<Word> =
       readonly leaderless: number | null
       /** Records that consumer groups have not read yet. */
       readonly consumerLag: number | null
+      /** The platform runs no broker. An older kdr does not write it. */
+      readonly outage?: boolean
     }
   /** Once for each mark, measured like `rtoSeconds`. */
   | {

@@ -2,17 +2,9 @@
 // journal says.
 import { escapeHtml } from '../model/escaping.ts'
 import { formatElapsed, formatSeconds, hasObjectives, hasRunSucceeded } from './journal-summary.ts'
-import {
-  buildReportBlocks,
-  findPeakSample,
-  formatReportTitle,
-  formatUtcTimestamp,
-  isEmptySample,
-  type ReportBlock,
-  type ReportTable,
-  type SampleMeasure,
-} from './page.ts'
+import { buildReportBlocks, formatReportTitle, formatUtcTimestamp, type ReportBlock, type ReportTable } from './page.ts'
 import { type IncidentReport, type ReportSample, sumSpanSeconds } from './report-data.ts'
+import { findPeakSample, isBlindSample, isOutageSample, listSamplePeriods, type SampleMeasure } from './samples.ts'
 
 // HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup:
 // nothing from a journal can become an element by mistake.
@@ -67,7 +59,7 @@ thead th{white-space:nowrap;color:var(--quiet);font-size:.85rem;font-weight:600}
 tbody th{width:12rem;font-weight:600}
 .moments td:nth-child(-n+2),.decisions td:first-child,.numbers td{white-space:nowrap;font-variant-numeric:tabular-nums}
 .moments td:last-child{width:99%}
-.decisions td:nth-child(2){width:36%}.decisions td:nth-child(3){width:20%}
+.decisions td:nth-child(2){width:60%}
 .moments td:nth-child(2){color:var(--quiet)}
 .actions td:nth-child(1){width:62%}
 [contenteditable]{display:block;min-height:1.5em;outline-offset:2px}
@@ -84,8 +76,8 @@ svg line{stroke:var(--line)}
 .phases svg{grid-column:1/-1}
 .phases b{font-weight:600;font-variant-numeric:tabular-nums}
 .underReplicated,.consumerLag{fill:var(--dataSoft);background:var(--dataSoft)}\
-.leaderless{fill:var(--bad);background:var(--bad)}
-.unseen{fill:var(--soft);background:var(--soft);stroke:var(--line);stroke-dasharray:2 4}
+.leaderless,.outage{fill:var(--bad);background:var(--bad)}
+.blind{fill:var(--warn);background:var(--warn);opacity:.45}
 .key{display:inline-block;margin-right:1rem}\
 .key i{display:inline-block;width:.8em;height:.8em;margin-right:.4em;border:1px solid var(--quiet)}
 summary{cursor:pointer;color:var(--data)}
@@ -215,8 +207,10 @@ const renderPhasesChart = (report: IncidentReport): HtmlMarkup => {
 }
 
 const CHART_HEIGHT_PX = 120
+/** Healthy groups are a few records behind, too: a picture would make that look like the incident. */
+const MIN_CHARTED_LAG = 100
 
-/** Each number holds until the next one. A period without data has a pattern of its own. */
+/** Each number holds until the next one. */
 const renderSampleBars = (
   samples: readonly ReportSample[],
   measure: SampleMeasure,
@@ -226,7 +220,7 @@ const renderSampleBars = (
   samples.map((sample, at) => {
     const { x, width } = computeSpan(scale, sample.seconds, samples[at + 1]?.seconds ?? scale.length)
     const value = sample[measure]
-    if (value === null) return html`<rect class="unseen" x="${x}" width="${width}" height="${CHART_HEIGHT_PX}"/>`
+    if (value === null || sample.outage) return EMPTY_MARKUP
     // The line at the bottom says that everything had its replicas. It would say the opposite in the colour of
     // partitions without a leader.
     if (value === 0 && measure === 'leaderless') return EMPTY_MARKUP
@@ -239,30 +233,34 @@ interface SampleChart {
   readonly title: string
   /** What is drawn, the largest first, with its name in the legend. */
   readonly measures: readonly (readonly [measure: SampleMeasure, name: string])[]
+  /** Periods that fill the whole height, with their class and their name in the legend. */
+  readonly bands: readonly (readonly [holds: (sample: ReportSample) => boolean, className: string, name: string])[]
 }
 
 const renderSampleChart = (
   samples: readonly ReportSample[],
   scale: ChartScale,
-  { title, measures }: SampleChart,
+  { title, measures, bands }: SampleChart,
 ): HtmlMarkup => {
   const peak = Math.max(...measures.map(([measure]) => findPeakSample(samples, measure)?.[measure] ?? 0))
-  const main = measures[0]?.[0] ?? 'underReplicated'
-  const keys = [
-    ...measures,
-    ...(samples.some((sample) => sample[main] === null) ? ([['unseen', 'not seen']] as const) : []),
-  ]
+  const drawn = bands.filter(([holds]) => samples.some(holds))
+  const rects = drawn.flatMap(([holds, className]) =>
+    listSamplePeriods(samples, holds).map(({ from, to }) => {
+      const { x, width } = computeSpan(scale, from, to ?? scale.length)
+      return html`<rect class="${className}" x="${x}" width="${width}" y="18" height="${CHART_HEIGHT_PX - 18}"/>`
+    }),
+  )
+  const keys = [...drawn.map(([, ...key]) => key), ...(peak === 0 ? [] : measures)]
+  const label = [`${title}: at most ${peak}`, ...drawn.map(([, , name]) => name)].join('. ')
+  const top = peak === 0 ? 'all partitions' : peak
   const legend = keys.map(([name, text]) => html`<span class="key"><i class="${name}"></i>${text}</span> `)
-  return html`<figure><svg height="${CHART_HEIGHT_PX}" role="img" aria-label="${title}: at most ${peak}">
-${measures.flatMap(([measure]) => renderSampleBars(samples, measure, scale, peak))}
-<line x1="0" x2="100%" y1="18" y2="18"/><text x="2" y="13">${peak}</text></svg>${renderAxis(scale)}
+  return html`<figure><svg height="${CHART_HEIGHT_PX}" role="img" aria-label="${label}">
+${rects}${measures.flatMap(([measure]) => renderSampleBars(samples, measure, scale, peak))}
+<line x1="0" x2="100%" y1="18" y2="18"/><text x="2" y="13">${top}</text></svg>${renderAxis(scale)}
 <figcaption>${legend}</figcaption></figure>`
 }
 
-/**
- * Without a picture of what was always fine: the text above says that. A time in which no partition was seen is part of
- * the outage.
- */
+/** Without a picture of what was always fine: the text above says that. */
 const renderPartitionsChart = (report: IncidentReport): HtmlMarkup => {
   const { samples } = report
   const scale = createScale(computeRunSeconds(report))
@@ -271,14 +269,21 @@ const renderPartitionsChart = (report: IncidentReport): HtmlMarkup => {
   const partitions: SampleChart = {
     title: 'Partitions that lack replicas',
     measures: [['underReplicated', 'Partitions that lack replicas'], ...leaderless],
+    bands: [
+      [isOutageSample, 'outage', 'Total outage'],
+      [isBlindSample, 'blind', 'No partition seen: perhaps a total outage'],
+    ],
   }
   const lag: SampleChart = {
     title: 'Consumer lag in records',
     measures: [['consumerLag', 'Records that consumer groups have not read']],
+    bands: [],
   }
-  const hasOutage = peak('underReplicated') + peak('leaderless') > 0 || samples.some(isEmptySample)
+  const hasOutage =
+    peak('underReplicated') + peak('leaderless') > 0 ||
+    samples.some((each) => isOutageSample(each) || isBlindSample(each))
   const partitionsChart = hasOutage ? renderSampleChart(samples, scale, partitions) : EMPTY_MARKUP
-  const lagChart = peak('consumerLag') > 0 ? renderSampleChart(samples, scale, lag) : EMPTY_MARKUP
+  const lagChart = peak('consumerLag') >= MIN_CHARTED_LAG ? renderSampleChart(samples, scale, lag) : EMPTY_MARKUP
   return html`${partitionsChart}${lagChart}`
 }
 

@@ -49,9 +49,9 @@ export const formatElapsed = (seconds: number): string => {
 export const formatDetailWithTime = ({ detail, seconds }: JournalLineOf<'step.settled'>): string =>
   seconds < 1 || detail.includes(formatSeconds(seconds)) ? detail : `${detail} (${formatSeconds(seconds)})`
 
-/** A name such as `kafka3` stays in lower case. */
+/** A name such as `kafka3` or `kdr` stays in lower case. */
 export const capitalizeSentence = (text: string): string =>
-  /^[a-z]+[ ,:]/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text
+  /^(?!kdr )[a-z]+[ ,:]/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text
 
 export const secondsBetween = (from: string, to: string): number =>
   Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)

@@ -1,94 +1,20 @@
 // The order and the text of the lessons-learned page, once for Markdown and HTML, and its rendering as Markdown. The
 // headings are those of the runbook's template.
-import { compact } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
 import { plural } from '../units.ts'
-import { formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
+import { capitalizeSentence, formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
 import {
   type IncidentReport,
+  type ReportDecision,
   type ReportLoss,
   type ReportSample,
   type RtoUsage,
   sumSpanSeconds,
+  type TimelineEntry,
 } from './report-data.ts'
-
-// The numbers of partitions and consumers over the run, as text. What the run did not read is named, never shown as
-// zero.
-
-export type SampleMeasure = Exclude<keyof ReportSample, 'at' | 'seconds'>
-
-/** The highest value of a number; null: it was never seen. */
-export const findPeakSample = (samples: readonly ReportSample[], measure: SampleMeasure): ReportSample | null =>
-  samples.reduce<ReportSample | null>(
-    (peak, sample) => (sample[measure] !== null && sample[measure] > (peak?.[measure] ?? -1) ? sample : peak),
-    null,
-  )
-
-export const isEmptySample = ({ underReplicated }: ReportSample): boolean => underReplicated === null
-
-/** The first period in which the run could read no partition. In a total outage that is the outage. */
-const describePeriodWithoutData = (samples: readonly ReportSample[]): string | null => {
-  const first = samples.findIndex(isEmptySample)
-  const from = samples[first]
-  if (from === undefined) return null
-  const until = samples.slice(first).find((sample) => !isEmptySample(sample))
-  const end = until === undefined ? 'its end' : `${formatElapsed(until.seconds)} after the start`
-  const start = first === 0 ? 'its start' : formatElapsed(from.seconds)
-  return `The run saw no partition from ${start} until ${end}: they may all have been offline.`
-}
-
-const describeFinalUnderReplication = (count: number | null): string => {
-  if (count === null) return 'At the end they could not be seen.'
-  return count === 0 ? 'At the end none did.' : `At the end ${count} still did.`
-}
-
-const describeUnderReplication = (samples: readonly ReportSample[], peak: ReportSample): string => {
-  if (peak.underReplicated === 0) {
-    const total = findPeakSample(samples, 'partitions')?.partitions ?? null
-    if (total === null)
-      return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
-    const when = samples.some(isEmptySample) ? ' at other times' : ''
-    return `Of the ${plural(total, 'partition')} that the run saw${when}, none lacked replicas.`
-  }
-  const partitions = plural(peak.underReplicated ?? 0, 'partition')
-  const atEnd = describeFinalUnderReplication(samples.at(-1)?.underReplicated ?? null)
-  return `Up to ${partitions} lacked replicas, ${formatElapsed(peak.seconds)} after the start. ${atEnd}`
-}
-
-const describePartitionHealth = (samples: readonly ReportSample[]): string => {
-  const peak = findPeakSample(samples, 'underReplicated')
-  if (peak === null) return 'The run could not see the partitions.'
-  const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
-  return compact([
-    describePeriodWithoutData(samples),
-    describeUnderReplication(samples, peak),
-    leaderless !== 0 && `Up to ${plural(leaderless, 'partition')} had no leader.`,
-  ]).join(' ')
-}
-
-const describeLag = (samples: readonly ReportSample[]): string => {
-  const peak = findPeakSample(samples, 'consumerLag')
-  return peak === null
-    ? 'This run did not look at consumer lag.'
-    : `Consumer groups were up to ${plural(peak.consumerLag ?? 0, 'record')} behind.`
-}
-
-/** One or two sentences for people who do not see the picture. */
-export const summarizeSamples = (samples: readonly ReportSample[]): string =>
-  samples.length === 0
-    ? 'This journal has no numbers about partitions and consumer lag.'
-    : `${describePartitionHealth(samples)} ${describeLag(samples)}`
-
-const MAX_SAMPLE_ROWS = 12
-
-/** At most this many rows: the highest value, the last one, and others at equal distances. */
-const thinSamples = (samples: readonly ReportSample[]): readonly ReportSample[] => {
-  if (samples.length <= MAX_SAMPLE_ROWS) return samples
-  const step = (samples.length - 1) / (MAX_SAMPLE_ROWS - 2)
-  const peak = findPeakSample(samples, 'underReplicated')
-  return samples.filter((sample, at) => sample === peak || Math.floor(at / step) !== Math.floor((at - 1) / step))
-}
+import { findPeakSample, summarizeSamples, thinSamples } from './samples.ts'
 
 type ReportCells = readonly string[]
 
@@ -190,21 +116,51 @@ const describeIdleTime = ({ budget }: IncidentReport): string => {
 
 const buildSampleTable = ({ samples }: IncidentReport): ReportTable => {
   const columns = findPeakSample(samples, 'consumerLag') === null ? 3 : 4
-  const toCells = ({ seconds, underReplicated, leaderless, consumerLag }: ReportSample) =>
+  const toCells = ({ seconds, underReplicated, leaderless, consumerLag, outage }: ReportSample) =>
     [formatElapsed(seconds), underReplicated, leaderless, consumerLag]
       .slice(0, columns)
-      .map((value) => `${value ?? 'not seen'}`)
+      .map((value, column) => (outage && column === 2 ? 'all' : `${value ?? 'not seen'}`))
   const head = ['After', 'Lack replicas', 'Without a leader', 'Consumer lag'].slice(0, columns)
   return { title: 'Partitions and consumers over the run', head, rows: thinSamples(samples).map(toCells) }
 }
 
-/** What happened, and what the run has seen. */
+type ItemGroup<Item> = readonly [first: Item, ...repeats: Item[]]
+
+/** Puts each item into the first group that takes it. `isLast`: no other group has begun since. */
+const foldItems = <Item>(
+  items: readonly Item[],
+  repeats: (first: Item, item: Item, isLast: boolean) => boolean,
+): readonly ItemGroup<Item>[] => {
+  const groups: [Item, ...Item[]][] = []
+  for (const item of items) {
+    const group = groups.find(([first], at) => repeats(first, item, at === groups.length - 1))
+    if (group === undefined) groups.push([item])
+    else group.push(item)
+  }
+  return groups
+}
+
+const formatRepeats = (group: ItemGroup<{ readonly at: string }>, noun: string, report: IncidentReport): string =>
+  group.length === 1
+    ? ''
+    : ` (${plural(group.length, noun)}, the last at ${formatTimeOfDay(group.at(-1)?.at ?? '', report)})`
+
+/** Messages to a role are one row, whenever and however they were sent. Other rows keep their order. */
+const isRepeatedEntry = (first: TimelineEntry, entry: TimelineEntry, isLast: boolean): boolean =>
+  first.by === undefined || entry.by === undefined
+    ? isLast && first.text === entry.text
+    : first.text.replace(`, ${first.by}`, '') === entry.text.replace(`, ${entry.by}`, '')
+
 const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] => {
-  const rows = report.timeline.map(({ at, seconds, text }) => [
-    formatTimeOfDay(at, report),
-    formatElapsed(seconds),
-    text,
-  ])
+  const rows = foldItems(report.timeline, isRepeatedEntry).map((group) => {
+    const [{ at, seconds, text, by }] = group
+    const services = unique(group.map((each) => each.by)).join(' and ')
+    const folded =
+      by === undefined
+        ? `${text}${formatRepeats(group, 'time', report)}`
+        : `${text.replace(`, ${by}`, () => `, ${services}`)}${formatRepeats(group, 'message', report)}`
+    return [formatTimeOfDay(at, report), formatElapsed(seconds), folded]
+  })
   return [
     buildHeading(2, 'Incident timeline'),
     { kind: 'table', title: 'What happened', head: ['Time (UTC)', 'After', 'What happened'], rows },
@@ -224,17 +180,39 @@ const buildPhasesSection = (report: IncidentReport): readonly ReportBlock[] => {
 
 const buildPartitionsSection = (report: IncidentReport): readonly ReportBlock[] =>
   compact([
-    buildHeading(3, 'Partitions and consumers'),
+    buildHeading(2, 'Impact'),
     { kind: 'text', text: summarizeSamples(report.samples) },
     report.samples.length > 0 && ({ kind: 'picture', picture: 'partitions', table: buildSampleTable(report) } as const),
   ])
 
+/** The timeline has each of these changes. A stop, a deletion and a loss keep rows of their own. */
+const isRoutineApproval = ({ effect }: ReportDecision): boolean => effect === 'restart' || effect === 'change'
+
+const isRepeatedDecision = (first: ReportDecision, next: ReportDecision, isLast: boolean): boolean =>
+  isLast &&
+  first.who === next.who &&
+  ((isRoutineApproval(first) && isRoutineApproval(next)) || (first.what === next.what && first.why === next.why))
+
+/** What a question said about a change is no reason, unless it is the loss that was accepted. */
+const describeDecisions = (group: ItemGroup<ReportDecision>, report: IncidentReport): string => {
+  const [first] = group
+  const { what, why, effect } = first
+  if (isRoutineApproval(first) && group.length > 1)
+    return `${what}, and what followed${formatRepeats(group, 'change', report)}`
+  const hasReason = why !== null && (effect === undefined ? !what.startsWith('Declined: ') : effect === 'lose-data')
+  return `${what}${hasReason ? `. ${capitalizeSentence(why)}` : ''}${formatRepeats(group, 'time', report)}`
+}
+
 const buildDecisionsSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.decisions.length === 0) return []
-  const rows = report.decisions.map(({ at, what, who, why }) => [formatTimeOfDay(at, report), what, who, why ?? ''])
+  const rows = foldItems(report.decisions, isRepeatedDecision).map((group) => [
+    formatTimeOfDay(group[0].at, report),
+    describeDecisions(group, report),
+    group[0].who,
+  ])
   return [
     buildHeading(3, 'Decisions'),
-    { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who', 'Why'], rows },
+    { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who'], rows },
   ]
 }
 
@@ -283,9 +261,9 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
     { kind: 'text', text: report.summary },
     report.missing.length > 0 && ({ kind: 'notice', items: report.missing } as const),
     { kind: 'picture', picture: 'budget', table: { title: 'Overview', head: null, rows: buildOverviewRows(report) } },
+    ...buildPartitionsSection(report),
     ...buildTimelineSection(report),
     ...buildPhasesSection(report),
-    ...buildPartitionsSection(report),
     ...buildDecisionsSection(report),
     ...buildAnalysisSection(report),
     ...buildLessonsSection(report),

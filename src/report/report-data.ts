@@ -1,4 +1,5 @@
 // The lessons-learned page of the runbook as data. Markdown, HTML and JSON show the same.
+import type { Effect } from '../engine/step.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import type { RunKind } from './journal-summary.ts'
 
@@ -7,6 +8,8 @@ export interface TimelineEntry {
   readonly at: string
   readonly seconds: number
   readonly text: string
+  /** Only of a message to people: the service, as the text names it. */
+  readonly by?: string
 }
 
 export interface ReportDecision {
@@ -15,6 +18,8 @@ export interface ReportDecision {
   readonly what: string
   /** null: the journal has no reason. */
   readonly why: string | null
+  /** Only of an approved change. `why` then has what the question said about the change. */
+  readonly effect?: Effect
 }
 
 /** A part of the run on its time line. A phase that went on after a resume has several spans. */
@@ -27,12 +32,14 @@ export interface PhaseTime {
 export const sumSpanSeconds = (spans: PhaseTime['spans']): number =>
   spans.reduce((sum, { from, to }) => sum + to - from, 0)
 
-export interface ReportSample extends Omit<TimelineEntry, 'text'> {
+export interface ReportSample extends Pick<TimelineEntry, 'at' | 'seconds'> {
   /** How many partitions the run saw; null: none, or an older kdr has not counted them. */
   readonly partitions: number | null
   readonly underReplicated: number | null
   readonly leaderless: number | null
   readonly consumerLag: number | null
+  /** The cluster served nothing: no broker ran, or it had lost everything and had no topic yet. */
+  readonly outage: boolean
 }
 
 /** The part of the time target that the run has used. */

@@ -3,7 +3,7 @@
 import { compact, unique } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
 import { getGuardName } from '../model/guards.ts'
-import { formatInstant, type Instant, parseInstant } from '../units.ts'
+import { formatInstant, type Instant, parseInstant, plural } from '../units.ts'
 import {
   capitalizeSentence,
   describeStepFailure,
@@ -26,14 +26,8 @@ import {
   sumSpanSeconds,
   type TimelineEntry,
 } from './report-data.ts'
-import {
-  buildTimeline,
-  computePhaseTimes,
-  computeRtoUsage,
-  findIncidentCause,
-  listDecisions,
-  listSamples,
-} from './timeline.ts'
+import { listSamples } from './samples.ts'
+import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions } from './timeline.ts'
 
 // First drafts of what to learn from a run: contributing factors, detection gaps, action items and prevention. Each one
 // follows from the journal. People know more, so the page has blanks for their own.
@@ -183,12 +177,13 @@ const computeLoss = (
 ): ReportLoss => {
   const lostInDrill = findDrillFailure(lines)?.lost ?? 0
   const isFinal = finished?.outcome === 'recovered' && lostInDrill === 0
+  const accepted = lines.filter(isLineType('step.settled')).findLast(({ lossSeconds }) => lossSeconds)
   const provenLoss = (loss: number | null = null): number | null => (loss === 0 && !isFinal ? null : loss)
   return {
     targetRecords: started.rpoTargetRecords,
     targetSeconds: started.rpoTargetSeconds ?? null,
     records: lostInDrill > 0 ? lostInDrill : provenLoss(finished?.rpoRecords),
-    seconds: provenLoss(finished?.rpoSeconds),
+    seconds: provenLoss(finished?.rpoSeconds ?? accepted?.lossSeconds),
     accepted: finished?.lossAccepted ?? [],
   }
 }
@@ -207,9 +202,10 @@ const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest):
 const formatSummary = (
   { finished, unreadable, lines }: ReportRequest,
   budget: RtoUsage | null,
-  isTimed: boolean,
+  kind: IncidentReport['kind'],
   caveats: readonly string[],
 ): string => {
+  const isTimed = hasObjectives(kind)
   if (budget === null) return 'The beginning of the journal is missing.'
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is damaged.'
   const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
@@ -217,9 +213,18 @@ const formatSummary = (
   const outcome = formatRunOutcome(lines, finished)
   const label = capitalizeSentence(`${OUTCOME_LABELS[outcome] ?? outcome} `).trim()
   const ended = isTimed && budget.verified ? `${label}, in ${time}` : label
-  if (finished.outcome === 'unverified' && budget.verified)
-    return `${ended}: kdr cannot tell whether records were lost.`
-  return caveats.length === 0 ? `${ended}.` : `${ended}, but: ${caveats.join('; ')}.`
+  // The loss of a recovery has a sentence of its own.
+  const others = caveats.filter((caveat) => !(kind === 'recovery' && caveat.endsWith(' lost')))
+  return others.length === 0 ? `${ended}.` : `${ended}, but: ${others.join('; ')}.`
+}
+
+/** null: a run that has changed nothing and found no loss has nothing to say about it. */
+const describeLoss = ({ records, seconds }: ReportLoss, finished: ReportRequest['finished']): string | null => {
+  if (records) return `${plural(records, 'record was', 'records were')} lost.`
+  if (seconds) return `The records of ${formatSeconds(seconds)} were lost.`
+  if (records === 0 || seconds === 0) return 'No record was lost.'
+  if (finished === null) return 'It is not known yet whether records were lost.'
+  return ['declined', 'refused'].includes(finished.outcome) ? null : 'kdr cannot tell whether records were lost.'
 }
 
 /** The timeline begins with the first alert, if people gave its time. */
@@ -266,6 +271,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
   const kind = started === undefined ? null : getRunKind(started)
   const caveats = finished !== null && hasRunSucceeded(finished) ? listRunCaveats(lines, finished) : []
   const budget = started === undefined ? null : computeRtoUsage(lines, started, finished)
+  const loss = started === undefined ? null : computeLoss(lines, started, finished)
   const draft = {
     schema: 'kdr/report/1' as const,
     run,
@@ -277,14 +283,17 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     mode: started?.mode ?? null,
     state: getReportState(request),
     outcome: finished?.outcome ?? null,
-    summary: formatSummary(request, budget, hasObjectives(kind), caveats),
+    summary: compact([
+      formatSummary(request, budget, kind, caveats),
+      kind === 'recovery' && loss !== null && request.unreadable === null && describeLoss(loss, finished),
+    ]).join(' '),
     caveats,
     missing: listJournalGaps(request),
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,
     resolvedAt: started !== undefined && budget?.verified === true ? findProofTime(lines, started, budget) : null,
     budget,
-    loss: started === undefined ? null : computeLoss(lines, started, finished),
+    loss,
     earlier,
     timeline: insertFirstAlert(buildTimeline(lines), detected, started?.at),
     phases: computePhaseTimes(lines),

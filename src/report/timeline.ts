@@ -14,13 +14,12 @@ import {
   formatSeconds,
   formatStepName,
   hasVerifiedRecovery,
-  isLineType,
   isStepResult,
   type JournalLineOf,
   type StepResultLine,
   secondsBetween,
 } from './journal-summary.ts'
-import type { IncidentReport, PhaseTime, ReportDecision, ReportSample, RtoUsage, TimelineEntry } from './report-data.ts'
+import type { IncidentReport, PhaseTime, ReportDecision, RtoUsage, TimelineEntry } from './report-data.ts'
 
 // The cause comes from the steps that read before anything is changed. kdr sees how something failed, and seldom why:
 // people add that.
@@ -141,7 +140,8 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
         ? `${line.percent} % of the time target was used`
         : `The time target of ${formatSeconds(line.rtoTargetSeconds)} was missed`
     case 'note':
-      return capitalizeSentence(line.text)
+      // This note only asks for patience.
+      return line.text.startsWith('kdr saves a survey') ? null : capitalizeSentence(line.text)
     case 'run.finished':
       return `The run ended: ${describeEnd(lines, line)}`
     default:
@@ -152,7 +152,8 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
 export const buildTimeline = (lines: readonly JournalLine[]): readonly TimelineEntry[] =>
   lines.flatMap((line) => {
     const text = describeLine(lines, line)
-    return text === null ? [] : [{ at: line.at, seconds: secondsBetween(lines[0]?.at ?? line.at, line.at), text }]
+    const seconds = secondsBetween(lines[0]?.at ?? line.at, line.at)
+    return text === null ? [] : [{ at: line.at, seconds, text, ...(line.type === 'page.ended' && { by: line.by }) }]
   })
 
 // Who decided what, and why: answers at questions, flags that stood for an answer, overridden guards, and choices that
@@ -171,12 +172,13 @@ const toGateDecision = (
   lines: readonly JournalLine[],
   line: JournalLineOf<'gate.answered'>,
 ): Omit<ReportDecision, 'at'> => {
-  const [sentence = formatStepName(lines, line), ...changes] =
-    findPreviousLine(lines, line, 'gate.asked')?.gate.text ?? []
+  const gate = findPreviousLine(lines, line, 'gate.asked')?.gate
+  const [sentence = formatStepName(lines, line), ...changes] = gate?.text ?? []
   return {
     who: describeApprover(lines, line),
     what: `${line.approved ? '' : 'Declined: '}${stripGateSuffix(sentence)}`,
     why: changes.length === 0 ? null : capitalizeSentence(changes.join('; ')),
+    ...(line.approved && gate !== undefined && { effect: gate.effect }),
   }
 }
 
@@ -249,32 +251,6 @@ export const computePhaseTimes = (lines: readonly JournalLine[]): readonly Phase
   }
   for (const phase of [...open.keys()]) close(phase, last)
   return [...phases].map(([phase, { title, spans }]) => ({ phase, title, spans }))
-}
-
-/** The journal begins with the first numbers. If they came late, the run could not see any before. */
-const LATE_SAMPLE_SECONDS = 3
-
-export const listSamples = (lines: readonly JournalLine[]): readonly ReportSample[] => {
-  const start = lines[0]?.at ?? ''
-  const samples = lines
-    .filter(isLineType('cluster.sampled'))
-    .map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => ({
-      at,
-      seconds: secondsBetween(start, at),
-      partitions,
-      underReplicated,
-      leaderless,
-      consumerLag,
-    }))
-  const emptySample = {
-    at: start,
-    seconds: 0,
-    partitions: null,
-    underReplicated: null,
-    leaderless: null,
-    consumerLag: null,
-  }
-  return (samples[0]?.seconds ?? 0) > LATE_SAMPLE_SECONDS ? [emptySample, ...samples] : samples
 }
 
 /** From each question to its answer, if a person gave it. */

@@ -162,23 +162,54 @@ export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
   ]
 }
 
-/**
- * The run that was named; otherwise the latest recovery or restore, not the verification or the call after it;
- * otherwise the latest run. No copy. Throws `run-not-found`.
- */
-export const chooseRunToReport = (store: RunStore, named: string | undefined): RunSummary => {
-  if (named !== undefined) return readRunSummary(store, resolveRunId(store, named))
-  let other: RunSummary | null = null
-  for (const run of store.list()) {
-    const summary = readRunSummary(store, run)
-    if (summary.copyOf !== null) continue
-    if (summary.started === null || hasObjectives(getRunKind(summary.started))) return summary
-    other ??= summary
-  }
-  if (other !== null) return other
+/** The recovery of a real incident: no drill, and no run that was refused at its first step, as on a healthy cluster. */
+const isIncidentRun = ({ started, finished, lines }: RunSummary): boolean =>
+  started !== null &&
+  getRunKind(started) === 'recovery' &&
+  started.mode !== 'drill' &&
+  (finished?.outcome !== 'refused' || lines.some(({ type }) => type === 'step.settled'))
+
+/** Newest first, of one cluster if `cluster` is given. No copies. A journal without a beginning may be of any cluster. */
+const listReportableRuns = (store: RunStore, cluster: string | undefined): readonly RunSummary[] =>
+  listRunSummaries(store).filter(
+    ({ copyOf, started }) => copyOf === null && (cluster === undefined || (started?.cluster ?? cluster) === cluster),
+  )
+
+const findLatestIncident = (runs: readonly RunSummary[], cluster: string | undefined): RunSummary => {
+  const found =
+    runs.find((run) => run.started === null || isIncidentRun(run)) ??
+    runs.find(({ started }) => started !== null && hasObjectives(getRunKind(started))) ??
+    runs[0]
+  if (found !== undefined) return found
+  if (cluster !== undefined) throw usageError(`there is no run on ${cluster}`, 'kdr runs list', 'run-not-found')
   throw usageError(
     'there are no runs yet',
     'kdr drill single-broker makes one, on a disposable cluster',
     'run-not-found',
+  )
+}
+
+/**
+ * The run that was named; otherwise the latest recovery, whatever ran after it; otherwise the latest drill or restore;
+ * otherwise the latest run. Throws `run-not-found`.
+ */
+export const chooseRunToReport = (store: RunStore, named: string | undefined, cluster?: string): RunSummary =>
+  named === undefined
+    ? findLatestIncident(listReportableRuns(store, cluster), cluster)
+    : readRunSummary(store, resolveRunId(store, named))
+
+/** The same, but an open run comes first, unless it is a drill or its cluster has been recovered since. */
+export const chooseRunToHandOver = (store: RunStore, named: string | undefined, cluster?: string): RunSummary => {
+  if (named !== undefined) return chooseRunToReport(store, named)
+  const runs = listReportableRuns(store, cluster)
+  const isOutdated = ({ started }: RunSummary, at: number): boolean =>
+    runs
+      .slice(0, at)
+      .some((later) => isIncidentRun(later) && hasRunRecovered(later) && later.started?.identity === started?.identity)
+  const hasIncident = runs.some(isIncidentRun)
+  return (
+    runs.find(
+      (run, at) => isResumable(run) && !isOutdated(run, at) && !(hasIncident && run.started?.mode === 'drill'),
+    ) ?? findLatestIncident(runs, cluster)
   )
 }

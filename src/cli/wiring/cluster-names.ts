@@ -230,26 +230,38 @@ export const substituteClusterFlags = (
   return flags === undefined || at < 0 ? words : [...words.slice(0, at), ...flags, ...words.slice(at + 2)]
 }
 
+const STORE_COMMANDS = ['diagnose', 'recover', 'verify', 'assess', 'drill', 'protect', 'backup', 'doctor', 'readiness']
+
+/** `config` and `store` are the values of --config and --store. */
+interface ClusterArgs {
+  readonly flags?: readonly string[] | undefined
+  readonly config: string | undefined
+  readonly store?: string | undefined
+}
+
 /**
- * Arguments of a suggested command with everything that names the cluster on this machine. `config` is the value of
- * --config. No arguments stay none.
+ * Arguments of a suggested command with everything that names the cluster and its store on this machine. No arguments
+ * stay none.
  */
-export const addClusterArgs = (
-  words: readonly string[],
-  { flags, config }: { flags?: readonly string[] | undefined; config: string | undefined },
-): readonly string[] =>
-  words.length === 0
-    ? words
-    : [...substituteClusterFlags(flags, words), ...(config === undefined ? [] : ['--config', config])]
+export const addClusterArgs = (words: readonly string[], { flags, config, store }: ClusterArgs): readonly string[] => {
+  const [command] = words
+  if (command === undefined) return words
+  const needsStore = store !== undefined && STORE_COMMANDS.includes(command) && !words.includes('--store')
+  return [
+    ...substituteClusterFlags(flags, words),
+    ...(config === undefined ? [] : ['--config', config]),
+    ...(needsStore ? ['--store', store] : []),
+  ]
+}
 
 export const formatKdrCommand = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
 
 /** A command for this cluster, as the operator can type it here. */
 export const formatClusterCommand = (
-  { globals: { config } }: Invocation,
+  { globals: { config }, options: { store } }: Invocation,
   { name, flags }: ChosenCluster,
   ...words: readonly string[]
-): string => formatKdrCommand(addClusterArgs([...words, '--cluster', name], { flags, config }))
+): string => formatKdrCommand(addClusterArgs([...words, '--cluster', name], { flags, config, store }))
 
 /** The same command for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {

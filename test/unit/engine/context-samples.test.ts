@@ -37,9 +37,30 @@ describe('a run', () => {
     ])
       after(seconds(5), survey)
     expect(entries).toEqual([
-      { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 0, leaderless: 0, consumerLag: null },
-      { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 9, leaderless: 0, consumerLag: null },
-      { type: 'cluster.sampled', partitions: expect.any(Number), underReplicated: 0, leaderless: 0, consumerLag: null },
+      {
+        type: 'cluster.sampled',
+        partitions: expect.any(Number),
+        underReplicated: 0,
+        leaderless: 0,
+        consumerLag: null,
+        outage: false,
+      },
+      {
+        type: 'cluster.sampled',
+        partitions: expect.any(Number),
+        underReplicated: 9,
+        leaderless: 0,
+        consumerLag: null,
+        outage: false,
+      },
+      {
+        type: 'cluster.sampled',
+        partitions: expect.any(Number),
+        underReplicated: 0,
+        leaderless: 0,
+        consumerLag: null,
+        outage: false,
+      },
     ])
   })
 
@@ -48,6 +69,19 @@ describe('a run', () => {
     after(seconds(5), withDeadBroker(makeHealthySurvey(), 2))
     after(seconds(5), { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE })
     expect(counts(entries)).toEqual([9, null])
+  })
+
+  it('tells an outage from a cluster that it cannot see, from its first survey on', () => {
+    const { entries, after } = sampling()
+    after(0, { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE })
+    after(seconds(5), {
+      ...[1, 2, 3].reduce((all, id) => withDeadBroker(all, id), makeHealthySurvey()),
+      partitions: UNKNOWN_VALUE,
+    })
+    expect(entries).toMatchObject([
+      { partitions: null, outage: false },
+      { partitions: null, outage: true },
+    ])
   })
 
   it('ends with the last numbers, however soon they came', () => {

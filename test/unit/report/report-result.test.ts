@@ -5,8 +5,8 @@ import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import type { StoredJournalEntry } from '../../../src/engine/events.ts'
-import { summarizeSamples } from '../../../src/report/page.ts'
 import type { ReportSample } from '../../../src/report/report-data.ts'
+import { summarizeSamples } from '../../../src/report/samples.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
@@ -48,6 +48,9 @@ const RUNS: Readonly<Record<string, (run: string) => readonly StoredJournalEntry
   ],
   '000007': (run) => [makeRunStarted(run, { scenario: 'prune-backups', ...inStore }), makeRunFinished(run, untimed)],
   '000008': (run) => [makeRunStarted(run, { scenario: 'run-in-pods', ...inStore }), makeRunFinished(run, untimed)],
+  '000009': (run) => [makeRunStarted(run, { scenario: 'restore-backup', cluster: 'test' }), makeRunFinished(run)],
+  '000010': (run) => [makeRunStarted(run, { mode: 'drill', scenario: 'multi-broker' }), intent],
+  '000011': (run) => [makeRunStarted(run), makeRunFinished(run, { outcome: 'refused', exitCode: 5, ...untimed })],
 }
 
 let kdr: KdrRunner
@@ -64,6 +67,9 @@ const out = async (...args: readonly string[]): Promise<string> => (await kdr(ar
 it('lists each run as what it is', async () => {
   const rows = (await out('runs', 'list')).trimEnd().split('\n').slice(1)
   expect(rows.map((row) => row.split(/ {2,}/).slice(-2))).toEqual([
+    ['-', 'refused'],
+    ['-', 'unfinished, can be resumed'],
+    ['12 s', 'restored'],
     ['-', 'Job ended'],
     ['-', 'pruned'],
     ['-', 'test delivered'],
@@ -92,7 +98,7 @@ describe('a run that was stopped after a verification', () => {
     expect(timeline).toContain('RPO the records of 30 s are lost, of 1 h\n')
     expect(timeline).not.toMatch(/target met|finished|lost: 0/)
     expect(JSON.parse(await out('runs', 'report', '000003', '--output', 'json'))).toMatchObject({
-      summary: 'Stopped before the end.',
+      summary: 'Stopped before the end. The records of 30 s were lost.',
       resolvedAt: null,
       budget: { verified: false },
       loss: { records: null, seconds: 30 },
@@ -101,9 +107,9 @@ describe('a run that was stopped after a verification', () => {
 })
 
 it.each([
-  ['000001', 'good', 'Recovered and verified, in 12 s of 10 min.'],
-  ['000002', 'warn', 'Recovered and verified, in 12 s of 10 min, but: the drill failed.'],
-  ['000004', 'warn', 'Recovered and verified, in 12 s of 10 min, but: the records of 30 s lost.'],
+  ['000001', 'good', 'Recovered and verified, in 12 s of 10 min. No record was lost.'],
+  ['000002', 'warn', 'Recovered and verified, in 12 s of 10 min, but: the drill failed. 4 records were lost.'],
+  ['000004', 'warn', 'Recovered and verified, in 12 s of 10 min. The records of 30 s were lost.'],
   ['000005', 'good', 'Passed.'],
   ['000006', 'good', 'Test delivered.'],
 ])('heads the page of run %s as %s', async (run, mood, summary) => {
@@ -111,9 +117,13 @@ it.each([
   expect(readFileSync(path.join(kdr.home, 'page.html'), 'utf8')).toContain(`<p class="outcome ${mood}">${summary}</p>`)
 })
 
-it('reports on the latest recovery, not on the runs after it', async () => {
-  expect(JSON.parse(await out('runs', 'report', '--output', 'json')).run).toMatch(/000004$/)
-})
+it.each(['report', 'handover'])(
+  '%s takes the latest recovery, not the runs after it or one that it has replaced',
+  async (command) => {
+    expect(JSON.parse(await out('runs', command, '--output', 'json')).run).toMatch(/000004$/)
+    expect(JSON.parse(await out('runs', command, '--cluster', 'test', '--output', 'json')).run).toMatch(/000009$/)
+  },
+)
 
 it('takes no figures from a drill that failed', async () => {
   const { scenarios } = JSON.parse(await out('objectives', '--output', 'json'))
@@ -129,12 +139,12 @@ describe('the sentence about partitions', () => {
   const sample = (seconds: number, partitions: number | null, leaderless = 0): ReportSample => {
     const counts =
       partitions === null ? { underReplicated: null, leaderless: null } : { underReplicated: 0, leaderless }
-    return { at: '', seconds, partitions, ...counts, consumerLag: null }
+    return { at: '', seconds, partitions, ...counts, consumerLag: null, outage: false }
   }
 
   it('names the time in which the run saw none', () => {
     expect(summarizeSamples([sample(0, null), sample(80, 24)])).toContain(
-      'The run saw no partition from its start until 1 min 20 s after the start: they may all have been offline. Of the 24 partitions that the run saw at other times, none lacked replicas.',
+      'kdr saw no partition from the start of the run until 1 min 20 s after the start: they may all have been offline. Of the 24 partitions that the run saw at other times, none lacked replicas.',
     )
   })
 

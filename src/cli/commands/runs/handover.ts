@@ -2,7 +2,7 @@
 // lock.
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { nameNextCommand } from '../../../model/survey.ts'
+import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
@@ -10,14 +10,8 @@ import { formatInstant, seconds } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, loadTextStyle, wrapText } from '../../output/text.ts'
-import {
-  chooseRunToReport,
-  describeUnreadableRun,
-  isResumable,
-  listRunSummaries,
-  type RunSummary,
-} from '../../run/history.ts'
-import { formatKdrCommand, substituteClusterFlags, withClusterOfRun } from '../../wiring/cluster-names.ts'
+import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../run/history.ts'
+import { addClusterArgs, formatKdrCommand, withClusterOfRun } from '../../wiring/cluster-names.ts'
 import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 
@@ -65,9 +59,16 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
       if (survey.target.identity !== started.identity)
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
       const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
-      const words = substituteClusterFlags(world.flags, nameNextCommand(next, survey))
+      const { globals, options, terminal } = invocation
+      const words = addClusterArgs(nameNextCommand(next, survey), {
+        flags: world.flags,
+        config: globals.config,
+        store: options.store,
+      })
+      // JSON keeps the released word.
+      const name = terminal.format === 'json' ? verdict : nameVerdict(verdict, survey)
       const command = next.length === 0 ? instead : formatKdrCommand(words)
-      return { now: { verdict, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
+      return { now: { verdict: name, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
     })
   } catch (error) {
     invocation.interruption.signal.throwIfAborted()
@@ -148,9 +149,7 @@ const formatHandover = (
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, env, terminal } = invocation
   const { store, clock } = await openLocalState(env)
-  // The next shift takes over what is open; without that, the latest run.
-  const summary =
-    (args[0] === undefined ? listRunSummaries(store).find(isResumable) : undefined) ?? chooseRunToReport(store, args[0])
+  const summary = chooseRunToHandOver(store, args[0], invocation.globals.cluster)
   const id = shellQuote(summary.run)
   const handover = buildHandover({
     ...summary,

@@ -58,10 +58,10 @@ const summariseEarlierRuns = (store: RunStore, { run, started }: RunSummary) => 
   }
 }
 
-export const run = async ({ args, options, env, terminal }: InvocationOf<typeof spec>): Promise<ExitName> => {
+export const run = async ({ args, options, globals, env, terminal }: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { html: file, detected = null } = options
   const { store } = await openLocalState(env)
-  const summary = chooseRunToReport(store, args[0])
+  const summary = chooseRunToReport(store, args[0], globals.cluster)
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),

@@ -1,0 +1,138 @@
+// The outage, partitions and consumers over the run, from its journal and as text. What the run did not read is named,
+// never shown as zero.
+import { compact } from '../collections.ts'
+import type { JournalLine } from '../engine/journal.ts'
+import { plural } from '../units.ts'
+import { formatElapsed, isLineType, secondsBetween } from './journal-summary.ts'
+import type { ReportSample } from './report-data.ts'
+
+/** An older kdr wrote no sample until it saw a partition. If the first came this late, it saw none before. */
+const LATE_SAMPLE_SECONDS = 10
+
+const UNSEEN_COUNTS = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
+
+/** A rebuilt cluster runs brokers before it has topics: the outage lasts until the run sees a partition. */
+export const listSamples = (lines: readonly JournalLine[]): readonly ReportSample[] => {
+  const start = lines[0]?.at ?? ''
+  const sampled = lines.filter(isLineType('cluster.sampled'))
+  const isLost = lines.filter(isLineType('step.settled')).some(({ step }) => step === 'check-loss')
+  const backAt = sampled.find(({ underReplicated }) => underReplicated !== null)?.seq ?? Number.POSITIVE_INFINITY
+  const samples = sampled.map(({ seq, at, partitions = null, underReplicated, leaderless, consumerLag, outage }) => ({
+    at,
+    seconds: secondsBetween(start, at),
+    partitions,
+    underReplicated,
+    leaderless,
+    consumerLag,
+    outage: outage === true || (isLost && seq < backAt),
+  }))
+  const isLate = (samples[0]?.seconds ?? (isLost ? Number.POSITIVE_INFINITY : 0)) > LATE_SAMPLE_SECONDS
+  return isLate && sampled[0]?.outage === undefined
+    ? [{ at: start, seconds: 0, ...UNSEEN_COUNTS, outage: isLost }, ...samples]
+    : samples
+}
+
+export type SampleMeasure = Exclude<keyof ReportSample, 'at' | 'seconds' | 'outage'>
+
+/** The highest value of a number; null: it was never seen. */
+export const findPeakSample = (samples: readonly ReportSample[], measure: SampleMeasure): ReportSample | null =>
+  samples.reduce<ReportSample | null>(
+    (peak, sample) => (sample[measure] !== null && sample[measure] > (peak?.[measure] ?? -1) ? sample : peak),
+    null,
+  )
+
+/** The run saw neither partitions nor an outage. */
+export const isBlindSample = ({ underReplicated, outage }: ReportSample): boolean => underReplicated === null && !outage
+
+export const isOutageSample = ({ outage }: ReportSample): boolean => outage
+
+export interface SamplePeriod {
+  readonly from: number
+  /** null: until the end of the run. */
+  readonly to: number | null
+}
+
+/** Each sample holds until the next one. What the first survey saw was there when the run began. */
+export const listSamplePeriods = (
+  samples: readonly ReportSample[],
+  holds: (sample: ReportSample) => boolean,
+): readonly SamplePeriod[] =>
+  samples.flatMap((sample, at) => {
+    const before = samples[at - 1]
+    if (!holds(sample) || (before !== undefined && holds(before))) return []
+    const to = samples.slice(at).find((later) => !holds(later))?.seconds ?? null
+    return [{ from: before === undefined ? 0 : sample.seconds, to }]
+  })
+
+const formatPeriods = (periods: readonly SamplePeriod[]): string | null => {
+  const [first, ...more] = periods
+  if (first === undefined) return null
+  const start = first.from === 0 ? 'the start of the run' : formatElapsed(first.from)
+  const end = first.to === null ? 'its last line' : `${formatElapsed(first.to)} after the start`
+  return `from ${start} until ${end}${more.length === 0 ? '' : `, and in ${plural(more.length, 'later period')}`}`
+}
+
+/** Sentences about the time in which the cluster served nothing, or may have. */
+const describeOutage = (samples: readonly ReportSample[]): readonly string[] => {
+  const outage = formatPeriods(listSamplePeriods(samples, isOutageSample))
+  const blind = formatPeriods(listSamplePeriods(samples, isBlindSample))
+  return compact([
+    outage !== null && `Total outage ${outage}: no partition could be read or written.`,
+    blind !== null && `kdr saw no partition ${blind}: they may all have been offline.`,
+  ])
+}
+
+const describeFinalUnderReplication = (count: number | null): string => {
+  if (count === null) return 'At the end they could not be seen.'
+  return count === 0 ? 'At the end none did.' : `At the end ${count} still did.`
+}
+
+const describeUnderReplication = (samples: readonly ReportSample[], peak: ReportSample): string => {
+  if (peak.underReplicated === 0) {
+    const total = findPeakSample(samples, 'partitions')?.partitions ?? null
+    if (total === null)
+      return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
+    const when = samples.some(({ underReplicated }) => underReplicated === null) ? ' at other times' : ''
+    return `Of the ${plural(total, 'partition')} that the run saw${when}, none lacked replicas.`
+  }
+  const partitions = plural(peak.underReplicated ?? 0, 'partition')
+  const atEnd = describeFinalUnderReplication(samples.at(-1)?.underReplicated ?? null)
+  return `Up to ${partitions} lacked replicas, ${formatElapsed(peak.seconds)} after the start. ${atEnd}`
+}
+
+const describePartitionHealth = (samples: readonly ReportSample[]): string => {
+  const peak = findPeakSample(samples, 'underReplicated')
+  if (peak === null) return describeOutage(samples).join(' ')
+  const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
+  return compact([
+    ...describeOutage(samples),
+    describeUnderReplication(samples, peak),
+    leaderless !== 0 && `Up to ${plural(leaderless, 'partition')} had no leader.`,
+  ]).join(' ')
+}
+
+const describeLag = (samples: readonly ReportSample[]): string => {
+  const peak = findPeakSample(samples, 'consumerLag')
+  return peak === null
+    ? 'This run did not look at consumer lag.'
+    : `Consumer groups were up to ${plural(peak.consumerLag ?? 0, 'record')} behind.`
+}
+
+/** One or two sentences for people who do not see the picture. */
+export const summarizeSamples = (samples: readonly ReportSample[]): string =>
+  samples.length === 0
+    ? 'This journal has no numbers about partitions and consumer lag.'
+    : `${describePartitionHealth(samples)} ${describeLag(samples)}`
+
+const MAX_SAMPLE_ROWS = 12
+
+/** About this many rows: the highest value, the outage, the last one, and others at equal distances. */
+export const thinSamples = (samples: readonly ReportSample[]): readonly ReportSample[] => {
+  if (samples.length <= MAX_SAMPLE_ROWS) return samples
+  const step = (samples.length - 1) / (MAX_SAMPLE_ROWS - 2)
+  const peak = findPeakSample(samples, 'underReplicated')
+  const outage = samples.find(isOutageSample)
+  return samples.filter(
+    (sample, at) => sample === peak || sample === outage || Math.floor(at / step) !== Math.floor((at - 1) / step),
+  )
+}

@@ -1,0 +1,96 @@
+// The page is about the incident: it draws the outage, and folds what repeats.
+import { expect, it } from 'vitest'
+import type { StoredJournalEntry } from '../../../src/engine/events.ts'
+import type { JournalLine } from '../../../src/engine/journal.ts'
+import { renderHtmlReport } from '../../../src/report/html.ts'
+import { renderMarkdownReport } from '../../../src/report/page.ts'
+import { buildIncidentReport } from '../../../src/report/report.ts'
+import { makeRunStarted } from '../../helpers/runs.ts'
+
+/** Of an unfinished run with one line every 20 s. */
+const reportOn = (...entries: readonly object[]) => {
+  const lines = [makeRunStarted('one'), ...entries].map((entry, seq) => ({
+    ...(entry as StoredJournalEntry),
+    v: 1,
+    prev: '',
+    seq,
+    at: new Date(Date.UTC(2026, 11, 24, 3, 0, 20 * seq)).toISOString(),
+  })) as readonly JournalLine[]
+  const given = { torn: false, broken: null, unreadable: null, detected: null, earlier: null, next: null }
+  const report = buildIncidentReport({ lines, run: 'one', finished: null, ...given })
+  return { report, text: renderMarkdownReport(report).join('\n'), html: renderHtmlReport(report) }
+}
+
+const sample = (underReplicated: number | null, outage: boolean) => {
+  const counts = { partitions: underReplicated === null ? null : 9, underReplicated, leaderless: underReplicated }
+  return { type: 'cluster.sampled', ...counts, consumerLag: 1, outage }
+}
+const lost = { type: 'step.settled', step: 'check-loss', key: 'check-loss', effect: 'read', detail: 'all lost' }
+
+it.each([
+  ['no broker ran', [sample(null, true), sample(0, false)], 'outage', 'until 40 s after the start'],
+  ['the new brokers had no topic', [lost, sample(null, false), sample(0, false)], 'outage', 'until 1 min after'],
+  ['an older kdr never saw a lost cluster', [lost], 'outage', 'until its last line'],
+  ['kdr could see nothing', [sample(null, false)], 'blind', 'until its last line: they may all have been offline'],
+])('draws the time in which %s, and no lag of one record', (_, entries, band, until) => {
+  const { text, html } = reportOn(...entries)
+  expect(text).toContain(
+    `${band === 'outage' ? 'Total outage' : 'kdr saw no partition'} from the start of the run ${until}`,
+  )
+  expect(html.match(/<rect class="(?:outage|blind|consumerLag)" x="[\d.]+%"/g)).toEqual([
+    `<rect class="${band}" x="0.000%"`,
+  ])
+})
+
+it('claims no outage if the first survey only took long', () => {
+  expect(reportOn(sample(3, false)).text).not.toMatch(/outage|offline/)
+})
+
+it('has an accepted loss in the headline before the run has ended', () => {
+  const { report } = reportOn({ ...lost, lossSeconds: 90 })
+  expect(report.summary).toContain('The records of 1 min 30 s were lost.')
+})
+
+it('folds the calls of a role, but not a call that failed; JSON has each', () => {
+  const call = (by: string, why: string | null = null) => ({
+    type: 'page.ended',
+    role: 'On call',
+    by,
+    cause: 'waiting',
+    delivered: why === null,
+    why,
+  })
+  const note = { type: 'note', text: 'still waiting' }
+  const { text, report } = reportOn(
+    call('Slack'),
+    call('PagerDuty'),
+    note,
+    note,
+    call('Slack', '503'),
+    call('PagerDuty'),
+  )
+  expect(text.split('\n').filter((row) => /call|waiting/.test(row))).toEqual([
+    '| 03:00:20 | 20 s | kdr called On call, Slack and PagerDuty (3 messages, the last at 03:02:00) |',
+    '| 03:01:00 | 1 min | Still waiting (2 times, the last at 03:01:20) |',
+    '| 03:01:40 | 1 min 40 s | kdr could not call On call, Slack: 503 |',
+  ])
+  expect(report.timeline).toHaveLength(7)
+})
+
+it('folds routine approvals, and gives only a loss its details', () => {
+  const approve = (key: string, effect: string) => [
+    { type: 'gate.asked', step: key, key, gate: { effect, text: [`do ${key}`, `details of ${key}`] } },
+    { type: 'gate.answered', step: key, key, approved: true, by: 'operator', answer: 'y' },
+  ]
+  const { text } = reportOn(
+    ...approve('a', 'lose-data'),
+    ...approve('b', 'change'),
+    ...approve('c', 'restart'),
+    ...approve('d', 'delete'),
+  )
+  expect(text.split('\n').filter((row) => row.endsWith('| u@h |'))).toEqual([
+    '| 03:00:40 | Do a. Details of a | u@h |',
+    '| 03:01:20 | Do b, and what followed (2 changes, the last at 03:02:00) | u@h |',
+    '| 03:02:40 | Do d | u@h |',
+  ])
+})

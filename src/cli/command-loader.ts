@@ -1,5 +1,5 @@
 // Turns rows of the table of commands into commander's commands, and completes each from its module when it is needed.
-import { type Command, Option } from 'commander'
+import { Command, Option } from 'commander'
 import type { Flag, FlagTable } from './flags.ts'
 import type { CommandModule, CommandSpec } from './invocation.ts'
 
@@ -17,14 +17,21 @@ const toFlag = (entry: string | Flag): Flag => (typeof entry === 'string' ? { he
 
 export const addFlags = (command: Command, flags: FlagTable): Command => {
   for (const [syntax, entry] of Object.entries(flags)) {
-    const { help, parse, choices, default: fallback, conflicts = [], hidden = false } = toFlag(entry)
+    const { help, parse, choices, default: fallback, conflicts = [], hidden = false, group } = toFlag(entry)
     const option = new Option(syntax, help).default(fallback).conflicts(conflicts).hideHelp(hidden)
     if (parse !== undefined) option.argParser(parse)
     if (choices !== undefined) option.choices(choices)
+    if (group !== undefined) option.helpGroup(group)
     command.addOption(option)
   }
   return command
 }
+
+/** The same flags under a heading of their own in the help. */
+export const groupFlags = <Flags extends FlagTable>(group: string, flags: Flags): Flags =>
+  Object.fromEntries(
+    Object.entries(flags).map(([syntax, entry]) => [syntax, { ...toFlag(entry), group }]),
+  ) as FlagTable as Flags
 
 const applySpec = (
   command: Command,
@@ -40,6 +47,34 @@ const applySpec = (
     'after',
     `\nExamples:\n${examples.map((line) => `  $ ${line}`).join('\n')}\n\nExit codes: kdr help exit-codes`,
   )
+}
+
+const variants = new WeakMap<Command, CommandSpec['variant']>()
+
+/** What help and completion show for `kdr recover topic`; undefined: the command has no variant for this word. */
+export const findVariant = (command: Command, word = ''): Command | undefined => {
+  const found = variants.get(command)?.(word)
+  if (found === undefined) return undefined
+  const variant = new Command(word).copyInheritedSettings(command).description(found.summary)
+  // Gives the name and the global flags. The flags of the command itself are not global.
+  variant.parent = new Command(command.name())
+  variant.parent.parent = command.parent
+  variant.parent.helpOption(false)
+  if (found.syntax !== undefined) variant.argument(found.syntax)
+  return applySpec(variant, found)
+}
+
+const addVariants = (command: Command, { variant }: CommandSpec): Command => {
+  variants.set(command, variant)
+  const outputHelp = command.outputHelp.bind(command)
+  command.outputHelp = (context: never) => {
+    const found = findVariant(
+      command,
+      command.args.find((word) => !word.startsWith('-')),
+    )
+    return found === undefined ? outputHelp(context) : found.outputHelp(context)
+  }
+  return command
 }
 
 /** Runs a command once commander has parsed its arguments. */
@@ -69,7 +104,8 @@ export const addSubcommands = (parent: Command, rows: readonly CommandRow[], dis
     pendingLoads.set(command, async () => {
       addSubcommands(command, subcommands, dispatch)
       const module = await load?.()
-      if (module !== undefined) applySpec(command, module.spec).action(() => dispatch(module, command))
+      if (module !== undefined)
+        applySpec(addVariants(command, module.spec), module.spec).action(() => dispatch(module, command))
     })
   }
   // For `kdr backup help restore`, commander prints the help of a subcommand without this hook.

@@ -14,6 +14,8 @@ export interface Flag {
   /** The name of an option that cannot be used with this one. */
   readonly conflicts?: string
   readonly hidden?: boolean
+  /** The heading above it in the help. */
+  readonly group?: string
 }
 
 /** Flags by their syntax, in the order of the help. A text alone is the flag's help. */

@@ -27,6 +27,15 @@ export interface CommandSpec {
   readonly examples: readonly string[]
   /** The default first. Without it: text and json. */
   readonly formats?: readonly OutputFormat[]
+  /** Help and completion once the first argument is this word; undefined: the same as without it. */
+  readonly variant?: (word: string) => CommandVariant | undefined
+}
+
+/** Only its help and completion differ: the command itself parses the line. */
+export interface CommandVariant extends Omit<CommandSpec, 'variant' | 'formats'> {
+  readonly summary: string
+  /** Syntax of the arguments after the word. */
+  readonly syntax?: string
 }
 
 /** Keeps the exact type of the flags, for `InvocationOf`. */

@@ -7,7 +7,7 @@ import { startRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, listSurveyedBrokerIds, nameVerdict, type Survey } from '../model/survey.ts'
 import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -188,9 +188,10 @@ const pollDiagnosis = (
   })
 }
 
-const notHealthyError = ({ verdict, because }: Diagnosis, { ports }: DiagnosisDeps): KdrError => {
+const notHealthyError = (survey: Survey, diagnosis: Diagnosis, { ports }: DiagnosisDeps): KdrError => {
   const labHint = ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'
-  return new KdrError(`the cluster is not healthy, so the drill does not break it: ${verdict}, ${because}`, {
+  const why = `${nameVerdict(diagnosis.verdict, survey)}, ${diagnosis.because}`
+  return new KdrError(`the cluster is not healthy, so the drill does not break it: ${why}`, {
     code: 'not-healthy',
     exit: 'refused',
     hint: `kdr diagnose says how to repair it${labHint}`,
@@ -200,7 +201,7 @@ const notHealthyError = ({ verdict, because }: Diagnosis, { ports }: DiagnosisDe
 const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<Survey> => {
   const { survey, diagnosis } = await pollDiagnosis(deps, ({ verdict }) => verdict === 'healthy')
   if (diagnosis.verdict === 'healthy') return survey
-  throw notHealthyError(diagnosis, deps)
+  throw notHealthyError(survey, diagnosis, deps)
 }
 
 /**

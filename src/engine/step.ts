@@ -207,6 +207,8 @@ interface ChoiceBranch {
   readonly id: string
   /** The condition for this branch, as text. */
   readonly when: string
+  /** The page of a KRaft cluster leaves it out. */
+  readonly needsZooKeeper?: true
   readonly parts: readonly RunbookPart[]
 }
 

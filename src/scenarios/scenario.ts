@@ -88,16 +88,7 @@ interface DrillExpectation {
 }
 
 /** Flags of `kdr recover` that only some scenarios have, in camel case. */
-export type ScenarioFlag =
-  | 'broker'
-  | 'gone'
-  | 'schemas'
-  | 'snapshot'
-  | 'backup'
-  | 'toTime'
-  | 'deployment'
-  | 'group'
-  | 'store'
+export type ScenarioFlag = 'broker' | 'gone' | 'schemas' | 'snapshot' | 'backup' | 'toTime' | 'deployment' | 'group'
 
 /** What the steps read apart from the cluster. */
 export interface ScenarioSources {
@@ -126,9 +117,13 @@ export interface Scenario {
   /** The diagnosis that this scenario repairs. */
   readonly verdict: Verdict
   readonly symptoms: readonly string[]
+  /** Its symptoms on a cluster without ZooKeeper. */
+  readonly kraftSymptoms?: readonly string[]
   readonly objectives: RecoveryObjectives
   /** Help texts of the flags that only some scenarios have. */
   readonly flags: Readonly<Partial<Record<ScenarioFlag, string>>>
+  /** Examples for its help: what follows `kdr recover ID`. */
+  readonly usages: readonly string[]
   /** Its rules in the diagnosis table; empty: only the operator can choose this scenario. */
   readonly diagnosis: readonly DiagnosisRule[]
   /**

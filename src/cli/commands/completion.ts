@@ -9,7 +9,7 @@ import { GUARDS } from '../../model/guards.ts'
 import { ALL_FAULTS } from '../../ports/faults.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { loadCommand } from '../command-loader.ts'
+import { findVariant, loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { chooseBackupStore, withStore } from '../wiring/backup-store.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
@@ -203,7 +203,8 @@ const locateCursor = async (program: Command, words: readonly string[]): Promise
       if (option !== undefined && takesValue(option)) open = option
       continue
     }
-    const child = given === 0 ? command.commands.find((each) => each.name() === word) : undefined
+    const child =
+      given === 0 ? (command.commands.find((each) => each.name() === word) ?? findVariant(command, word)) : undefined
     if (child === undefined) given += 1
     else command = await loadCommand(child)
   }
@@ -233,6 +234,10 @@ export const completeCommandLine = async (
   line: readonly string[],
   names: CompletionNameSource,
 ): Promise<CompletionOffer> => {
+  if (line[0] === 'help' && line.length > 2) {
+    const offer = await completeCommandLine(program, line.slice(1), names)
+    return { files: false, words: offer.words.filter(({ word }) => !word.startsWith('-')) }
+  }
   const words = line.slice(0, -1)
   const current = line.at(-1) ?? ''
   const { command, given, open } = await locateCursor(program, words)

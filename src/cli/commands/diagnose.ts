@@ -7,7 +7,7 @@ import { DIAGNOSIS_ASPECTS, type Diagnosis, nameNextCommand, nameVerdict, type S
 import { raceAbort } from '../../ports/async.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../units.ts'
-import { CLUSTER_FLAGS, parseIntervalFlag, STREAMING_FORMATS } from '../flags.ts'
+import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../output/watch.ts'
@@ -22,6 +22,7 @@ export const spec = defineCommand({
       help: 'repeat (default: every 5 s); without a terminal, print a line per change',
       parse: parseIntervalFlag,
     },
+    ...STORE_FLAG,
     ...CLUSTER_FLAGS,
   },
   examples: [
@@ -39,6 +40,8 @@ interface DiagnosisView {
   readonly cluster: string
   /** The value of --config, if the operator gave one: kdr adds it to every command that it prints. */
   readonly config: string | undefined
+  /** The same for --store. */
+  readonly store?: string | undefined
   /** The flags that name a cluster without a configuration: kdr prints them instead of `--cluster`. */
   readonly flags?: readonly string[] | undefined
   readonly survey: Survey
@@ -224,6 +227,7 @@ const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortS
   return {
     cluster: world.name,
     config: invocation.globals.config,
+    store: invocation.options.store,
     flags: world.flags,
     survey,
     diagnosis,

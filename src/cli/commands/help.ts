@@ -4,11 +4,11 @@ import type { Command } from 'commander'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
-import { loadCommand } from '../command-loader.ts'
+import { findVariant, loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
-import { splitLines, wrapText } from '../output/text.ts'
+import { wrapText } from '../output/text.ts'
 
-export const spec = defineCommand({ examples: ['kdr help recover', 'kdr help guards', 'kdr help isr'] })
+export const spec = defineCommand({ examples: ['kdr help recover complete-loss', 'kdr help guards', 'kdr help isr'] })
 
 /** Each line has a word, its other spellings, and its meaning. */
 const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
@@ -144,7 +144,7 @@ const findCommand = async (program: Command, words: readonly string[]): Promise<
   for (const word of words) {
     const next = at.commands.find((command) => command.name() === word)
     // The remaining words are arguments of the command: kdr help recover single-broker.
-    if (next === undefined && at.registeredArguments.length > 0) return at
+    if (next === undefined && at.registeredArguments.length > 0) return findVariant(at, word) ?? at
     if (next === undefined) {
       const known = [
         ...at.commands.map((command) => command.name()),
@@ -171,6 +171,7 @@ export const run = async ({ args, terminal, program }: Invocation): Promise<Exit
   }
   const isCommand = program.commands.some((command) => command.name() === words[0])
   const meaning = isCommand || query === '' ? null : explainTerm(query, terminal.columns)
-  terminal.out(...(meaning ?? splitLines((await findCommand(program, words)).helpInformation())))
+  if (meaning === null) (await findCommand(program, words)).outputHelp()
+  else terminal.out(...meaning)
   return 'ok'
 }

@@ -15,7 +15,7 @@ import {
 import { type ExitName, errorMessage, KdrError, onCode } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
-import type { Survey } from '../../model/survey.ts'
+import { nameNextCommand, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { loadRunbook, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
@@ -28,6 +28,7 @@ import {
   resolveScenario,
   type ScenarioFlagValues,
   validateScenarioFlags,
+  withClusterTitle,
 } from '../run/scenario.ts'
 import { formatKdrCommand } from '../wiring/cluster-names.ts'
 import { openSimulatedWorld } from '../wiring/labs.ts'
@@ -64,6 +65,8 @@ interface RunbookPageView<O> {
   readonly subject: Scenario['subject']
   /** A person has to do the steps: kdr reaches only Kafka. */
   readonly byHand?: boolean
+  /** The cluster is known to have no ZooKeeper. */
+  readonly isKraft?: boolean
   readonly previews: ReadonlyMap<string, StepPreview>
   readonly gates: ReadonlyMap<string, Gate>
   /** Adds `- [ ]` and space for times. */
@@ -150,11 +153,13 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
       return [
         '',
         `### ${part.title}`,
-        ...part.branches.flatMap((branch) => [
-          '',
-          `If ${branch.when}:${branch.parts.length === 0 ? ' nothing to do.' : ''}`,
-          ...inside(branch.parts),
-        ]),
+        ...part.branches
+          .filter(({ needsZooKeeper }) => !(view.isKraft && needsZooKeeper))
+          .flatMap((branch) => [
+            '',
+            `If ${branch.when}:${branch.parts.length === 0 ? ' nothing to do.' : ''}`,
+            ...inside(branch.parts),
+          ]),
       ]
     case 'forEach':
       return [
@@ -167,9 +172,17 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
 
 const SUBJECT_ARGUMENTS = { topic: ' NAME', group: ' --group NAME' } as const
 
-const renderKdrCommands = <O>({ scenario, cluster, byHand, subject }: RunbookPageView<O>): readonly string[] => {
+const renderKdrCommands = <O>({
+  scenario,
+  cluster,
+  byHand,
+  subject,
+  survey,
+}: RunbookPageView<O>): readonly string[] => {
+  const words = ['recover', scenario.id]
+  const command = (survey === null ? words : nameNextCommand(words, survey)).join(' ')
   const on = cluster === null ? '' : ` ${cluster.flags.map(shellQuote).join(' ')}`
-  const recover = `kdr recover ${scenario.id}${subject === undefined ? '' : SUBJECT_ARGUMENTS[subject]}${on}`
+  const recover = `kdr ${command}${subject === undefined ? '' : SUBJECT_ARGUMENTS[subject]}${on}`
   const commands = byHand
     ? [`kdr diagnose${on} --watch`]
     : [`kdr diagnose${on}`, `${recover} --dry-run`, recover, 'kdr runs resume']
@@ -253,7 +266,8 @@ const renderClusterPage = async (
     ...invocation.options,
     ...(broker === null ? {} : { broker }),
   })
-  const { deps, view } = await prepareRehearsal(invocation, entry, options)
+  const isKraft = valueOr(survey.coordination, null)?.kind === 'kraft'
+  const { deps, view } = await prepareRehearsal(invocation, isKraft ? withClusterTitle(entry, world) : entry, options)
   const { actor } = await openLocalState(invocation.env)
   try {
     await rehearse({ ...deps, ports: world.ports, observe: async () => example.survey, actor })
@@ -275,6 +289,7 @@ const renderClusterPage = async (
     survey: example.survey,
     cluster,
     byHand,
+    isKraft,
     checklist: false,
     notes: world.settings.notes,
   })

@@ -23,6 +23,7 @@ import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatLabelledValues, joinWithLimit, wrapText } from '../output/text.ts'
+import { addStoreToAdvice } from '../terminal.ts'
 import {
   chooseBackupStore,
   chooseStoreByLocation,
@@ -100,13 +101,13 @@ const describeGroups = ({ groups }: TopicReport): string =>
     ),
   )
 
-const listTopicRows = (report: TopicReport): ReportRows => {
+const listTopicRows = (report: TopicReport, store: string | undefined): ReportRows => {
   const { topic, backups, saved, restored, appended, removed, unsaved, groups } = report
   const readCopy = `kdr backup restore ${saved} all --topic ${topic} --topic-prefix saved. --no-groups`
   return compact<ReportRows[number]>([
     ['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`],
     appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
-    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${readCopy}`],
+    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${addStoreToAdvice(readCopy, store)}`],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
     ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeGroups(report)],
@@ -119,7 +120,7 @@ const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
 ]
 
 /** Collects the report from the events of a run, also from those of its journal before a resume. */
-export const createDataRecoveryReporter = (columns: number) => {
+export const createDataRecoveryReporter = (columns: number, store?: string) => {
   let own: TopicReport | OffsetsReport | null = null
   let restore: RestoreReport | null = null
   const sink: EventSink = (event) => {
@@ -140,7 +141,7 @@ export const createDataRecoveryReporter = (columns: number) => {
     if (report === null) return []
     const [title, rows] =
       'topic' in report
-        ? [`Topic ${report.topic}`, listTopicRows(report)]
+        ? [`Topic ${report.topic}`, listTopicRows(report, store)]
         : [`Offsets of group ${report.group}`, listOffsetRows(report)]
     const remarks = [...report.warnings, ...(restore?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`)]
     return [

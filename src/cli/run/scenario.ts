@@ -102,14 +102,16 @@ export const buildResumedOptions = async (
 }
 
 /** The report that a scenario adds to the result of its run; undefined: it has none. */
-export const openScenarioReport = async ({ terminal }: Invocation, { subject, rebuilds }: Scenario) => {
+export const openScenarioReport = async ({ terminal, options }: Invocation, { subject, rebuilds }: Scenario) => {
   if (rebuilds === true) return (await import('./data-recovery.ts')).createRebuildReporter(terminal.columns)
-  return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
+  return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns, options.store)
 }
 
 /** A run on a KRaft cluster does not speak of ZooKeeper. */
 export const withClusterTitle = (entry: Scenario, { ports }: Pick<World, 'ports'>): Scenario =>
-  ports.coordination === null ? { ...entry, title: entry.kraftTitle ?? entry.title } : entry
+  ports.coordination === null
+    ? { ...entry, title: entry.kraftTitle ?? entry.title, symptoms: entry.kraftSymptoms ?? entry.symptoms }
+    : entry
 
 /** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
 export const withScenarioRunbook = async <T>(

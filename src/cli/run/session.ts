@@ -254,7 +254,13 @@ export const buildRunDeps = async <Options>(
     config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
     formatCommand: (words) =>
-      formatKdrCommand(addClusterArgs(words, { flags: world.flags, config: invocation.globals.config })),
+      formatKdrCommand(
+        addClusterArgs(words, {
+          flags: world.flags,
+          config: invocation.globals.config,
+          store: invocation.options.store,
+        }),
+      ),
     reason: invocation.options.reason ?? null,
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, identity),
     pace: RUN_PACE,

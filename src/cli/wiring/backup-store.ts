@@ -84,8 +84,12 @@ export const findBackupStore = (invocation: Invocation): ChosenStore | null => {
   }
 }
 
-/** The store of an earlier run, with today's configuration of stores. */
+/**
+ * The store of an earlier run, with today's configuration of stores. --store says where it is now, unless its folder is
+ * still there. The run notices by their checksums if the archives are others.
+ */
 export const chooseStoreByLocation = (invocation: Invocation, where: string): ChosenStore => {
+  if (invocation.options.store !== undefined && !existsSync(where)) return chooseBackupStore(invocation)
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)

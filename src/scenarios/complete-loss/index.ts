@@ -64,6 +64,12 @@ export const completeLossScenario: Scenario = {
     toTime: 'restore only records up to this time, as 2026-11-23T03:15:00Z',
     deployment: 'file or folder to build the cluster from (repeatable; default: deployment in the configuration)',
   },
+  usages: [
+    '--cluster prod --dry-run',
+    '--namespace kafka --store s3://backups/kafka --deployment ./manifests',
+    '--cluster prod --backup full_backup_20261123_031500 --gone 1,2,3',
+    '--cluster prod --to-time 2026-11-23T03:15:00Z',
+  ],
   diagnosis: [allDisksLostRule],
   example: (now) => projectEverythingLost(now),
   need: () => 'everything',

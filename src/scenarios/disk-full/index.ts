@@ -66,6 +66,7 @@ export const diskFullScenario: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { broker: 'the broker whose disk is full, if kdr cannot tell' },
+  usages: ['--cluster prod --dry-run', '--cluster prod --broker 2'],
   diagnosis: [diskFullRule, diskNearlyFullRule],
   example: (now, broker) => {
     const lost = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))

@@ -73,6 +73,7 @@ export const multiBrokerScenario: Scenario = {
   symptoms: ['Multiple Kafka brokers down', 'Cluster becomes unavailable', 'Topics inaccessible'],
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: { gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers' },
+  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --gone 3,4'],
   diagnosis: [severalBrokersDownRule],
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   need: () => 'recreate',

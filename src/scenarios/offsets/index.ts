@@ -15,12 +15,16 @@ export const offsetsScenario: Scenario = {
   objectives: { rto: minutes(10), rpoRecords: 0 },
   flags: {
     group: 'the consumer group',
-    store: 'where the backups and the saved surveys are',
     backup: 'the backup or saved survey with the right offsets',
     toTime:
       'a time before the reset (default: the newest backup or survey with higher offsets, else with different ones)',
   },
   subject: 'group',
+  usages: [
+    '--group billing --cluster prod --dry-run',
+    '--group billing --bootstrap kafka1:9092 --store /var/kafka-backups',
+    '--group billing --cluster prod --to-time 2026-11-23T03:15:00Z',
+  ],
   diagnosis: [],
   example: (survey) => ({ survey, description: 'as if the offsets of a group had been reset' }),
   need: () => 'look',

@@ -38,6 +38,7 @@ export const partitionsScenario: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: {},
+  usages: ['--cluster prod --dry-run', '--cluster prod'],
   diagnosis: [stoppedCleanerRule],
   example: projectThrottleLeft,
   need: () => 'look',

@@ -23,6 +23,7 @@ export const schemaRegistryScenario: Scenario = {
   ],
   objectives: { rto: minutes(20), rpoRecords: 0 },
   flags: { schemas: 'the file that kdr schemas export wrote' },
+  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --schemas schemas.json'],
   diagnosis: [registryFailureRule],
   example: (now) => projectRegistryLost(now),
   need: () => 'roll',

@@ -84,6 +84,11 @@ export const singleBrokerScenario: Scenario = {
   symptoms: ['One Kafka broker is down', 'Under-replicated partitions alerts', 'Some topics may be unavailable'],
   objectives: { rto: minutes(10), rpoRecords: 0 },
   flags: { broker: 'the broker to recover, if kdr cannot tell' },
+  usages: [
+    '--cluster prod --dry-run',
+    '--cluster prod --broker 2',
+    '--cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
+  ],
   diagnosis: [oneBrokerDownRule, flappingBrokerRule],
   example: (now, broker) => projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
   need: () => 'recover',

@@ -13,11 +13,15 @@ export const topicScenario: Scenario = {
   ],
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: {
-    store: 'where the backups are; kdr saves the topic there before it deletes it',
-    backup: 'the backup of the old topic (default: its last one)',
+    backup: 'the backup of the old topic (default: its last one); kdr saves the present topic in the same store',
     toTime: 'remove the records after this time, as 2026-11-23T03:15:00Z',
   },
   subject: 'topic',
+  usages: [
+    'orders --cluster prod --dry-run',
+    'orders --bootstrap kafka1:9092 --store /var/kafka-backups',
+    'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
+  ],
   diagnosis: [],
   example: (survey) => ({ survey, description: 'as if a topic had been deleted' }),
   need: () => 'look',

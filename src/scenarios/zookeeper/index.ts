@@ -294,23 +294,26 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)
 }
 
+const BROKER_SYMPTOMS = [
+  'Brokers still answer, but elect no leaders and create no topics',
+  'A restarted broker does not come back',
+]
+
 export const zookeeperScenario: Scenario = {
   id: 'zookeeper',
   alias: 'quorum',
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',
   kraftTitle: 'KRaft controller quorum failure',
   verdict: 'zookeeper',
-  symptoms: [
-    'ZooKeeper servers, or KRaft controllers, are down or do not serve',
-    'Brokers still answer, but elect no leaders and create no topics',
-    'A restarted broker does not come back',
-  ],
+  symptoms: ['ZooKeeper servers, or KRaft controllers, are down or do not serve', ...BROKER_SYMPTOMS],
+  kraftSymptoms: ['The controllers are down or do not serve', ...BROKER_SYMPTOMS],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: {
     snapshot:
       "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: " +
       'folders or .tar.gz files, separated by commas',
   },
+  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --snapshot ./zk1-data.tar.gz'],
   diagnosis: [
     clusterIdChangedRule,
     metadataLostRule,

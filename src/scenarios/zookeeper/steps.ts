@@ -142,11 +142,13 @@ const repairQuorum = (
       { id: 'held', when: 'there is a quorum, and one of its nodes is down', parts: repairAllNodes('held', from) },
       {
         id: '4a',
+        needsZooKeeper: true,
         when: 'ZooKeeper has lost its quorum, and a majority of its nodes may have their data',
         parts: repairAllNodes('4a', from),
       },
       {
         id: '4b',
+        needsZooKeeper: true,
         when: 'a majority of the ZooKeeper nodes has empty disks, and one has its data',
         parts: [
           survivor.step,
@@ -169,11 +171,13 @@ const repairQuorum = (
       },
       {
         id: '4c-restore',
+        needsZooKeeper: true,
         when: 'no ZooKeeper node has its data, and --snapshot names a copy (only in this case kdr stops the brokers)',
         parts: restoreFromSnapshot(from, snapshot, plan),
       },
       {
         id: '4c',
+        needsZooKeeper: true,
         when: 'no ZooKeeper node has its data, and there is no copy',
         parts: [handOverLostEnsemble(from)],
       },

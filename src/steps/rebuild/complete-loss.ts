@@ -152,7 +152,7 @@ export const checkCompleteLoss = (
       if (backup === null)
         return {
           blocked: `${found.target.because}, and there is no backup to restore from`,
-          hint: 'name the backup store in the configuration; kdr backup list shows the backups',
+          hint: 'name the store that has the backups: add --store FOLDER or --store s3://bucket/prefix',
         }
       if (world.platform.rebuild !== null) return found
       const { cluster } = (await world.survey()).target

@@ -48,6 +48,9 @@ import {
 import { describeTargetLimits, fitToTarget } from './fit-target.ts'
 import type { TargetTrial } from './trial.ts'
 
+const formatShowCommand = ({ name, store }: RestoreOptions): string =>
+  `kdr backup show ${shellQuote(name)}${store === '' ? '' : ` --store ${shellQuote(store)}`}`
+
 export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
   decide<ChosenBackup>({
     id: 'choose-backup',
@@ -92,7 +95,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
     },
     preview: ({ archives }) => ({
       sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
-      commands: [`kdr backup show ${shellQuote(options.name)}`],
+      commands: [formatShowCommand(options)],
     }),
     summary: ({ archives, status, date, incomplete, lossy }) =>
       compact([
@@ -309,7 +312,7 @@ export const resolveRestorePlan = async (
   if (unmatchedGlobs.length > 0)
     return {
       blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
-      hint: `kdr backup show ${shellQuote(options.name)}; for a deleted topic: kdr recover topic NAME`,
+      hint: `${formatShowCommand(options)}; for a deleted topic: kdr recover topic NAME`,
     }
   if (options.topics.length > 0 && chosen.length === 0)
     return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
@@ -327,7 +330,7 @@ export const resolveRestorePlan = async (
   if (restoresData({ options }) && isCutToNothing(inspected))
     return {
       blocked: 'every record of these topics is younger than --to-time: there is nothing to restore',
-      hint: `kdr backup show ${shellQuote(options.name)}`,
+      hint: formatShowCommand(options),
     }
   const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)

@@ -70,7 +70,7 @@ describe('help', () => {
 
   it('accepts a scenario after a command that takes one', async () => {
     const { out } = await kdr(['help', 'recover', 'single-broker'])
-    expect(out).toContain('Usage: kdr recover [options] <scenario>')
+    expect(out).toContain('Usage: kdr recover single-broker [options]')
   })
 
   it('prints the version of package.json', async () => {

@@ -1,8 +1,11 @@
 // kdr help: commands, tables and single words.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { loadCommand, loadCommandTree } from '../../../src/cli/command-loader.ts'
+import { validateScenarioFlags } from '../../../src/cli/run/scenario.ts'
+import { addStoreToAdvice } from '../../../src/cli/terminal.ts'
 import { buildCommandTree } from '../../../src/cli/tree.ts'
-import { SCENARIOS } from '../../../src/scenarios/index.ts'
+import { addClusterArgs } from '../../../src/cli/wiring/cluster-names.ts'
+import { ALL_SCENARIOS, SCENARIOS } from '../../../src/scenarios/index.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
 let kdr: KdrRunner
@@ -44,7 +47,52 @@ it('suggests a topic for an unknown word', async () => {
 it('the help of recover lists the scenarios and says which scenario takes each flag', async () => {
   const { out } = await kdr(['recover', '--help'])
   for (const { id, title } of SCENARIOS) expect(out).toMatch(new RegExp(`^ {2}${id} +${title.slice(0, 30)}`, 'm'))
-  expect(out).toMatch(/--snapshot <paths> +zookeeper: a copy of one ZooKeeper server's/)
+  expect(out).toMatch(/--gone <ids> +multi-broker, complete-loss|--gone <ids> +complete-loss, multi-broker/)
+  expect(out).toMatch(/^ {2}complete-loss .*\n +--gone, --backup, --to-time, --deployment$/m)
+})
+
+it('the help of a scenario has its flags and examples, and none of another', async () => {
+  const { code, out } = await kdr(['recover', '--dry-run', 'complete-loss', '--help'])
+  expect(code).toBe(0)
+  expect(out).toMatch(/--gone <ids> +nodes whose disks are lost/)
+  for (const text of ['--store <where>', '--allow', '--cluster <name>', '$ kdr recover complete-loss '])
+    expect(out).toContain(text)
+  expect(out).not.toMatch(/--broker|--snapshot|single-broker/)
+  expect((await kdr(['help', 'recover', 'complete-loss'])).out).toBe(out)
+})
+
+it.each(ALL_SCENARIOS)('the examples of $id show each of its flags, and kdr takes them', async (scenario) => {
+  const shown = new Set<string>()
+  for (const usage of scenario.usages)
+    await buildCommandTree('0', async (_, command) => {
+      validateScenarioFlags(scenario, command.opts())
+      for (const name of Object.keys(command.opts())) shown.add(name)
+    }).parseAsync(['recover', scenario.id, ...usage.split(' ')], { from: 'user' })
+  expect(Object.keys(scenario.flags).filter((flag) => flag !== 'backup' && !shown.has(flag))).toEqual([])
+})
+
+it('every command that reads a store takes --store', async () => {
+  const leaves = (await loadCommandTree(buildCommandTree('0', async () => {}))).commands
+    .filter((command) =>
+      /^(?:diagnose|recover|verify|assess|drill|protect|backup|doctor|readiness)$/.test(command.name()),
+    )
+    .flatMap((command) => (command.options.length > 0 ? [command] : command.commands))
+  expect(leaves.length).toBeGreaterThan(14)
+  expect(
+    leaves.filter(({ options }) => !options.some(({ long }) => long === '--store')).map((each) => each.name()),
+  ).toEqual([])
+})
+
+it('advice repeats --store', async () => {
+  const { out } = await kdr(['doctor', '--store', 'no such folder', '--output', 'json'])
+  expect(out).toMatch(/no backup store at .*no such folder/)
+  expect(addStoreToAdvice('kdr backup show NAME lists them', '/a $& b')).toBe(
+    "kdr backup show --store '/a $& b' NAME lists them",
+  )
+  expect(addClusterArgs(['recover', 'complete-loss'], { config: undefined, store: '/b' }).join(' ')).toMatch(
+    /--store \/b$/,
+  )
+  expect(addClusterArgs(['show', 'complete-loss'], { config: undefined, store: '/b' })).toHaveLength(2)
 })
 
 it('the help of a command is the same whether or not the other commands are loaded', async () => {

@@ -251,7 +251,7 @@ const findBaselineBefore = async (
     ? `losses since the recovery began: --against ${shellQuote(evidencePath)}`
     : undefined
   const chosen = findBackupStore(invocation)
-  if (chosen === null) throw noBaselineError('no backup store is configured', hint)
+  if (chosen === null) throw noBaselineError('no backup store was named by --store or in the configuration', hint)
   return withStore(chosen, async (store) => {
     const against = await readLatestCandidate([
       ...(await listSurveyCandidates(store, now.cluster, cutoff, signal)),

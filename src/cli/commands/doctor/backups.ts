@@ -60,7 +60,7 @@ export const checkBackupStore = async (invocation: Invocation): Promise<DoctorFi
       return { ...STORE.fail(errorMessage(error), getStoreHint(error)), required: true }
     return STORE.unknown(
       errorMessage(error),
-      'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix',
+      'name a folder or s3://bucket/prefix with --store, or set backup: { store: … } in the configuration',
     )
   }
   return checkStoreAccess(chosen, invocation.interruption.signal)

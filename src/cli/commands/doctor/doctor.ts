@@ -1,10 +1,10 @@
 // kdr doctor: checks everything that a recovery needs, before there is an incident.
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { isFailedOrUnknown } from '../../../judgement/findings.ts'
-import { CLUSTER_FLAGS } from '../../flags.ts'
+import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import type { Terminal } from '../../terminal.ts'
+import { addStoreToAdvice, type Terminal } from '../../terminal.ts'
 import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import { checkBackupStore, checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
@@ -12,7 +12,7 @@ import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './mach
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 
 export const spec = defineCommand({
-  flags: CLUSTER_FLAGS,
+  flags: { ...STORE_FLAG, ...CLUSTER_FLAGS },
   examples: ['kdr doctor', 'kdr doctor --cluster prod --output json'],
 })
 
@@ -84,7 +84,9 @@ const printDoctorReport = (
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
-  const report = await runDoctorChecks(invocation)
+  const { cluster, findings } = await runDoctorChecks(invocation)
+  const { store } = invocation.options
+  const report = { cluster, findings: findings.map((each) => ({ ...each, fix: addStoreToAdvice(each.fix, store) })) }
   const missing = report.findings.filter(({ required, result }) => required && result !== 'PASS')
   if (terminal.format === 'json')
     terminal.json({

@@ -48,7 +48,8 @@ export const spec = defineCommand({
     '--image <images>': 'images for a drill on Kubernetes, separated by commas (default: those in deploy/)',
     '--allow <effect>': { help: 'required for lose-isr, whose recovery loses records', choices: ['lose-data'] },
     '--store <where>':
-      'complete-loss, topic, offsets: write the backups to this folder or s3://bucket/prefix, and recover from there',
+      'a folder or s3://bucket/prefix for the result, which kdr readiness reads; ' +
+      'complete-loss, topic and offsets also back up there, and recover from there',
     '--protect': 'complete-loss: run kdr protect meanwhile, and pass only if at most 15 s of records are lost',
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
     '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
@@ -79,11 +80,13 @@ const formatAcceptedLoss = (names: readonly string[]): string =>
 /** `kept`: the run folder outlives the drill. */
 const formatDrillReport = (
   report: DrillReport,
-  kept: boolean,
+  { kept, isKraft }: { readonly kept: boolean; readonly isKraft: boolean },
   style: TextStyle,
   columns: number,
 ): readonly string[] => {
   const { ledger, diagnosis, problems, outcome, assessment } = report
+  // The stored report keeps the released word.
+  const rename = (text: string, word = 'controllers') => (isKraft ? text.replaceAll(/\bzookeeper\b/g, word) : text)
   const unread = Object.keys(ledger.unread).length
   const head =
     report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
@@ -101,7 +104,11 @@ const formatDrillReport = (
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
     [
       'Diagnosis',
-      diagnosis.right ? `right: ${diagnosis.got}${atFirst}` : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
+      rename(
+        diagnosis.right
+          ? `right: ${diagnosis.got}${atFirst}`
+          : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
+      ),
     ],
     ['Recovery', `${outcome}${expected}${rto}`],
     ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${notRead}`],
@@ -116,8 +123,15 @@ const formatDrillReport = (
     kept && ['Report', `kdr runs report ${shellQuote(report.run)}`],
   ])
   const phases = formatTable(report.phases.map(({ name, seconds }) => [`  ${name}`, formatDurationSeconds(seconds)]))
-  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, columns, '', '  '))
-  return ['', `${head}: ${report.scenario}`, ...formatTable(rows), 'Phases', ...phases, ...problemLines]
+  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${rename(problem)}`, columns, '', '  '))
+  return [
+    '',
+    `${head}: ${rename(report.scenario, 'quorum')}`,
+    ...formatTable(rows),
+    'Phases',
+    ...phases,
+    ...problemLines,
+  ]
 }
 
 const runDrillOn = async (
@@ -162,8 +176,8 @@ const runDrillOn = async (
     ...(protect && { save: protect.save }),
   }).finally(protect?.stop)
   session.close()
-  if (terminal.format === 'text')
-    printLines(terminal, formatDrillReport(report, drillCluster.store === null, session.style, terminal.columns))
+  const view = { kept: drillCluster.store === null, isKraft: drillCluster.world.ports.coordination === null }
+  if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, view, session.style, terminal.columns))
   else terminal.json(report)
   await recordDrillResult(invocation, drillCluster, report, session.localState.clock.now())
   if (report.result === 'PASS') return 'ok'
@@ -172,7 +186,7 @@ const runDrillOn = async (
 
 export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
-  const { fault: named, store } = invocation.options
+  const { fault: named } = invocation.options
   const entry = resolveScenario(args[0])
   const fitting = listScenarioFaults(entry)
   if (named === true) {
@@ -183,8 +197,8 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (named !== undefined && !fitting.includes(named))
     throw usageError(`${named} does not lead to ${entry.id}`, `faults that fit ${entry.id}: ${fitting.join(', ')}`)
   if (named !== undefined) requireLossGrant(invocation, entry, named)
-  if (entry.rebuilds !== true && entry.subject === undefined && store !== undefined)
-    throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
+  // A wrong address fails before the cluster starts.
+  if (invocation.options.store !== undefined) chooseBackupStore(invocation)
   if (entry.rebuilds !== true && invocation.options.protect)
     throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')
   const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
@@ -200,8 +214,8 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
 }
 
 /**
- * Stores the result, so that kdr readiness finds it from any machine: the pod of a CronJob ends with the drill. Only a
- * configured test cluster has a store; a drill on a cluster of its own touches nothing else.
+ * Stores the result, so that kdr readiness finds it from any machine: the pod of a CronJob ends with the drill. Without
+ * --store, only a configured test cluster has a store. A simulated drill proves nothing about real clusters.
  */
 const recordDrillResult = async (
   invocation: Invocation,
@@ -210,7 +224,8 @@ const recordDrillResult = async (
   at: Instant,
 ): Promise<void> => {
   const { terminal, interruption } = invocation
-  if (world.kind !== 'config' || report.result === 'FAIL' || report.outcome !== 'recovered') return
+  const hasStore = world.kind === 'config' || invocation.options.store !== undefined
+  if (!hasStore || report.platform === 'simulated' || report.result === 'FAIL' || report.outcome !== 'recovered') return
   try {
     await withStore(chooseBackupStore(invocation), (store) => storeDrillReport(store, report, at, interruption.signal))
   } catch (error) {

@@ -213,7 +213,7 @@ export const openDrillBackups = async (
 ): Promise<DrillBackups & { readonly source: ArchiveSource; readonly openStore: RecoveryStoreOpener }> => {
   const folder = join(resolveStateDir(invocation.env), 'drills', cluster, 'backups')
   rmSync(folder, { recursive: true, force: true })
-  const own = await openBackupStore(chooseStoreByLocation(invocation, folder), { create: true })
+  const own = await openBackupStore(chooseStoreByLocation({ ...invocation, options: {} }, folder), { create: true })
   const named = await openStoreFromFlag(invocation, cluster)
   const first = named ?? own
   const source: ArchiveSource = {

@@ -16,7 +16,7 @@ import {
   loadDecryptionKeys,
   withStore,
 } from '../../wiring/backup-store.ts'
-import { formatKdrCommand } from '../../wiring/cluster-names.ts'
+import { formatClusterCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world-type.ts'
 import {
   type BackupCandidate,
@@ -65,16 +65,10 @@ export const buildBackupCriteria = async (
   const { signal } = invocation.interruption
   // A cluster that is not lost, as in a rehearsal, needs no comparison: the newest backup is its own.
   const answering = lost ? await findAnsweringCluster(ports, signal) : null
-  const isConfigured = findBackupStore({ ...invocation, options: {} })?.where === chosen.where
+  // The path of a backup may have named the store.
+  const folder = findBackupStore(invocation)?.where === chosen.where ? '' : `${chosen.where}/`
   const command = (backup: string): string =>
-    formatKdrCommand([
-      'recover',
-      'complete-loss',
-      '--cluster',
-      world.name,
-      '--backup',
-      isConfigured ? backup : `${chosen.where}/${backup}`,
-    ])
+    formatClusterCommand(invocation, world, 'recover', 'complete-loss', '--backup', `${folder}${backup}`)
   return {
     name,
     toTime,
@@ -205,10 +199,7 @@ export class UnusableBackupError extends KdrError {
     super(`${what}: ${named.defect.why}; ${next}`, {
       code: 'backup-not-usable',
       exit: EXIT_BY_DEFECT[named.defect.kind],
-      hint:
-        commands.length === 0
-          ? 'repair the backup, or set backup.store in the configuration to another store'
-          : commands.join('; '),
+      hint: commands.length === 0 ? 'repair the backup, or name another store with --store' : commands.join('; '),
     })
     this.all = all
   }

@@ -5,7 +5,7 @@ import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
-import { APPROVAL_FLAGS, CLUSTER_FLAGS, STREAMING_FORMATS } from '../../flags.ts'
+import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { findLatestResumableRun, readRunSummary, resolveRunId } from '../../run/history.ts'
@@ -16,7 +16,7 @@ import { openLocalState, openWorld } from '../../wiring/world.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 
 export const spec = defineCommand({
-  flags: { ...APPROVAL_FLAGS, ...CLUSTER_FLAGS },
+  flags: { ...APPROVAL_FLAGS, ...STORE_FLAG, ...CLUSTER_FLAGS },
   examples: ['kdr runs resume', 'kdr runs resume <run> --non-interactive --allow restart'],
   formats: STREAMING_FORMATS,
 })

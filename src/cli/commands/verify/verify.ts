@@ -29,7 +29,7 @@ import {
 import { buildVerifyRunbook } from '../../../scenarios/verify/runbook.ts'
 import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
 import { formatInstant, type Millis, parseInstant, seconds } from '../../../units.ts'
-import { CLUSTER_FLAGS, parseIntervalFlag, STREAMING_FORMATS } from '../../flags.ts'
+import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { toSafeFileName, writeOutputFile } from '../../output/atomic-file.ts'
 import { writeJunit } from '../../output/junit.ts'
@@ -62,6 +62,7 @@ export const spec = defineCommand({
       'the file that kdr schemas export wrote: the registry must have every subject, version and id in it',
     '--save-baseline': 'measure the speed of a healthy cluster, and keep it and the schemas for later verifications',
     '--junit <file>': 'write a JUnit report with a case per check',
+    ...STORE_FLAG,
     ...CLUSTER_FLAGS,
   },
   examples: [

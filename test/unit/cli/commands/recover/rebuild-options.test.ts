@@ -133,7 +133,7 @@ it('names the next best backup and its command if the newest is cut off', async 
   )
   expect(error).toMatchObject({
     exit: 'corrupt',
-    hint: `kdr recover complete-loss --cluster prod --backup ${folder}/${OLDER}`,
+    hint: `kdr recover complete-loss --backup ${folder}/${OLDER} --cluster prod`,
   })
   expect(said.join('\n')).toContain('DAMAGED')
 })

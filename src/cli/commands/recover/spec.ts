@@ -1,0 +1,104 @@
+// The flags and the help of kdr recover: for all scenarios together, and for each one alone.
+import { InvalidArgumentError } from 'commander'
+import { compact } from '../../../collections.ts'
+import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
+import type { Scenario, ScenarioFlag } from '../../../scenarios/scenario.ts'
+import { groupFlags } from '../../command-loader.ts'
+import {
+  APPROVAL_FLAGS,
+  CLUSTER_FLAGS,
+  collectRepeated,
+  DRY_RUN_FLAG,
+  type FlagTable,
+  parseBrokerIdFlag,
+  parseTimeFlag,
+  STORE_FLAG,
+  STREAMING_FORMATS,
+} from '../../flags.ts'
+import { type CommandVariant, defineCommand } from '../../invocation.ts'
+
+/** Reads everything that kdr itself prints after `--gone`: broker ids, names of nodes and volumes, data directories. */
+const parseGoneFlag = (value: string): readonly (number | string)[] =>
+  value.split(',').map((each) => {
+    if (/^\d+$/.test(each)) return parseBrokerIdFlag(each)
+    if (/^(?:\/.+|[\w.][\w.-]*)$/.test(each)) return each
+    throw new InvalidArgumentError(
+      'Write broker ids, as 3,4; ' +
+        'for complete-loss also names of nodes and data directories, as 3,zookeeper-1,/data/kafka.',
+    )
+  })
+
+/** Its help names the scenarios that take it; their own help says what it means. */
+const defineScenarioFlag = (name: ScenarioFlag) => ({
+  name,
+  help: ALL_SCENARIOS.flatMap(({ id, flags }) => (name in flags ? [id] : [])).join(', '),
+})
+
+const SCENARIO_FLAGS = {
+  '--broker <id>': { ...defineScenarioFlag('broker'), parse: parseBrokerIdFlag },
+  '--gone <ids>': { ...defineScenarioFlag('gone'), parse: parseGoneFlag },
+  '--schemas <file>': defineScenarioFlag('schemas'),
+  '--snapshot <paths>': defineScenarioFlag('snapshot'),
+  '--group <name>': defineScenarioFlag('group'),
+  '--backup <name>': defineScenarioFlag('backup'),
+  '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
+  '--deployment <path>': { ...defineScenarioFlag('deployment'), parse: collectRepeated },
+} as const
+
+const SHARED_FLAGS = {
+  ...DRY_RUN_FLAG,
+  ...STORE_FLAG,
+  ...groupFlags('Approvals and the journal:', APPROVAL_FLAGS),
+  ...groupFlags('A cluster without a configuration:', CLUSTER_FLAGS),
+}
+
+/** With the meaning that each flag has in this scenario. */
+const listOwnFlags = ({ flags }: Scenario): FlagTable =>
+  Object.fromEntries(
+    Object.entries(SCENARIO_FLAGS).flatMap(([syntax, flag]) => {
+      const help = flags[flag.name]
+      return help === undefined ? [] : [[syntax, { ...flag, help }]]
+    }),
+  )
+
+const formatScenarioRows = (scenario: Scenario): readonly string[] => {
+  const { id, alias, title } = scenario
+  const flags = Object.keys(listOwnFlags(scenario)).map((syntax) => syntax.replace(/ .*/, ''))
+  return compact([
+    `  ${id.padEnd(17)}${title}`,
+    flags.length > 0 && `${' '.repeat(21)}${flags.join(', ')}`,
+    alias && `  ${alias.padEnd(17)}the same as ${id}`,
+  ])
+}
+
+const describeScenario = (word: string): CommandVariant | undefined => {
+  const scenario = ALL_SCENARIOS.find(({ id, alias }) => word === id || word === alias)
+  if (scenario === undefined) return undefined
+  const { title, subject, usages } = scenario
+  return {
+    summary: `${title}: kdr shows the plan, asks before every change, and verifies`,
+    ...(subject === 'topic' && { syntax: '<name>', arguments: { name: 'the name of the topic' } }),
+    flags: { ...listOwnFlags(scenario), ...SHARED_FLAGS },
+    moreHelp: () => `\nIts steps: kdr show ${word}`,
+    examples: usages.map((usage) => `kdr recover ${word} ${usage}`),
+  }
+}
+
+export const spec = defineCommand({
+  arguments: { name: 'topic: the name of the topic' },
+  flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS) },
+  moreHelp: () =>
+    [
+      '',
+      'Scenarios and their own flags (kdr recover SCENARIO --help explains them):',
+      ...ALL_SCENARIOS.flatMap(formatScenarioRows),
+    ].join('\n'),
+  examples: [
+    'kdr recover single-broker --cluster prod --dry-run',
+    'kdr recover multi-broker --cluster prod',
+    'kdr recover complete-loss --namespace kafka --store s3://backups/kafka',
+    'kdr recover topic orders --cluster prod --to-time 2026-11-23T03:15:00Z',
+  ],
+  formats: STREAMING_FORMATS,
+  variant: describeScenario,
+})

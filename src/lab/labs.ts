@@ -7,10 +7,11 @@ import { listRoleAddresses, type ProcessState, readProcessState } from '../adapt
 import { pick } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { valueOr } from '../model/known.ts'
-import type { LabPair, LabStatus } from '../model/lab.ts'
+import type { LabStatus } from '../model/lab.ts'
 import type { ClusterNode } from '../model/node.ts'
+import type { PairSettings } from '../model/pair/pair.ts'
 import { DOCKER_APP_SERVICE, isDockerLab, readDockerLab } from './docker/lab-file.ts'
-import { isStandbyLab, readLabPair } from './standby/pair-file.ts'
+import { isStandbyLab, readLabPair, toPairSettings } from './standby/pair-file.ts'
 
 export interface LabInfo {
   readonly name: string
@@ -40,7 +41,7 @@ export interface LabInfo {
   /** False while the lab is being set up, or when its setup was interrupted. */
   readonly complete: boolean
   /** Set for both sides of a lab with a standby. */
-  readonly pair?: LabPair
+  readonly pair?: PairSettings
 }
 
 /** A name becomes a folder, so it has no separators and no leading dot. Throws `bad-lab-name`, exit usage. */
@@ -122,7 +123,7 @@ export const findLab = (name: string, home: string): LabInfo | null => {
   if (!existsSync(stateFile)) return null
   const lab = isDockerLab(stateFile) ? describeDockerLab(name, stateFile) : describeProcessLab(name, stateFile)
   const pair = readLabPair(dirname(stateFile))
-  return pair === null ? lab : { ...lab, pair }
+  return pair === null ? lab : { ...lab, pair: toPairSettings(pair) }
 }
 
 /** Names of all labs under `home`, sorted, damaged ones included. */
@@ -159,7 +160,8 @@ export const readLabStatus = async (name: string, home: string): Promise<LabStat
     lab.platform === 'docker'
       ? await (await import('./docker/project.ts')).listDockerLabNodes(lab.stateFile)
       : await listProcessNodes(readProcessState(lab.stateFile))
-  const { platform, kafka, complete, bootstrap, pair } = lab
+  const { platform, kafka, complete, bootstrap } = lab
+  const pair = readLabPair(dirname(lab.stateFile))
   const standby =
     pair?.primary === name && findLab(pair.standby, home) !== null
       ? { ...(await readLabStatus(pair.standby, home)), ...pick(pair, ['mirror', 'policy', 'connect', 'logins']) }

@@ -1,4 +1,5 @@
 // The options of a lab and its status, shared by the command line and the code that starts labs.
+import type { MirrorPolicy } from './pair/pair.ts'
 
 export const LAB_VERSIONS = ['3.5', '3.9', '4'] as const
 export type LabVersion = (typeof LAB_VERSIONS)[number]
@@ -17,13 +18,12 @@ export const LAB_SAMPLE_TOPIC = 'sample-orders'
 /** The lab's application writes to this topic and reads it. */
 export const LAB_APPLICATION_TOPIC = 'app-events'
 
-/** Where a lab's MirrorMaker 2 runs, and how it names topics on the standby. The first of each is the default. */
+/** How a lab's MirrorMaker 2 runs. */
 export const LAB_MIRROR_KINDS = ['dedicated', 'connect'] as const
-export const LAB_MIRROR_POLICIES = ['identity', 'default'] as const
 
 export interface LabStandbyOptions {
   readonly mirror: (typeof LAB_MIRROR_KINDS)[number]
-  readonly policy: (typeof LAB_MIRROR_POLICIES)[number]
+  readonly policy: MirrorPolicy
   /** On each side. They are also its controllers. */
   readonly brokers: number
 }

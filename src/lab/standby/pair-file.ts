@@ -3,13 +3,14 @@ import { existsSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import * as v from 'valibot'
 import { errorMessage, usageError } from '../../errors.ts'
-import { LAB_MIRROR_KINDS, LAB_MIRROR_POLICIES, type LabPair } from '../../model/lab.ts'
+import { LAB_LOGIN, LAB_MIRROR, LAB_MIRROR_KINDS, type LabPair } from '../../model/lab.ts'
+import { DEFAULT_PAIR_SETTINGS, MIRROR_POLICIES, type MirrorControl, type PairSettings } from '../../model/pair/pair.ts'
 
 const LabPairSchema = v.object({
   primary: v.string(),
   standby: v.string(),
   mirror: v.picklist(LAB_MIRROR_KINDS),
-  policy: v.picklist(LAB_MIRROR_POLICIES),
+  policy: v.picklist(MIRROR_POLICIES),
   brokers: v.number(),
   connect: v.nullable(v.string()),
   logins: v.object({ a: v.array(v.string()), b: v.array(v.string()) }),
@@ -30,6 +31,23 @@ export const readLabPair = (folder: string): LabPair | null => {
   } catch (cause) {
     const hint = `Remove the lab: kdr lab down --name ${basename(folder)}`
     throw usageError(`${file} does not describe a pair of labs: ${errorMessage(cause)}`, hint, 'state-file-invalid')
+  }
+}
+
+/** What the section `pairs` of a configuration would say. The pair has the name of its primary. */
+export const toPairSettings = (pair: Pick<LabPair, 'primary' | 'standby' | 'mirror' | 'policy'>): PairSettings => {
+  const { forward, reverse } = LAB_MIRROR
+  const toControl = ({ service, connectors }: typeof forward | typeof reverse): MirrorControl =>
+    pair.mirror === 'connect' ? { kind: 'connect', connectors } : { kind: 'service', name: service }
+  return {
+    ...DEFAULT_PAIR_SETTINGS,
+    name: pair.primary,
+    primary: { alias: forward.from, cluster: pair.primary },
+    standby: { alias: forward.to, cluster: pair.standby },
+    policy: pair.policy,
+    forward: toControl(forward),
+    reverse: toControl(reverse),
+    fence: { kind: 'acl', principals: [`User:${LAB_LOGIN.username}`] },
   }
 }
 

@@ -3,12 +3,12 @@ import { Help } from 'commander'
 import { usageError } from '../../../errors.ts'
 import {
   LAB_MIRROR_KINDS,
-  LAB_MIRROR_POLICIES,
   type LabProfile,
   type LabStandbyOptions,
   type LabStatus,
   type LabVersion,
 } from '../../../model/lab.ts'
+import { MIRROR_POLICIES } from '../../../model/pair/pair.ts'
 import { FAULT_DESCRIPTIONS, FAULTS_BY_PLATFORM, type Fault } from '../../../ports/faults.ts'
 import type { OptionsOf } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -29,7 +29,7 @@ export const STANDBY_FLAGS = {
   },
   '--policy <policy>': {
     help: 'with a standby: how the mirror names topics; identity (the same names) by default',
-    choices: LAB_MIRROR_POLICIES,
+    choices: MIRROR_POLICIES,
   },
   '--brokers <count>': { help: 'with a standby: brokers on each side; 1 by default', choices: ['1', '3'] },
 } as const

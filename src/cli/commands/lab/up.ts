@@ -92,13 +92,24 @@ const formatNextSteps = (folder: string, { name, platform, bootstrap, standby }:
   const consumer =
     `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} ` +
     `--topic ${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
+  const lab = shellQuote(name)
+  const practice = standby
+    ? [
+        ['Protect', `kdr protect --cluster ${lab} --store ./backups &`],
+        ['Break', `kdr lab break kill-primary --name ${lab}`],
+        ['Move', `kdr failover ${lab} --store ./backups`],
+        ['Return', `kdr failback ${lab} --store ./backups`],
+      ]
+    : [
+        ['Break', `kdr lab break kill-broker --name ${lab}`],
+        ['Recover', `kdr recover single-broker --cluster ${lab}`],
+        ['Back up', `kdr backup create --cluster ${lab} --store ./backups`],
+      ]
   const rows = compact([
     platform === 'process' && ['Read', consumer],
-    ['Look', `kdr diagnose --cluster ${shellQuote(name)}`],
-    ['Break', `kdr lab break ${standby ? 'kill-primary' : 'kill-broker'} --name ${shellQuote(name)}`],
-    ['Recover', `kdr ${standby ? 'failover' : 'recover single-broker'} --cluster ${shellQuote(name)}`],
-    ['Back up', `kdr backup create --cluster ${shellQuote(name)} --store ./backups`],
-    ['Remove', `kdr lab down --name ${shellQuote(name)}`],
+    ['Look', `kdr diagnose --cluster ${lab}`],
+    ...practice,
+    ['Remove', `kdr lab down --name ${lab}`],
   ])
   return rows.map(([what, how]) => `${what?.padEnd(9)}${how}`)
 }

@@ -15,7 +15,7 @@ const MAIN = ['src/cli/main.ts']
  * Most commands load this, too: what looks at a cluster and judges it, as `kdr diagnose` does. It is the second file.
  */
 const CLUSTER = [
-  'src/cli/commands/diagnose.ts',
+  'src/cli/commands/diagnose/diagnose.ts',
   'src/cli/wiring/compose-world.ts',
   'src/adapters/process/open-process.ts',
   'src/lab/labs.ts',

@@ -110,7 +110,7 @@ const COMMANDS: readonly CommandRow[] = [
   [
     'diagnose',
     'say what is broken, which command repairs it, and what not to do; changes nothing',
-    () => import('./commands/diagnose.ts'),
+    () => import('./commands/diagnose/diagnose.ts'),
   ],
   [
     'recover <scenario> [name]',

@@ -290,7 +290,11 @@ export const diagnoseRegistry = (survey: Survey): RuleResult => {
       'kdr recover schema-registry --schemas <file>',
   }
   return {
-    ...ruleExcluded(verdict, `${view.instances.length} instances answer, and one of them leads`, by),
+    ...ruleExcluded(
+      verdict,
+      `${plural(view.instances.length, 'instance answers', 'instances answer')}, and there is a leader`,
+      by,
+    ),
     ...(none ? open : {}),
   }
 }

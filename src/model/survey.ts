@@ -326,6 +326,8 @@ export interface Incident extends DiagnosisAdvice {
   readonly verdict: ProblemVerdict
   readonly brokers: readonly number[]
   readonly because: string
+  /** The larger failure that explains it; null: it needs a repair of its own. */
+  readonly consequenceOf: ProblemVerdict | null
 }
 
 /** A verdict that needs no evidence of health: something is broken, or not known. */
@@ -343,6 +345,7 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly incidents: readonly Incident[]
   /** Other questions that could not be answered. */
   readonly notSeen: readonly string[]
+  /** Each is true of this survey. The most important first. */
   readonly doNot: readonly string[]
 }
 

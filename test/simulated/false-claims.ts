@@ -2,7 +2,7 @@
 // false good news counts.
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
+import { computeClientImpact } from '../../src/judgement/diagnosis/impact.ts'
 import { OFFSETS_TOPIC } from '../../src/model/contents.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'

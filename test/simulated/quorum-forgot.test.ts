@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
-import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
+import { computeClientImpact } from '../../src/judgement/diagnosis/impact.ts'
 import { brokerStartGuards, brokerStopGuards } from '../../src/judgement/guards/start-stop.ts'
 import { checkClusterHealth } from '../../src/judgement/health.ts'
 import { usesKraft } from '../../src/judgement/quorum/identity.ts'

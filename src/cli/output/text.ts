@@ -112,6 +112,25 @@ export const clipText = (text: string, width: number, ellipsis = '…'): string 
   return `${cut}${ellipsis}`
 }
 
+/** Wraps texts into `rows` lines in all. The longest are cut first, and each one keeps at least a line. */
+export const fitTexts = (
+  texts: readonly string[],
+  rows: number,
+  width: number,
+  ellipsis = '…',
+): readonly (readonly string[])[] => {
+  const wrapped = texts.map((text) => wrapText(text, width))
+  const rowCounts = wrapped.map(({ length }) => length)
+  while (rowCounts.reduce((sum, each) => sum + each, 0) > Math.max(rows, texts.length))
+    rowCounts[rowCounts.indexOf(Math.max(...rowCounts))] = Math.max(...rowCounts) - 1
+  return wrapped.map((lines, at) => {
+    const kept = rowCounts[at] ?? 1
+    return lines.length <= kept
+      ? lines
+      : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), width, ellipsis)]
+  })
+}
+
 /** Columns as wide as their widest cell; the last one is not padded. */
 export const formatTable = (cells: readonly (readonly string[])[], gap = '  '): readonly string[] => {
   const rows = cells.map((row) => row.map(escapeControlChars))

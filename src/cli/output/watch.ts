@@ -10,7 +10,7 @@ import type { Terminal } from '../terminal.ts'
 import { loadTextStyle, measureColumns, type TextStyle } from './text.ts'
 
 /** The number of rows that a line takes on this terminal, which wraps long lines. */
-const countScreenRows = (line: string, columns: number): number =>
+export const countScreenRows = (line: string, columns: number): number =>
   Math.max(1, Math.ceil(measureColumns(line) / columns))
 
 /**

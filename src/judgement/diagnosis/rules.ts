@@ -2,13 +2,15 @@
 // rules, and `table.ts` puts them in order. This file also has what the rules about dead brokers share.
 import { groupBy } from '../../collections.ts'
 import type { Evidence } from '../../model/evidence.ts'
-import type { ValueSource } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type ValueSource, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import {
   type DependencyLayer,
   type DiagnosisClue,
   findBrokerById,
   listIdlessStoppedNodes,
+  listPartitionRows,
   listSurveyedBrokerIds,
   listUnmatchedBrokerNodes,
   type ProblemVerdict,
@@ -81,7 +83,15 @@ export interface RuleResult {
   /** With `scenario`: how to do the same by hand. */
   readonly byHand?: string
   /** What not to do in this case, instead of the rule's own list. */
-  readonly doNot?: readonly string[]
+  readonly doNot?: readonly DiagnosisWarning[]
+}
+
+/** Something not to do. `warnings.ts` has them all. */
+export interface DiagnosisWarning {
+  /** Begins with `do not`. */
+  readonly text: string
+  /** Whether the text is true of this survey; omitted: whenever its rule holds. `brokers` are those of the rule. */
+  readonly holds?: (facts: DiagnosisFacts, brokers: readonly number[]) => boolean
 }
 
 /** One question to a survey, and what a yes means. */
@@ -92,8 +102,10 @@ export interface DiagnosisRule {
   readonly serves?: true
   /** Every disk is lost. This also holds if no broker ids are known any more and nothing can start. */
   readonly everything?: true
-  /** What not to do while the rule holds. */
-  readonly doNot: readonly string[]
+  /** What not to do while the rule holds, the most important first. */
+  readonly doNot: readonly DiagnosisWarning[]
+  /** For a service: Kafka does not give it what it needs, so its failure is a consequence. */
+  readonly lacksKafka?: (survey: Survey) => boolean
   readonly evaluate: (facts: DiagnosisFacts) => RuleResult
 }
 
@@ -159,8 +171,6 @@ export const ruleExcluded = (verdict: Verdict, because: string, source: ValueSou
 })
 export const ruleUnknown = (because: string): RuleResult => ({ holds: null, because, evidence: [], brokers: [] })
 
-export const NO_REDUNDANCY_WARNING = 'do not restart a broker: the cluster has no redundancy left'
-
 /** Another rule answers this case: this one neither holds nor gives evidence against it. */
 export const RULE_NOT_APPLICABLE: RuleResult = { holds: false, because: '', evidence: [], brokers: [] }
 
@@ -168,6 +178,29 @@ export const toCheckOutcome = ({ holds: isBroken, because, examined = null }: Ru
   if (isBroken === null) return { result: 'UNKNOWN', detail: because }
   return isBroken ? failCheck(because) : passCheck(examined, because, skipCheck(because))
 }
+
+export const isQuorumLost = ({ coordination }: Survey): boolean =>
+  coordination.known && isKnownFalse(coordination.value.quorum)
+
+/** Also without a quorum, where no broker counts as up. */
+export const doesBrokerAnswer = ({ brokers }: Survey): boolean =>
+  valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
+
+/** Writes with acks=all. */
+export const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean => {
+  const minIsr = getEffectiveMinIsr(table, row)
+  return row.leader < 0 || (minIsr.known && row.isr.length < minIsr.value)
+}
+
+/** No broker shows the partitions, or clients cannot write to one of them. */
+export const isKafkaUnusable = (survey: Survey): boolean => {
+  const { partitions } = survey
+  return !partitions.known || listPartitionRows(survey).some((row) => refusesWrites(partitions.value, row))
+}
+
+/** False only if every volume of the node is proven lost or empty. */
+export const mayHaveData = ({ volumes }: ClusterNode): boolean =>
+  volumes.length === 0 || volumes.some(({ state }) => !state.known || state.value === 'intact')
 
 // Describes which brokers are down, for the diagnoses of one and of several brokers.
 
@@ -261,6 +294,3 @@ export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: 
     command: ['recover', 'multi-broker', '--gone', nodeless.join(',')],
   }
 }
-
-export const KEEP_SEGMENTS_WARNING =
-  'do not delete segments by hand: Kafka treats missing segments as damage, and records may be lost'

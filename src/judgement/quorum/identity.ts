@@ -118,12 +118,6 @@ export const findUnfollowedQuorum = (now: Survey): string | null => {
     : `broker ${joinTruncated(detached)} serves, but no broker fetches from the leader of the controllers`
 }
 
-export const NO_BROKER_RESTART_WARNINGS = [
-  'do not restart or start any broker: ' +
-    'it would give up its copy of the metadata, and then set its partitions aside or delete them',
-  'do not let the platform or an operator restart brokers either: pause automatic restarts first',
-] as const
-
 const KRAFT_METADATA_ADVICE =
   `restart no broker. Run kdr recover quorum now: it rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}. ` +
   'When the epoch of the empty controllers reaches the old one, the brokers exit'

@@ -1,10 +1,11 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
 import { type DiagnosisRule, ruleExcluded, ruleMatches, ruleUnknown } from '../../judgement/diagnosis/rules.ts'
+import { KEEP_BACKUPS, NO_NEW_TOPICS } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
-import { hours } from '../../units.ts'
+import { hours, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 
 /** Every broker volume is proven lost or empty. One intact volume or one serving broker disproves it. */
@@ -12,10 +13,7 @@ const allDisksLostRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'complete-loss',
   everything: true,
-  doNot: [
-    'do not mix old broker disks with a new metadata quorum',
-    'do not create topics again before the backup is chosen and checked',
-  ],
+  doNot: [KEEP_BACKUPS, NO_NEW_TOPICS],
   evaluate: ({ survey, status }) => {
     if (!survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.why}`)
     const nodes = filterNodesByRole(survey.members, 'broker')
@@ -23,7 +21,7 @@ const allDisksLostRule: DiagnosisRule = {
     if (serving.length > 0)
       return ruleExcluded(
         'complete-loss',
-        `${serving.length} brokers serve (${joinTruncated(serving)})`,
+        `${plural(serving.length, 'broker serves', 'brokers serve')} (${joinTruncated(serving)})`,
         survey.members.by,
       )
     const volumes = nodes.flatMap((node) => node.volumes.map((volume) => ({ ...volume, member: node.name })))

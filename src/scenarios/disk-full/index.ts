@@ -1,11 +1,7 @@
 // The disk of one broker is full, or nearly: kdr frees disk space in safe ways, and starts the broker if it is down.
 import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
-import {
-  type DiagnosisRule,
-  KEEP_SEGMENTS_WARNING,
-  RULE_NOT_APPLICABLE,
-  ruleMatches,
-} from '../../judgement/diagnosis/rules.ts'
+import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
+import { KEEP_FULL_BROKER_RUNNING, KEEP_SEGMENTS } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { known } from '../../model/known.ts'
 import { findBrokerNode, listSurveyedBrokerIds } from '../../model/survey.ts'
@@ -18,7 +14,7 @@ import { oneBrokerDownRule } from '../single-broker/index.ts'
 /** The verdict stays `single-broker`: scripts know that word. */
 const diskFullRule: DiagnosisRule = {
   ...oneBrokerDownRule,
-  doNot: [...oneBrokerDownRule.doNot, KEEP_SEGMENTS_WARNING],
+  doNot: [KEEP_SEGMENTS, ...oneBrokerDownRule.doNot],
   evaluate: (facts) => {
     const answer = oneBrokerDownRule.evaluate(facts)
     const [broker] = answer.brokers
@@ -37,10 +33,7 @@ const diskNearlyFullRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
   serves: true,
-  doNot: [
-    'do not restart a broker whose disk is full before it has room: it could not start again',
-    KEEP_SEGMENTS_WARNING,
-  ],
+  doNot: [KEEP_FULL_BROKER_RUNNING, KEEP_SEGMENTS],
   evaluate: ({ survey, ids, status }) => {
     // While a broker is down, its own rule names the cause.
     if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE

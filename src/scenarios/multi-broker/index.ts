@@ -15,6 +15,7 @@ import {
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
+import { KEEP_FAILED_DISKS, KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -24,7 +25,7 @@ const describeBrokersDown = (down: readonly number[], { ids, nodeless }: Diagnos
   const total = ids.length - nodeless.length
   const lost = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
   const text = `${down.length} of ${total} brokers ${down.length === 1 ? 'is' : 'are'} not up (${joinTruncated(down)})`
-  const majority = down.length > 1 ? `: ${lost}` : ''
+  const majority = down.length > 1 && down.length < total ? `: ${lost}` : ''
   const withoutNode = nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''
   return `${text}${majority}${withoutNode}`
 }
@@ -33,17 +34,14 @@ const describeBrokersDown = (down: readonly number[], { ids, nodeless }: Diagnos
 const severalBrokersDownRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'multi-broker',
-  doNot: [
-    'do not stop the surviving brokers: they may hold the last in-sync replicas',
-    'do not allow unclean leader election: a stale replica would win',
-  ],
+  doNot: [KEEP_IN_SYNC_BROKERS, KEEP_FAILED_DISKS, NO_UNCLEAN_ELECTION],
   evaluate: (facts) => {
     const { down, unknown, unmatched } = groupBrokersNotUp(facts)
     const total = facts.ids.length
     const unidentified = listUnidentifiedDeadNodes(facts, down)
     if (unidentified.length > 0 && down.length + unidentified.length >= 2) {
       const text =
-        `${[...down.map((id) => `broker ${id}`), ...unidentified].join(', ')} do not run, ` +
+        `${joinTruncated([...down.map((id) => `broker ${id}`), ...unidentified])} do not run, ` +
         `and no broker is up to tell which disks ${joinTruncated(unidentified)} have`
       return ruleMatches('multi-broker', text, facts.survey.members.by, down)
     }
@@ -62,7 +60,8 @@ const severalBrokersDownRule: DiagnosisRule = {
       (down.length === 0 && unknown.length + unmatched.length > 0)
     )
       return ruleUnknown(describeUnknownBrokers(facts))
-    return ruleExcluded('multi-broker', `${total - down.length} of ${total} brokers are up`, facts.survey.brokers.by)
+    const few = down.length === 0 ? 'no broker is down' : `only 1 broker of ${total} is down`
+    return ruleExcluded('multi-broker', few, facts.survey.brokers.by)
   },
 }
 

@@ -2,6 +2,7 @@
 // stopped.
 import { unique } from '../../collections.ts'
 import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
+import { KEEP_FILES_OF_RUNNING_BROKERS } from '../../judgement/diagnosis/warnings.ts'
 import { sortIds } from '../../judgement/findings.ts'
 import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
 import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
@@ -13,7 +14,7 @@ const stoppedCleanerRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
   serves: true,
-  doNot: ['do not delete files of a broker that runs: it then takes the whole log directory offline'],
+  doNot: [KEEP_FILES_OF_RUNNING_BROKERS],
   evaluate: ({ survey, status }) => {
     if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
     const all = [...listDeadCleaners(survey), ...listUncleanableReplicas(survey)]

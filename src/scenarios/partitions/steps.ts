@@ -7,7 +7,7 @@ import {
   describeHangingTransactions,
   listHangingTransactions,
   listProvenHanging,
-} from '../../judgement/diagnosis/table.ts'
+} from '../../judgement/diagnosis/hanging-transactions.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'

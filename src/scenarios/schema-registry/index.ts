@@ -1,6 +1,7 @@
 // Runbook page 5: the Schema Registry fails, or schemas are lost.
 import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
-import { diagnoseRegistry } from '../../judgement/schema-registry.ts'
+import { KEEP_REGISTRY_RUNNING, KEEP_SCHEMAS_TOPIC } from '../../judgement/diagnosis/warnings.ts'
+import { diagnoseRegistry, findDependencyProblem } from '../../judgement/schema-registry.ts'
 import { projectRegistryLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -8,7 +9,11 @@ import type { Scenario } from '../scenario.ts'
 const registryFailureRule: DiagnosisRule = {
   layer: 'schema-registry',
   verdict: 'schema-registry',
-  doNot: ['do not restart the registry before its topic is healthy: reads from its memory still work'],
+  doNot: [KEEP_REGISTRY_RUNNING, KEEP_SCHEMAS_TOPIC],
+  lacksKafka: (survey) => {
+    const problem = findDependencyProblem(survey)
+    return problem !== null && problem.instead === undefined
+  },
   evaluate: ({ survey }) => diagnoseRegistry(survey),
 }
 

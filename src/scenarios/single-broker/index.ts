@@ -12,6 +12,12 @@ import {
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
+import {
+  KEEP_FAILED_DISKS,
+  KEEP_OTHER_BROKERS,
+  NO_PREFERRED_ELECTION,
+  NO_UNCLEAN_ELECTION,
+} from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
 import { valueOr } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
@@ -24,10 +30,7 @@ import type { Scenario } from '../scenario.ts'
 export const oneBrokerDownRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'single-broker',
-  doNot: [
-    'do not restart any other broker while this one is down',
-    'do not delete its volume or start it on an empty one: it may have the last in-sync replica',
-  ],
+  doNot: [KEEP_OTHER_BROKERS, KEEP_FAILED_DISKS, NO_UNCLEAN_ELECTION],
   evaluate: (facts) => {
     const { down, unknown, unmatched } = groupBrokersNotUp(facts)
     const [broker] = down
@@ -65,7 +68,7 @@ const flappingBrokerRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
   serves: true,
-  doNot: ['do not restart any other broker, and do not elect preferred leaders, until this one stays up'],
+  doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
   evaluate: ({ survey, status }) => {
     const broker = valueOr(survey.brokers, []).find(({ flaps }) => flaps !== undefined)
     if (broker?.flaps === undefined || [...status.values()].some((each) => each.status !== 'up'))

@@ -3,7 +3,7 @@ import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
 import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
-import { applicationFailureRule } from '../../judgement/diagnosis/table.ts'
+import { applicationFailureRule } from '../../judgement/diagnosis/services.ts'
 import {
   failCheck,
   type GradedCheck,

@@ -4,13 +4,24 @@ import {
   areAllDisksUninspected,
   type DiagnosisFacts,
   type DiagnosisRule,
-  NO_REDUNDANCY_WARNING,
+  isQuorumLost,
+  mayHaveData,
   RULE_NOT_APPLICABLE,
   type RuleResult,
   ruleExcluded,
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
+import {
+  DISTRUST_METADATA,
+  KEEP_BROKERS_RUNNING,
+  KEEP_OTHER_VOTERS,
+  KEEP_QUORUM_DISKS,
+  NO_AUTOMATIC_RESTART,
+  NO_BROKER_START,
+  NO_EMPTY_QUORUM,
+  NO_STOP_WITHOUT_CONTROLLER,
+} from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../../judgement/findings.ts'
 import { findVanishedTopics } from '../../judgement/quorum/forgotten-topics.ts'
 import {
@@ -21,7 +32,6 @@ import {
   getMetadataLossAdvice,
   listScaledAwayVoters,
   listServingBrokers,
-  NO_BROKER_RESTART_WARNINGS,
   usesKraft,
 } from '../../judgement/quorum/identity.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
@@ -42,12 +52,6 @@ const getCurrentClusterId = (survey: Survey): Known<string | null> => {
 
 const BROKER_COPY_NOTE = `kdr rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}, which every broker has`
 
-const QUORUM_WARNINGS = [
-  'do not stop or restart brokers: they still serve from their caches, but cannot start without the quorum',
-  'do not start several empty nodes of the quorum: they elect each other, and the data is lost',
-  'do not trust the metadata that brokers report: it comes from a frozen cache',
-]
-
 /**
  * The current cluster.id differs from the one on the brokers' disks or in the last snapshot: the metadata was lost and
  * recreated (4c).
@@ -55,10 +59,10 @@ const QUORUM_WARNINGS = [
 const clusterIdChangedRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
-  doNot: QUORUM_WARNINGS,
+  doNot: [KEEP_BROKERS_RUNNING],
   evaluate: ({ survey, context, status }) => {
     const verdict = 'zookeeper'
-    if (survey.coordination.known && isKnownFalse(survey.coordination.value.quorum))
+    if (isQuorumLost(survey))
       return ruleExcluded(verdict, 'no quorum serves another cluster.id', survey.coordination.by)
     const current = getCurrentClusterId(survey)
     const anyUp = [...status.values()].some((broker) => broker.status === 'up')
@@ -105,7 +109,7 @@ const clusterIdChangedRule: DiagnosisRule = {
 const metadataLostRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
-  doNot: NO_BROKER_RESTART_WARNINGS,
+  doNot: [NO_BROKER_START, NO_AUTOMATIC_RESTART],
   evaluate: ({ survey }) => {
     const lossProof = findMetadataLossProof(survey)
     if (lossProof !== null && !usesKraft(survey))
@@ -127,7 +131,7 @@ const brokerDetachedRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'at-risk',
   serves: true,
-  doNot: [NO_REDUNDANCY_WARNING],
+  doNot: [],
   evaluate: ({ survey, context }) => {
     const doubt = findMetadataDoubt(survey)
     if (doubt !== null) return ruleUnknown(doubt)
@@ -164,7 +168,7 @@ const describeQuorumData = (allBlank: boolean, intact: readonly string[]): strin
 const quorumLostRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
-  doNot: QUORUM_WARNINGS,
+  doNot: [KEEP_BROKERS_RUNNING, NO_EMPTY_QUORUM, KEEP_QUORUM_DISKS, DISTRUST_METADATA],
   evaluate: ({ survey, status, absent }) => {
     if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
     const view = survey.coordination.value
@@ -175,15 +179,8 @@ const quorumLostRule: DiagnosisRule = {
       const intact = nodes
         .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
         .map(({ name }) => name)
-      const blank =
-        nodes.length > 0 &&
-        nodes.every(
-          (node) =>
-            node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
-        )
-      const mayHaveCopy = filterNodesByRole(survey.members, 'broker').some(
-        ({ volumes }) => volumes.length === 0 || volumes.some(({ state }) => !state.known || state.value === 'intact'),
-      )
+      const blank = nodes.length > 0 && !nodes.some(mayHaveData)
+      const mayHaveCopy = filterNodesByRole(survey.members, 'broker').some(mayHaveData)
       if (blank && view.kind === 'kraft' && mayHaveCopy)
         return ruleMatches('zookeeper', `the ${what} is lost with every disk; ${BROKER_COPY_NOTE}`, view.quorum.by)
       const data = describeQuorumData(blank, intact)
@@ -217,7 +214,7 @@ const quorumLostRule: DiagnosisRule = {
 const stalledControllerRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
-  doNot: ['do not stop or restart brokers: no partition gets a new leader until a controller acts'],
+  doNot: [NO_STOP_WITHOUT_CONTROLLER],
   evaluate: ({ survey }) => {
     const stalled = getZooKeeperView(survey)?.stalled
     return stalled === undefined
@@ -231,7 +228,7 @@ const quorumNodeDownRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'at-risk',
   serves: true,
-  doNot: [NO_REDUNDANCY_WARNING],
+  doNot: [KEEP_OTHER_VOTERS],
   evaluate: ({ survey }) => {
     if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
     const view = survey.coordination.value
@@ -251,7 +248,7 @@ const quorumNodeDownRule: DiagnosisRule = {
         return ruleUnknown(
           `whether ${joinTruncated(unreadable.map((server) => server.member)) || 'every ZooKeeper server'} serves`,
         )
-      return ruleExcluded('at-risk', `all ${servers.length} ZooKeeper servers serve`, survey.coordination.by)
+      return ruleExcluded('at-risk', `every ZooKeeper server serves (${servers.length} in all)`, survey.coordination.by)
     }
     return diagnoseControllers(survey, view)
   },
@@ -291,7 +288,7 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   const undecided = voters.filter(({ active }) => active === null)
   if (undecided.length > 0)
     return ruleUnknown(`whether voter ${joinTruncatedIds(undecided)} takes part: the leader was elected a moment ago`)
-  return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)
+  return ruleExcluded('at-risk', `every voter takes part (${view.voters.value.length} in all)`, view.voters.by)
 }
 
 const BROKER_SYMPTOMS = [

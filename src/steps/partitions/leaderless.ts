@@ -14,7 +14,7 @@ import {
   inspect,
   type Step,
 } from '../../engine/step.ts'
-import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/table.ts'
+import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'

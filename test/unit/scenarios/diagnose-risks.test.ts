@@ -74,7 +74,7 @@ describe('a cluster whose brokers are all up', () => {
   it('says that groups cannot commit where their topic has fewer replicas than its min ISR', () => {
     expect(diagnoseCluster(offsets({}, [1]))).toMatchObject({
       verdict: 'at-risk',
-      because: expect.stringMatching(/refuse every write[\s\S]*cannot join or commit/),
+      because: expect.stringMatching(/1 partition refuses every write[\s\S]*cannot join or commit/),
     })
     expect(diagnoseCluster(offsets({ minIsrCapped: true }, [1])).verdict).toBe('healthy')
   })

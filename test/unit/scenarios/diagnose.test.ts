@@ -118,7 +118,7 @@ const CASES: readonly Case[] = [
       name: `${kind}: platform not seen`,
       survey: { ...makeHealthySurvey(kind), members: UNKNOWN_VALUE },
       verdict: 'unknown',
-      because: /platform/,
+      because: /could not list the nodes/,
     },
     {
       name: `${kind}: brokers not seen`,
@@ -130,7 +130,7 @@ const CASES: readonly Case[] = [
       name: `${kind}: neither platform nor brokers seen`,
       survey: { ...makeHealthySurvey(kind), brokers: UNKNOWN_VALUE, members: UNKNOWN_VALUE },
       verdict: 'unknown',
-      because: /neither the platform nor the brokers could be read/,
+      because: /could not list the brokers/,
     },
     {
       name: `${kind}: no broker at all`,
@@ -568,7 +568,7 @@ describe('the first-match table', () => {
     if (compound !== undefined) expect(diagnosis.compound).toEqual(compound)
     if (verdict !== 'unknown')
       expect(diagnosis.evidence.some((item) => 'for' in item && item.for === verdict)).toBe(true)
-    if (verdict !== 'healthy') expect(diagnosis.doNot.length).toBeGreaterThan(0)
+    if (verdict === 'healthy') expect(diagnosis.doNot).toEqual([])
   })
 
   it('says for each of several at once what to do, in the order of what depends on what', () => {

@@ -1,7 +1,7 @@
 // Whether a transaction hangs is told per partition, in one look that what ends meanwhile does not mislead.
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../src/errors.ts'
-import { listHangingTransactions } from '../../../src/judgement/diagnosis/table.ts'
+import { listHangingTransactions } from '../../../src/judgement/diagnosis/hanging-transactions.ts'
 import { known, unknown } from '../../../src/model/known.ts'
 import type { KafkaReader, MetadataView, TopicPartition } from '../../../src/ports/kafka.ts'
 import { readOpenTransactions } from '../../../src/survey/replica-details.ts'

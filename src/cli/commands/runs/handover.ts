@@ -1,5 +1,6 @@
 // kdr runs handover [run]: one screen for the next shift, from the journal of a run, a survey of the cluster, and its
 // lock.
+import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
@@ -9,7 +10,7 @@ import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { clipText, loadTextStyle, wrapText } from '../../output/text.ts'
+import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
 import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../run/history.ts'
 import { addClusterArgs, formatKdrCommand, withClusterOfRun } from '../../wiring/cluster-names.ts'
 import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
@@ -93,20 +94,6 @@ const formatLockState = ({ lock, lockUnknown, now }: Handover, isShared: boolean
 /** The rows of each part: with the heading, all of them and the prompt fit a terminal of 24 rows. */
 const MAX_ROWS_BY_SECTION = { heading: 2, happened: 6, now: 4, underWay: 2, next: 2, doNot: 4, lock: 2 } as const
 
-/** The longest texts are cut first, so that each one keeps at least a line. */
-const fitToRows = (texts: readonly string[], rows: number, width: number): readonly string[] => {
-  const wrapped = texts.slice(0, rows).map((text) => wrapText(text, width))
-  const rowCounts = wrapped.map(({ length }) => length)
-  while (rowCounts.reduce((sum, each) => sum + each, 0) > rows)
-    rowCounts[rowCounts.indexOf(Math.max(...rowCounts))] = Math.max(...rowCounts) - 1
-  return wrapped.flatMap((lines, at) => {
-    const kept = rowCounts[at] ?? 1
-    return lines.length <= kept
-      ? lines
-      : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), width)]
-  })
-}
-
 /** `, 4 min of 10 min`; empty if either time is unknown. */
 const formatElapsedTime = ({ elapsedSeconds: elapsed, rtoTargetSeconds: target, state }: Handover): string => {
   if (elapsed === null || target === null) return ''
@@ -121,14 +108,16 @@ const formatHandover = (
   bold: (text: string) => string,
 ): readonly string[] => {
   const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
-    fitToRows(texts, rows, columns - 11).map(
-      (line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`,
-    )
+    fitTexts(texts.slice(0, rows), rows, columns - 11)
+      .flat()
+      .map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const { title, cluster, result, startedAt } = handover
   const subject = `${title ?? handover.run} on ${cluster ?? 'an unknown cluster'}`
   const heading = `${subject}: ${result}${formatElapsedTime(handover)}`
   return [
-    ...fitToRows([heading], MAX_ROWS_BY_SECTION.heading, columns).map((line) => bold(line)),
+    ...fitTexts([heading], MAX_ROWS_BY_SECTION.heading, columns)
+      .flat()
+      .map((line) => bold(line)),
     clipText(
       `Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`,
       columns,
@@ -151,13 +140,14 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { store, clock } = await openLocalState(env)
   const summary = chooseRunToHandOver(store, args[0], invocation.globals.cluster)
   const id = shellQuote(summary.run)
+  const rules = SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis ?? []
   const handover = buildHandover({
     ...summary,
     ...(await readClusterState(invocation, summary)),
     at: formatInstant(clock.now()),
     unreadable: describeUnreadableRun(summary),
     resumable: isResumable(summary) ? `kdr runs resume ${id}` : null,
-    doNot: SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis.flatMap((row) => row.doNot) ?? [],
+    doNot: unique(rules.flatMap(({ doNot }) => doNot.map(({ text }) => text))),
     follow: `kdr runs show ${id} --follow`,
     report: `kdr runs report ${id}`,
   })

@@ -1,6 +1,6 @@
 // The impact on clients: each partition counts once, by its worst problem, and is unknown if it could not be read.
 import { describe, expect, it } from 'vitest'
-import { computeClientImpact } from '../../../../src/judgement/diagnosis/diagnose.ts'
+import { computeClientImpact } from '../../../../src/judgement/diagnosis/impact.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import {

@@ -1,7 +1,7 @@
 // Start order, unclean candidates and reassignments: what they promise, by table and by property.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { listHangingTransactions } from '../../../../src/judgement/diagnosis/table.ts'
+import { listHangingTransactions } from '../../../../src/judgement/diagnosis/hanging-transactions.ts'
 import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
 import {

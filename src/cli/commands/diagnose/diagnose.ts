@@ -1,0 +1,185 @@
+// kdr diagnose: surveys the cluster, and says what is broken, which command repairs it and what not to do, as text or
+// as JSON (docs/json.md). Repeats with --watch.
+import { compact } from '../../../collections.ts'
+import { type ExitName, errorMessage } from '../../../errors.ts'
+import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { valueOr } from '../../../model/known.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
+import { raceAbort } from '../../../ports/async.ts'
+import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
+import { formatInstant, type Millis, seconds } from '../../../units.ts'
+import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
+import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
+import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
+import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { addClusterArgs } from '../../wiring/cluster-names.ts'
+import { openLocalState, withWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
+import { formatDiagnosis, formatVerdict } from './screen.ts'
+import { buildDiagnosisView, type DiagnosisView } from './view.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--watch [seconds]': {
+      help: 'repeat (default: every 5 s); without a terminal, print a line per change',
+      parse: parseIntervalFlag,
+    },
+    ...STORE_FLAG,
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr diagnose',
+    'kdr diagnose -v',
+    'kdr diagnose --cluster prod --output json',
+    'kdr diagnose --namespace kafka',
+    'kdr diagnose --bootstrap kafka-1:9092',
+    'kdr diagnose --watch',
+    'kdr diagnose --watch 30 --output ndjson >> incident.ndjson',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+/** A text that changes only with the verdict and the run, so that --watch prints only changes. */
+const computeDiagnosisKey = ({ diagnosis: { verdict, brokers, incidents }, openRun }: DiagnosisView): string =>
+  JSON.stringify([
+    verdict,
+    brokers,
+    incidents.map((incident) => [incident.layer, incident.verdict, incident.brokers]),
+    openRun?.id,
+    openRun?.state,
+  ])
+
+const formatDiagnosisLogLine = ({ diagnosis, survey, run, command }: DiagnosisView): string => {
+  const parts = compact([diagnosis.because, run, command !== null && `next: ${command}`])
+  return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis, survey)}: ${parts.join('; ')}`
+}
+
+const toDiagnosisJson = (view: DiagnosisView): unknown => {
+  const { cluster, survey, diagnosis, impact, openRun, doNot, next, instead } = view
+  const { verdict, brokers, because, evidence, compound, incidents, notSeen } = diagnosis
+  return {
+    schema: 'kdr/diagnosis/1',
+    takenAt: formatInstant(survey.takenAt),
+    cluster,
+    clusterId: valueOr(survey.clusterId, null),
+    platform: survey.target.platform,
+    verdict,
+    brokers,
+    because,
+    impact,
+    evidence,
+    compound,
+    incidents: incidents.map((incident) => ({ ...incident, next: addClusterArgs(incident.next, view) })),
+    notSeen,
+    notChecked: listNotChecked(survey),
+    run: openRun && {
+      id: openRun.id,
+      scenario: openRun.summary?.started?.scenario ?? null,
+      state: openRun.state,
+      by: openRun.by,
+      hasLock: openRun.hasLock,
+    },
+    doNot,
+    next,
+    instead,
+  }
+}
+
+/**
+ * kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is
+ * slow on a busy machine.
+ */
+const RESPONSE_BUDGET_MS: Millis = seconds(9)
+const MAX_SURVEY_TIMEOUT_MS: Millis = seconds(8)
+const MIN_SURVEY_TIMEOUT_MS: Millis = seconds(5)
+const computeSurveyTimeout = (): Millis =>
+  Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
+const WATCH_INTERVAL_MS: Millis = seconds(5)
+
+const STORE_TIMEOUT_MS: Millis = seconds(3)
+
+/**
+ * A cluster that forgot everything looks like a new one, so `healthy` is compared with the configured store. A store
+ * that cannot be read says nothing about the cluster.
+ */
+const diagnoseWithStore = async (
+  world: World,
+  invocation: Invocation,
+  survey: Survey,
+  signal: AbortSignal,
+): Promise<Diagnosis> => {
+  const diagnosis = diagnoseCluster(survey)
+  if (diagnosis.verdict !== 'healthy') return diagnosis
+  try {
+    const chosen = findBackupStore(invocation)
+    if (chosen === null) return diagnosis
+    const { readEarlierTopics } = await import('../../../backup/earlier-topics.ts')
+    const timeout = world.ports.clock.deadline(STORE_TIMEOUT_MS, signal)
+    const reading = withStore(chosen, (store) => readEarlierTopics(store, world.name, survey, timeout))
+    return diagnoseCluster(survey, { earlier: await raceAbort(reading, timeout) })
+  } catch (error) {
+    signal.throwIfAborted()
+    const open = `whether saved surveys know topics that the cluster lacks: ${errorMessage(error)}`
+    return { ...diagnosis, notSeen: [...diagnosis.notSeen, open] }
+  }
+}
+
+/** A platform that has answered the survey answers this at once. One that has not must not delay the diagnosis. */
+const LOCK_TIMEOUT_MS: Millis = seconds(1)
+
+const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
+  const [survey, { store }, { findOpenRun, adviseWithRun }] = await Promise.all([
+    world.observe(DIAGNOSIS_ASPECTS, null, signal),
+    openLocalState(invocation.env),
+    import('./open-run.ts'),
+  ])
+  const { clock } = world.ports
+  const [general, lock] = await Promise.all([
+    diagnoseWithStore(world, invocation, survey, signal),
+    raceAbort(world.lock.inspect(survey.target), clock.deadline(LOCK_TIMEOUT_MS, signal)).catch(
+      () => 'unreadable' as const,
+    ),
+  ])
+  signal.throwIfAborted()
+  const hasPlatform = world.settings.platform.kind !== 'none'
+  const diagnosis = hasPlatform
+    ? general
+    : (await import('../../wiring/no-platform.ts')).withManualRecovery(general, world.flags)
+  const run = findOpenRun(store, lock, survey.target.identity, clock.now())
+  const naming = {
+    cluster: world.name,
+    config: invocation.globals.config,
+    store: invocation.options.store,
+    flags: world.flags,
+    hasPlatform,
+  }
+  return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()))
+}
+
+const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName =>
+  verdict === 'unknown' ? 'unknown' : 'ok'
+
+const diagnose = async (invocation: Invocation, world: World, interval: Millis | null): Promise<ExitName> => {
+  const { terminal, interruption } = invocation
+  const screen = (view: DiagnosisView, style: TextStyle) => formatDiagnosis(view, style, terminal)
+  if (interval !== null)
+    return watchUntilQuit(invocation, world.ports.clock, interval, {
+      poll: (signal) => diagnoseOnce(world, invocation, signal),
+      at: ({ survey }) => survey.takenAt,
+      screen,
+      line: formatDiagnosisLogLine,
+      json: toDiagnosisJson,
+      key: computeDiagnosisKey,
+      exit: getDiagnosisExit,
+    })
+  const view = await diagnoseOnce(world, invocation, interruption.signal)
+  if (terminal.format === 'text') printLines(terminal, screen(view, await loadTextStyle(terminal)))
+  else terminal.json(toDiagnosisJson(view))
+  return getDiagnosisExit(view)
+}
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const interval = getWatchInterval(invocation, WATCH_INTERVAL_MS)
+  return withWorld(invocation, 'read', (world) => diagnose(invocation, world, interval), computeSurveyTimeout)
+}

@@ -1,0 +1,165 @@
+// The run that works on a cluster, or has left work undone, and what that means for the next command: follow the run,
+// resume it, or take its lock. kdr diagnose never advises a command that would end at the lock.
+import { compact } from '../../../collections.ts'
+import type { JournalLine } from '../../../engine/journal.ts'
+import type { Diagnosis } from '../../../model/survey.ts'
+import type { RunLock, RunStore } from '../../../ports/run-store.ts'
+import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
+import { SCENARIOS } from '../../../scenarios/index.ts'
+import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
+import { formatDuration, hours, type Instant, parseInstant } from '../../../units.ts'
+import { isResumable, type RunSummary, readRunSummary } from '../../run/history.ts'
+import { formatKdrCommand } from '../../wiring/cluster-names.ts'
+
+/** null: free; `unreadable`: kdr could not tell. */
+export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'
+
+export interface OpenRun {
+  readonly id: string
+  /** `unknown`: kdr cannot see whether its process still works. */
+  readonly state: 'running' | 'crashed' | 'stopped' | 'unknown'
+  /** `user@host`. */
+  readonly by: string
+  readonly hasLock: boolean
+  /** null: only the lock names the run, and kdr does not have its journal. */
+  readonly summary: RunSummary | null
+}
+
+/** A run that has rested for longer belongs to an earlier incident. Its lock counts for ever. */
+const MAX_IDLE_MS = hours(24)
+/** Newer runs are read until one is about this cluster. */
+const MAX_JOURNALS = 30
+
+const computeIdleTime = ({ lines }: RunSummary, now: Instant): number => now - parseInstant(lines.at(-1)?.at ?? '')
+
+/** A run that ended before it changed anything does not replace the one before it. */
+const findLatestRecovery = (store: RunStore, identity: string): RunSummary | null => {
+  const runs = store.list().filter((run) => !run.includes(`-${VERIFY_RUNBOOK_ID}-`))
+  for (const run of runs.slice(0, MAX_JOURNALS)) {
+    const summary = readRunSummary(store, run)
+    const { started, finished } = summary
+    if (started?.identity !== identity || !hasObjectives(getRunKind(started))) continue
+    if (isResumable(summary) || finished?.outcome === 'recovered' || summary.folded?.changed === true) return summary
+  }
+  return null
+}
+
+/** The holder of the lock; otherwise the latest recovery or restore of this cluster, if it can be resumed. */
+export const findOpenRun = (store: RunStore, lock: LockReading, identity: string, now: Instant): OpenRun | null => {
+  if (lock !== null && lock !== 'unreadable') {
+    const { run, user, host } = lock.holder
+    const state = { true: 'running', false: 'crashed', unknown: 'unknown' } as const
+    const summary = store.list().includes(run) ? readRunSummary(store, run) : null
+    return { id: run, state: state[`${lock.alive}`], by: `${user}@${host}`, hasLock: true, summary }
+  }
+  const summary = findLatestRecovery(store, identity)
+  const last = summary?.lines.at(-1)
+  if (summary === null || last === undefined) return null
+  if (!isResumable(summary) || computeIdleTime(summary, now) > MAX_IDLE_MS) return null
+  const unfinished = lock === null ? 'crashed' : 'unknown'
+  const state = summary.finished === null ? unfinished : 'stopped'
+  return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary }
+}
+
+// Whether to resume.
+
+/**
+ * After a crash or an interruption, or where the run itself advised it. A step that has failed would fail again, until
+ * its cause is repaired.
+ */
+const canEndDifferently = ({ finished, lines }: RunSummary): boolean =>
+  finished === null ||
+  finished.hint?.startsWith('kdr runs resume') === true ||
+  lines.findLast(isLineType('step.failed', 'step.intent', 'step.settled', 'step.skipped', 'run.resumed'))?.type !==
+    'step.failed'
+
+/** The broker that the steps of a run were about; undefined: they name none. */
+const findBrokerOfRun = (lines: readonly JournalLine[]): unknown =>
+  lines
+    .filter(isLineType('step.intent', 'step.settled'))
+    .map(({ target }) => (target as { readonly broker?: unknown } | null)?.broker)
+    .find((broker) => typeof broker === 'number')
+
+const findScenarioOfRun = ({ started }: RunSummary) => SCENARIOS.find(({ id }) => id === started?.scenario)
+
+/** It restores records: the cluster may look healthy although the run has not done its work. */
+const isRestoring = (summary: RunSummary): boolean => {
+  const scenario = findScenarioOfRun(summary)
+  return scenario === undefined || scenario.rebuilds === true
+}
+
+/**
+ * Whether the rest of the run repairs what is broken now. Half-way through a recovery, a cluster looks like a smaller
+ * failure: one that comes later in the list of scenarios.
+ */
+const repairsDiagnosis = (summary: RunSummary, { verdict, brokers, next }: Diagnosis): boolean => {
+  const scenario = findScenarioOfRun(summary)
+  if (verdict === 'healthy' || scenario?.rebuilds === true) return true
+  const advised = SCENARIOS.find(({ id }) => id === next[1])
+  if (scenario === undefined || advised === undefined) return false
+  if ('broker' in scenario.flags && brokers.length > 0) {
+    const broker = findBrokerOfRun(summary.lines)
+    if (broker !== undefined && !brokers.includes(Number(broker))) return false
+  }
+  const isSmaller = advised.verdict !== 'schema-registry' && SCENARIOS.indexOf(advised) > SCENARIOS.indexOf(scenario)
+  return advised === scenario || isSmaller
+}
+
+/** A diagnosis with the run in it. */
+export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'> {
+  readonly run: OpenRun
+  /** The run for people: who, since when, and how it ended. */
+  readonly text: string
+  /** Flags that the advised command needs. */
+  readonly takeOver: readonly string[]
+}
+
+const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string => {
+  const subject = `${summary?.started?.scenario ?? id} by ${by}`
+  const formatAge = (at: string): string => formatDuration(Math.round((now - parseInstant(at)) / 1000) * 1000)
+  const [first, last] = [summary?.lines[0], summary?.lines.at(-1)]
+  if (state === 'running') {
+    const asked = summary?.lines.findLast(isLineType('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
+    const since = first === undefined ? '' : `, begun ${formatAge(first.at)} ago`
+    return `${subject} is under way${since}${asked?.type === 'gate.asked' ? ', and waits for an answer' : ''}`
+  }
+  if (state === 'unknown') return `${subject} has not ended; kdr cannot see from here whether it still works`
+  const ago = last === undefined ? '' : ` ${formatAge(last.at)} ago`
+  const why = summary?.finished?.why
+  if (why !== undefined) return `${subject} ended${ago}: ${why}`
+  return `${subject} has crashed${ago === '' ? '' : `; it last wrote${ago}`}`
+}
+
+const NO_SECOND_RECOVERY_WARNING = 'do not start another recovery or repair by hand while this run works'
+
+/** null: the run does not matter for this diagnosis. */
+export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant): RunAdvice | null => {
+  const { id, state, by, hasLock, summary } = run
+  const { next, instead, doNot } = diagnosis
+  const unchanged = { run, next, instead, doNot, text: describeRun(run, now), takeOver: [] }
+  const takeOver = hasLock ? ['--take-over', id] : []
+  if (state === 'running') {
+    const first = { ...unchanged, doNot: [NO_SECOND_RECOVERY_WARNING, ...doNot] }
+    return summary === null
+      ? { ...first, next: [], instead: `wait until that run has ended, or ask ${by}` }
+      : { ...first, next: ['runs', 'show', id, '--follow'], instead: null }
+  }
+  const open = summary !== null && isResumable(summary) ? summary : null
+  const resume = ['runs', 'resume', id]
+  const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis) && computeIdleTime(open, now) <= MAX_IDLE_MS
+  const shouldResume = isOnTrack && canEndDifferently(open)
+  if (state === 'unknown') {
+    const command = shouldResume ? resume : next
+    const then = command.length === 0 ? '' : `. If it does not: ${formatKdrCommand(command)}`
+    return { ...unchanged, next: [], instead: `ask ${by} whether that run still works${then}`, takeOver }
+  }
+  if (shouldResume) return { ...unchanged, next: resume, instead: null }
+  if (isOnTrack && isRestoring(open))
+    return { ...unchanged, next: [], instead: `repair what ended that run, then: ${formatKdrCommand(resume)}` }
+  if (diagnosis.verdict === 'healthy' && !hasLock) return null
+  const more = compact([
+    hasLock && `It still has the lock${next.length === 0 ? `: a recovery needs --take-over ${id}` : ''}`,
+    !hasLock && open !== null && isRestoring(open) && `When Kafka is healthy: ${formatKdrCommand(resume)}`,
+  ])
+  return { ...unchanged, text: [unchanged.text, ...more].join('. '), takeOver }
+}

@@ -1,0 +1,170 @@
+// The text of kdr diagnose: one story on one screen, with `Next:` at its end. Long texts are cut to fit. With -v
+// nothing is cut, and the evidence follows the story.
+import { compact, sumBy } from '../../../collections.ts'
+import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { usesKraft } from '../../../judgement/quorum/identity.ts'
+import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
+import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
+import { countScreenRows } from '../../output/watch.ts'
+import type { DiagnosisView } from './view.ts'
+
+/** A terminal of 24 rows also shows the prompt, and the head line of --watch. */
+const SCREEN_ROWS = 22
+const MAX_WARNINGS = 3
+const MAX_BROKER_IDS = 8
+const LABEL_COLUMNS = 9
+
+/** An empty label continues the entry before. */
+type ScreenEntry = readonly [label: string, text: string]
+
+const labelLines = (label: string, lines: readonly string[]): readonly string[] =>
+  lines.map((line, at) => `${(at === 0 ? label : '').padEnd(LABEL_COLUMNS - 1)} ${line}`)
+
+const formatBrokers = (ids: readonly number[]): string => `broker ${joinWithLimit(ids.map(String), MAX_BROKER_IDS)}`
+
+export const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>, survey: Survey): string =>
+  `${nameVerdict(verdict, survey)}${brokers.length === 0 ? '' : `, ${formatBrokers(brokers)}`}`
+
+/** Without the id if the name leaves no room for it. */
+const formatClusterLabel = ({ cluster, hasPlatform, survey }: DiagnosisView, width: number): string => {
+  const { clusterId, target } = survey
+  const platform = hasPlatform ? target.platform : null
+  const format = (...facts: readonly (string | null)[]): string =>
+    facts.some(Boolean) ? `${cluster} (${compact(facts).join(', ')})` : cluster
+  const whole = format(platform, clusterId.known ? `cluster id ${clusterId.value}` : null)
+  return measureColumns(whole) <= width ? whole : format(platform)
+}
+
+/** The reason stands once on the screen: in the verdict, or else here. */
+const formatImpact = ({ survey: { partitions }, diagnosis, impact }: DiagnosisView): string =>
+  impact.level === 'unknown' && !partitions.known && diagnosis.because.includes(partitions.why)
+    ? 'not known'
+    : impact.text
+
+const nameAffectedPart = ({ layer, brokers }: Incident, survey: Survey): string =>
+  ({
+    quorum: usesKraft(survey) ? 'the controllers' : 'ZooKeeper',
+    brokers: brokers.length === 0 ? 'the brokers' : formatBrokers(brokers),
+    'schema-registry': 'the schema registry',
+    connect: 'Connect',
+    applications: 'applications',
+  })[layer]
+
+/** Other failures get no command: the run of the first repair names the next one. Consequences are only named. */
+const listOtherFailures = ({ diagnosis, survey }: DiagnosisView): readonly ScreenEntry[] => {
+  const others = diagnosis.incidents.filter(({ because }) => because !== diagnosis.because)
+  const affected = others.flatMap((each) => (each.consequenceOf === null ? [] : nameAffectedPart(each, survey)))
+  const isFirst = ({ next }: Incident): boolean => next.length > 0 && next.join() === diagnosis.next.join()
+  const separate = others.filter(({ consequenceOf }) => consequenceOf === null)
+  return compact<ScreenEntry>([
+    affected.length > 0 && ['', `also affected: ${affected.join('; ')}`],
+    ...separate.map(
+      (each): ScreenEntry => [
+        isFirst(each) ? 'First:' : 'Also:',
+        `${nameVerdict(each.verdict, survey)}: ${each.because}`,
+      ],
+    ),
+  ])
+}
+
+const getFirstClause = (text: string): string => text.split(': ')[0] ?? text
+
+/** What limits the word `healthy`, in one line; null: nothing. */
+const summarizeCaveats = ({ diagnosis: { notSeen }, survey }: DiagnosisView): ScreenEntry | null => {
+  const [only, ...more] = notSeen
+  const unchecked = listNotChecked(survey).map(getFirstClause).join(', ')
+  if (only === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
+  const open = more.length === 0 && unchecked === '' ? only.split('. ').slice(0, 1) : notSeen.map(getFirstClause)
+  return ['Unknown:', compact([...open, unchecked !== '' && `not checked: ${unchecked}`]).join('; ')]
+}
+
+const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean): readonly ScreenEntry[] => {
+  const { diagnosis, survey, run } = view
+  const caveats = diagnosis.verdict === 'healthy' && !verbose ? summarizeCaveats(view) : null
+  return compact<ScreenEntry>([
+    ['Cluster:', formatClusterLabel(view, verbose ? Number.POSITIVE_INFINITY : width)],
+    ['Verdict:', formatVerdict(diagnosis, survey)],
+    ['', diagnosis.because],
+    caveats ?? ['Impact:', formatImpact(view)],
+    ...listOtherFailures(view),
+    run !== null && ['Run:', run],
+  ])
+}
+
+const listWarningEntries = ({ doNot }: DiagnosisView, limit?: number): readonly ScreenEntry[] =>
+  doNot.slice(0, limit).map((text) => ['Do not:', text.replace(/^do not /, '')])
+
+const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): readonly string[] => {
+  const { verdict, evidence, notSeen, incidents, next, instead } = diagnosis
+  const listClues = (side: 'for' | 'against'): readonly string[] =>
+    evidence
+      .filter((item) => side in item)
+      .map((item) => {
+        const about = 'for' in item ? item.for : item.against
+        return `${about === verdict ? '' : `${nameVerdict(about, survey)}: `}${item.what} [${item.source}]`
+      })
+  const said = [diagnosis.because, ...notSeen].join()
+  const { clusterId } = survey
+  const noId = !clusterId.known && !said.includes(clusterId.why) && `the cluster id: ${clusterId.why}`
+  const lists: readonly (readonly [head: string, items: readonly string[]])[] = [
+    ['For:', listClues('for')],
+    ['Against:', listClues('against')],
+    ['Consequences:', incidents.flatMap(({ consequenceOf, because }) => (consequenceOf === null ? [] : because))],
+    ['Unknown:', compact([...notSeen.filter((text) => text !== diagnosis.because), noId])],
+    ['Not checked:', listNotChecked(survey)],
+    ['Without kdr:', compact([next.length > 0 && instead])],
+  ]
+  return lists.flatMap(([head, items]) =>
+    items.length === 0 ? [] : [head, ...items.flatMap((text) => wrapText(text, columns, '  - ', '    '))],
+  )
+}
+
+/** A command at the end of the advice stays whole, so that it can be copied. */
+const fitAdvice = (advice: string, rows: number, width: number, { busy }: TextStyle): readonly string[] => {
+  const [, text, command] = /^(.*:) ((?:kdr|kafka-\S+) .*)$/.exec(advice) ?? []
+  return text === undefined || command === undefined || command.includes('. ') || measureColumns(advice) <= width
+    ? fitTexts([advice], rows, width, busy).flat()
+    : [...fitTexts([text], rows - 2, width, busy).flat(), command]
+}
+
+/** A repair that needs several lines stands above `Next:`, which stays the last line. It gets `rows` at most. */
+const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows: number): readonly string[] => {
+  const { command, instead, diagnosis } = view
+  if (command !== null) return labelLines('Next:', [style.bold(command)])
+  if (instead === null) return labelLines('Next:', ['nothing to repair'])
+  const advice = fitAdvice(instead, rows - 1, width, style)
+  if (advice.length === 1 || diagnosis.verdict === 'unknown') return labelLines('Next:', advice)
+  return [...labelLines('By hand:', advice), ...labelLines('Next:', ['do the above, then run kdr diagnose again'])]
+}
+
+const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) => {
+  if (verdict === 'healthy') return style.green
+  return verdict === 'unknown' ? style.yellow : style.red
+}
+
+export const formatDiagnosis = (
+  view: DiagnosisView,
+  style: TextStyle,
+  { columns, verbose }: { readonly columns: number; readonly verbose: boolean },
+): readonly string[] => {
+  const width = columns - LABEL_COLUMNS
+  const entries = listStoryEntries(view, width, verbose)
+  const { verdict } = view.diagnosis
+  const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
+    labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
+  if (verbose) {
+    const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], width))
+    const warnings = listWarningEntries(view).flatMap(formatWhole)
+    const ending = formatEnding(view, style, width, Number.POSITIVE_INFINITY)
+    return [...entries.flatMap(formatWhole), ...formatEvidence(view, columns), ...warnings, ...ending]
+  }
+  const all = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
+  const ending = formatEnding(view, style, width, SCREEN_ROWS - all.length)
+  const isQuiet = verdict === 'healthy' && view.run === null
+  const rows = isQuiet ? all.length : SCREEN_ROWS - sumBy(ending, (line) => countScreenRows(line, columns))
+  const texts = all.map(([, text]) => text)
+  const fitted = fitTexts(texts, rows, width, style.busy)
+  // A name that is longer than a line would take further rows.
+  const clip = (line: string): string => clipText(line, width, style.busy)
+  return [...all.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...ending]
+}

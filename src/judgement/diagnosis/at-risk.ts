@@ -1,0 +1,279 @@
+// The rule for a cluster whose brokers are all up but whose clients cannot work: an advertised address that does not
+// answer, a failed log directory, partitions that refuse writes or lag, or hanging transactions.
+import { compact, unique } from '../../collections.ts'
+import { findLack } from '../../model/capabilities.ts'
+import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
+import {
+  formatPartition,
+  getEffectiveMinIsr,
+  type PartitionRow,
+  type PartitionTable,
+  parsePartition,
+} from '../../model/partitions.ts'
+import { listSurveyedBrokerIds, NOT_ASKED_REASON, type OpenTransaction, type Survey } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { listFailedLogDirs } from '../brokers/status.ts'
+import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
+import { brokerStopGuards } from '../guards/start-stop.ts'
+import { describeFindings, explainLaggingReplicas, isHopeless } from '../plans/stalled-replicas.ts'
+import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
+import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
+import {
+  type DiagnosisTableRule,
+  RULE_NOT_APPLICABLE,
+  type RuleResult,
+  refusesWrites,
+  ruleExcluded,
+  ruleMatches,
+  ruleUnknown,
+} from './rules.ts'
+import {
+  KEEP_IN_SYNC_BROKERS,
+  KEEP_OTHER_BROKERS,
+  KEEP_SEGMENTS,
+  NO_PREFERRED_ELECTION,
+  NO_UNCLEAN_ELECTION,
+  NO_USELESS_RESTART,
+} from './warnings.ts'
+
+const AT_RISK = 'at-risk'
+
+/**
+ * The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the
+ * advice names the guard's reason instead.
+ */
+const adviseRestart = (
+  now: Survey,
+  id: number,
+  first: string | null,
+): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
+  const [refusal] = compact(brokerStopGuards().map((guard) => guard.check(now, { broker: id })))
+  const prefix = first === null ? '' : `${first}, then `
+  if (refusal !== undefined) {
+    const protects =
+      refusal.protects.length > 0 ? `, or give ${joinTruncated(refusal.protects)} another replica first` : ''
+    return {
+      advice:
+        `${prefix}restart broker ${id} by hand when clients can work without it (${refusal.guard}: ` +
+        `${refusal.because})${protects}`,
+    }
+  }
+  return first === null
+    ? { scenario: 'single-broker' }
+    : { advice: `${prefix}restart broker ${id}`, command: ['recover', 'single-broker', '--broker', String(id)] }
+}
+
+/**
+ * Clients connect to the address that a broker advertises. Its replicas fetch from other brokers, so they stay in every
+ * ISR.
+ */
+const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
+  const lost = valueOr(survey.brokers, []).filter(isMisadvertised)
+  const ids = lost.map(({ id }) => id)
+  if (lost.length > 0) {
+    const led = survey.partitions.known
+      ? Array.from(survey.partitions.value.rows()).filter(({ leader }) => ids.includes(leader)).length
+      : null
+    const text = lost
+      .map(({ id, endpoint }) => `broker ${id} advertises ${endpoint}, where it does not answer`)
+      .join('; ')
+    const partitions = led === null ? 'the partitions' : `the ${plural(led, 'partition')}`
+    const because = `${text}: clients cannot reach ${partitions} that it leads`
+    return {
+      ...ruleMatches(AT_RISK, because, lost[0]?.advertised?.by ?? '', ids),
+      ...adviseRestart(survey, ids[0] ?? -1, `correct advertised.listeners of broker ${joinTruncated(ids)}`),
+      doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
+    }
+  }
+  const unreadable = valueOr(survey.brokers, []).find(({ advertised }) => advertised?.known === false)
+  if (unreadable?.advertised?.known === false)
+    return ruleUnknown(`whether clients reach broker ${unreadable.id}: ${unreadable.advertised.why}`)
+  return ruleExcluded(AT_RISK, 'every broker answers at its advertised address', survey.brokers.by)
+}
+
+type BrokerLogDir = ReturnType<typeof listFailedLogDirs>[number] & { readonly id: number }
+
+const diagnoseFailedLogDirs = (survey: Survey, failed: readonly BrokerLogDir[]): RuleResult => {
+  const text = joinTruncatedBy(
+    failed,
+    ({ id, path, error }) => `broker ${id} has a failed log directory, ${path} (${error})`,
+    3,
+  )
+  const joinPaths = (dirs: readonly BrokerLogDir[]) => joinTruncatedBy(dirs, ({ path }) => path)
+  const match = (dirs: readonly BrokerLogDir[], more: string) =>
+    ruleMatches(AT_RISK, `${text}${more}`, 'DescribeLogDirs', sortIds(unique(dirs.map(({ id }) => id))))
+  const [repaired, full] = [failed.filter((dir) => dir.repaired), failed.filter((dir) => dir.full)]
+  const doNot = [KEEP_OTHER_BROKERS]
+  if (repaired.length > 0) {
+    const subject = repaired.length === failed.length ? 'It' : joinPaths(repaired)
+    const again = `. ${subject} can be used again, but the broker needs a restart for that (KIP-112)`
+    return { ...match(repaired, again), ...adviseRestart(survey, repaired[0]?.id ?? -1, null), doNot }
+  }
+  if (full.length > 0)
+    return {
+      ...match(full, `. No room is left on ${joinPaths(full)}`),
+      scenario: 'disk-full',
+      doNot: [...doNot, KEEP_SEGMENTS],
+    }
+  return {
+    ...match(failed, ''),
+    ...adviseRestart(survey, failed[0]?.id ?? -1, `repair or replace the disk of ${failed[0]?.path}`),
+    doNot,
+  }
+}
+
+const checkFailedLogDirs = (survey: Survey): RuleResult => {
+  const failed = listSurveyedBrokerIds(survey).flatMap((id) =>
+    listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })),
+  )
+  if (failed.length > 0) return diagnoseFailedLogDirs(survey, failed)
+  if (findLack(survey, 'logDirs') !== null) return RULE_NOT_APPLICABLE
+  const unreadable = valueOr(survey.brokers, []).find(({ logDirs }) => !logDirs.known)
+  if (unreadable?.logDirs.known === false)
+    return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
+  return ruleExcluded(AT_RISK, 'no log directory has failed', 'DescribeLogDirs')
+}
+
+/** What stops working when an internal topic takes no writes. */
+const INTERNAL_TOPIC_EFFECTS: Readonly<Record<string, string>> = {
+  [OFFSETS_TOPIC]: 'consumer groups cannot join or commit',
+  __transaction_state: 'transactions cannot begin or end',
+  _schemas: 'no schema can be registered',
+}
+
+const describeConsequences = (rows: readonly PartitionRow[]): string =>
+  listTopicNames(rows)
+    .flatMap((topic) => (INTERNAL_TOPIC_EFFECTS[topic] === undefined ? [] : [`; ${INTERNAL_TOPIC_EFFECTS[topic]}`]))
+    .join('')
+
+const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
+  `every broker is up, but ${plural(rows.length, 'partition refuses', 'partitions refuse')} every write with acks=all: ` +
+  `${joinTruncated(listTopicNames(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
+
+const adviseMoreReplicas = (topics: readonly string[]): string =>
+  `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
+  'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
+  `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
+
+/**
+ * The partition has fewer replicas than min.insync.replicas: every broker is up, but it refuses every write with
+ * acks=all.
+ */
+const checkTooFewReplicas = (survey: Survey): RuleResult => {
+  if (findLack(survey, 'minIsr') !== null) return RULE_NOT_APPLICABLE
+  if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
+  const table = survey.partitions.value
+  const refusing: PartitionRow[] = []
+  const unreadable = new Set<string>()
+  for (const row of table.rows()) {
+    // Here Kafka caps min.insync.replicas at the number of replicas, so a complete ISR always accepts writes.
+    if (table.topic(row.topic)?.minIsrCapped === true) continue
+    const minIsr = getEffectiveMinIsr(table, row)
+    if (!minIsr.known) unreadable.add(`${row.topic} (${minIsr.why})`)
+    else if (row.replicas.length < minIsr.value) refusing.push(row)
+  }
+  if (refusing.length > 0) {
+    const match = ruleMatches(AT_RISK, describeTooFewReplicas(refusing), survey.partitions.by)
+    return { ...match, advice: adviseMoreReplicas(listTopicNames(refusing)), doNot: [NO_USELESS_RESTART] }
+  }
+  if (unreadable.size > 0) return ruleUnknown(`min.insync.replicas of ${joinTruncated([...unreadable])}`)
+  return table.size === 0
+    ? RULE_NOT_APPLICABLE
+    : ruleExcluded(AT_RISK, 'no partition has fewer replicas than its min.insync.replicas', survey.partitions.by)
+}
+
+const describeUnderReplicated = (table: PartitionTable, rows: readonly PartitionRow[]): string => {
+  const leaderless = rows.filter(({ leader }) => leader < 0).length
+  const state = leaderless > 0 ? `under-replicated, ${leaderless} of them leaderless` : 'under-replicated'
+  const names = joinTruncated(rows.map(formatPartition))
+  const consequences = describeConsequences(rows.filter((row) => refusesWrites(table, row)))
+  const count = plural(rows.length, 'partition is', 'partitions are')
+  return `every broker is up, but ${count} ${state} (${names})${consequences}`
+}
+
+const LAG_ADVICE = 'find out why replicas lag (disk, network, load), and let them catch up: a restart does not help'
+
+/** The cause of a lag and its repair, as far as one survey shows them. */
+const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult => {
+  const lagging = explainLaggingReplicas(survey)
+  if (lagging.length === 0) return match
+  const stalls = lagging.filter(({ cause }) => cause !== 'unexplained')
+  const named = unique([...stalls.filter(({ instead }) => instead === null), ...stalls.filter(isHopeless), ...stalls])
+  const [first] = named
+  if (first === undefined)
+    return { ...match, advice: `${LAG_ADVICE}. If a replica stands still`, command: ['recover', 'partitions'] }
+  const cause = describeFindings(named)
+  const explained = {
+    ...match,
+    because: `${match.because}. ${cause}`,
+    evidence: [...match.evidence, evidenceFor(AT_RISK, cause, 'log of the broker, DescribeConfigs, Fetch')],
+  }
+  return first.instead === null ? { ...explained, scenario: 'partitions' } : { ...explained, advice: first.instead }
+}
+
+/** Replicas lag or have no leader. A restart does not help. */
+const checkUnderReplicated = (survey: Survey): RuleResult => {
+  if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
+  const table = survey.partitions.value
+  const behind = Array.from(table.rows()).filter(
+    ({ replicas, isr, leader }) => leader < 0 || replicas.some((id) => !isr.includes(id)),
+  )
+  if (table.size === 0) return RULE_NOT_APPLICABLE
+  if (behind.length === 0)
+    return ruleExcluded(AT_RISK, 'every partition has a leader and its full ISR', survey.partitions.by)
+  const because = describeUnderReplicated(table, behind)
+  const brokers = sortIds(unique(behind.flatMap(listOutOfSync)))
+  return explainUnderReplicated(survey, ruleMatches(AT_RISK, because, survey.partitions.by, brokers))
+}
+
+const adviseTransactionAbort = ({ partition: name, openSince }: OpenTransaction): string => {
+  const { topic, partition } = parsePartition(name)
+  const target = `--topic ${shellQuote(topic)} --partition ${partition}`
+  return `end it: kafka-transactions abort ${target} --start-offset ${openSince}`
+}
+
+const checkHangingTransactions = (survey: Survey): RuleResult => {
+  const { transactions } = survey
+  // Not every survey reads transactions. Then this check says nothing.
+  if (!transactions.known)
+    return transactions.why === NOT_ASKED_REASON || findLack(survey, 'transactions') !== null
+      ? RULE_NOT_APPLICABLE
+      : ruleUnknown(`hanging transactions: ${transactions.why}`)
+  const hanging = listProvenHanging(survey)
+  const [first] = hanging
+  if (first !== undefined) {
+    const match = ruleMatches(AT_RISK, describeHangingTransactions(hanging), transactions.by)
+    return { ...match, scenario: 'partitions', byHand: adviseTransactionAbort(first), doNot: [NO_USELESS_RESTART] }
+  }
+  const [unclear] = listHangingTransactions(survey)
+  if (unclear === undefined) return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
+  const why = 'no coordinator reports it, or kdr may not DESCRIBE its transactional id'
+  return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)
+}
+
+const RISK_CHECKS = [
+  checkAdvertisedAddresses,
+  checkFailedLogDirs,
+  checkTooFewReplicas,
+  checkUnderReplicated,
+  checkHangingTransactions,
+]
+
+/** A known problem takes precedence over missing information. */
+export const clientsAtRiskRule: DiagnosisTableRule = {
+  layer: 'brokers',
+  verdict: AT_RISK,
+  serves: true,
+  scenario: null,
+  instead: LAG_ADVICE,
+  doNot: [KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION],
+  evaluate: (facts) => {
+    // While a broker is down, its own rule reports the cause.
+    if ([...facts.status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
+    const answers = RISK_CHECKS.map((check) => check(facts.survey))
+    const deciding = answers.find((answer) => answer.holds === true) ?? answers.find((answer) => answer.holds === null)
+    return deciding ?? { ...RULE_NOT_APPLICABLE, evidence: answers.flatMap(({ evidence }) => evidence) }
+  },
+}

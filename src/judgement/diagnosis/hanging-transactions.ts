@@ -1,0 +1,32 @@
+// Transactions that will never end: they are open on a partition, but their coordinator does not have that partition.
+// This happens when an unclean election loses a transaction marker (KIP-704, KAFKA-20716). read_committed readers
+// cannot read past them.
+import { valueOr } from '../../model/known.ts'
+import type { OpenTransaction, Survey } from '../../model/survey.ts'
+
+/** States in which the coordinator will still end the transaction (TransactionState). */
+const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set([
+  'Ongoing',
+  'PrepareCommit',
+  'PrepareAbort',
+  'PrepareEpochFence',
+])
+
+/**
+ * Per partition, as TransactionsCommand.filterHangingTransactions finds them, including `unclear` ones. Check
+ * `transactions.known` first.
+ */
+export const listHangingTransactions = ({ transactions }: Survey): readonly OpenTransaction[] =>
+  valueOr(transactions, []).filter(({ hangs, state }) =>
+    hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false,
+  )
+
+/** Without those whose coordinator may only be hidden from kdr. */
+export const listProvenHanging = (now: Survey): readonly OpenTransaction[] =>
+  listHangingTransactions(now).filter(({ hangs }) => hangs !== 'unclear')
+
+export const describeHangingTransactions = ([one, ...others]: readonly Omit<OpenTransaction, 'state'>[]): string => {
+  const first = `a transaction of producer ${one?.producerId} hangs on ${one?.partition} since offset ${one?.openSince}`
+  const more = others.length > 0 ? `, and ${others.length} more hang` : ''
+  return `${first}${more}: read_committed consumers cannot read past it`
+}

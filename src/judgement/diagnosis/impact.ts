@@ -1,0 +1,152 @@
+// The effect on clients: partitions without a leader, partitions that refuse writes with acks=all, partitions that lack
+// replicas, and their topics.
+import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import { valueOr } from '../../model/known.ts'
+import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import { type Diagnosis, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { findConnectionFailure, getBrokerStatus, isOutOfService } from '../brokers/status.ts'
+import { joinTruncated } from '../findings.ts'
+import { isMisadvertised } from '../survey-views.ts'
+import { doesBrokerAnswer, isQuorumLost } from './rules.ts'
+
+export interface ClientImpact {
+  /** `not checked`: the cluster has no partitions. */
+  readonly level: GoodNews<'no impact'> | 'affected' | 'unknown' | 'not checked'
+  /** One line. */
+  readonly text: string
+  /** The number of partitions without a leader that clients can reach; null: not known. */
+  readonly leaderless: number | null
+  /** The number of partitions that have a leader but refuse writes with acks=all. */
+  readonly refusingWrites: number | null
+  readonly underReplicated: number | null
+  /** Topics of those partitions, the worst first; empty if they could not be read. */
+  readonly topics: readonly string[]
+}
+
+const buildUncountedImpact = (level: 'affected' | 'unknown', text: string): ClientImpact => ({
+  level,
+  text,
+  leaderless: null,
+  refusingWrites: null,
+  underReplicated: null,
+  topics: [],
+})
+
+type PartitionProblem = 'leaderless' | 'refusingWrites' | 'underReplicated'
+const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = ['leaderless', 'refusingWrites', 'underReplicated']
+
+/**
+ * `out`: brokers that do not serve, although ISRs may still name them. `hidden`: brokers that kdr has not seen to
+ * serve.
+ */
+const classifyPartition = (
+  row: PartitionRow,
+  table: PartitionTable,
+  out: Set<number>,
+  hidden: Set<number>,
+): PartitionProblem | 'fine' | 'unknown' => {
+  // Metadata names no leader if that broker lacks the listener through which kdr asked.
+  if (row.leader < 0 && row.isr.some((id) => hidden.has(id))) return 'unknown'
+  if (row.leader < 0 || out.has(row.leader)) return 'leaderless'
+  const isr = row.isr.filter((id) => !out.has(id)).length
+  const minIsr = getEffectiveMinIsr(table, row)
+  if (minIsr.known && isr < minIsr.value) return 'refusingWrites'
+  if (isr < row.replicas.length) return minIsr.known ? 'underReplicated' : 'unknown'
+  return hidden.has(row.leader) ? 'unknown' : 'fine'
+}
+
+const formatCount = (count: number, one: string, many: string): readonly string[] =>
+  count === 0 ? [] : [plural(count, one, many)]
+
+const describeImpact = (
+  counts: ReadonlyMap<PartitionProblem, number>,
+  topics: readonly string[],
+  total: number,
+  unreadable: number,
+): string => {
+  const text = [
+    ...formatCount(
+      counts.get('leaderless') ?? 0,
+      'has no leader that clients reach',
+      'have no leader that clients reach',
+    ),
+    ...formatCount(counts.get('refusingWrites') ?? 0, 'refuses writes with acks=all', 'refuse writes with acks=all'),
+    ...formatCount(counts.get('underReplicated') ?? 0, 'lacks replicas', 'lack replicas'),
+    ...formatCount(unreadable, 'has an unknown state', 'have an unknown state'),
+  ]
+  const named = topics.length > 0 ? `; topics: ${joinTruncated(topics)}` : ''
+  return `of ${plural(total, 'partition')}, ${text.join(', ')}${named}`
+}
+
+/**
+ * Leaders and ISRs are only a part of what clients need. Of all problems, only a quorum that lacks a spare node costs
+ * them nothing.
+ */
+const isHarmless = ({ verdict, incidents }: DiagnosisSummary): boolean =>
+  verdict === 'healthy' ||
+  (verdict === 'at-risk' && incidents.every((each) => each.layer === 'quorum' && each.verdict === 'at-risk'))
+
+type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents'>
+
+/** No partition lacks a leader or a replica. */
+const describeNoImpact = (partitions: number, diagnosis: DiagnosisSummary): Pick<ClientImpact, 'level' | 'text'> => {
+  const evidence = toEvidence(partitions, 'partition')
+  if (evidence === null)
+    return isHarmless(diagnosis)
+      ? { level: 'not checked', text: 'not checked: the cluster has no partitions' }
+      : { level: 'unknown', text: 'not known: kdr found no partition' }
+  const whole =
+    partitions === 1
+      ? 'the partition has a leader and every replica'
+      : `all ${describeEvidence(evidence)} have a leader and every replica`
+  if (isHarmless(diagnosis)) return { level: claimGoodNews('no impact', evidence), text: `none: ${whole}` }
+  return { level: 'unknown', text: `not known: ${whole}, but that does not show that clients work` }
+}
+
+const NO_QUORUM_IMPACT = 'not known: without a quorum, brokers report an old state and no partition gets a new leader'
+
+/** Pure; errors: none. A partition counts once, by its worst problem. */
+export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary): ClientImpact => {
+  const ids = listSurveyedBrokerIds(survey)
+  const status = new Map(ids.map((id) => [id, getBrokerStatus(survey, id).status]))
+  const areAllDown = ids.length > 0 && [...status.values()].every((each) => each === 'down' || each === 'hung')
+  const isAnswering = doesBrokerAnswer(survey)
+  const isFrozen = isAnswering && isQuorumLost(survey)
+  if (areAllDown || (diagnosis.verdict === 'complete-loss' && !isAnswering))
+    return buildUncountedImpact('affected', 'no broker is up: clients cannot reach any partition')
+  if (!survey.partitions.known)
+    return buildUncountedImpact('unknown', isFrozen ? NO_QUORUM_IMPACT : `not known: ${survey.partitions.why}`)
+  const table = survey.partitions.value
+  const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
+  const unreached = new Set(
+    valueOr(survey.brokers, []).flatMap((broker) =>
+      isMisadvertised(broker) || findConnectionFailure(survey, broker.id) !== null ? [broker.id] : [],
+    ),
+  )
+  const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
+  const counts = new Map<PartitionProblem, number>()
+  const topics = new Map<string, PartitionProblem>()
+  let unreadable = 0
+  for (const row of table.rows()) {
+    const problem = unreached.has(row.leader) ? 'leaderless' : classifyPartition(row, table, out, hidden)
+    if (problem === 'unknown') unreadable += 1
+    if (problem === 'unknown' || problem === 'fine') continue
+    counts.set(problem, (counts.get(problem) ?? 0) + 1)
+    const worst = topics.get(row.topic)
+    if (worst === undefined || PROBLEMS_WORST_FIRST.indexOf(problem) < PROBLEMS_WORST_FIRST.indexOf(worst))
+      topics.set(row.topic, problem)
+  }
+  const named = PROBLEMS_WORST_FIRST.flatMap((problem) =>
+    [...topics].flatMap(([topic, worst]) => (worst === problem ? [topic] : [])),
+  )
+  const level = counts.size > 0 ? 'affected' : 'unknown'
+  const text = counts.size === 0 && isFrozen ? NO_QUORUM_IMPACT : describeImpact(counts, named, table.size, unreadable)
+  return {
+    ...(counts.size + unreadable === 0 ? describeNoImpact(table.size, diagnosis) : { level, text }),
+    leaderless: counts.get('leaderless') ?? 0,
+    refusingWrites: counts.get('refusingWrites') ?? 0,
+    underReplicated: counts.get('underReplicated') ?? 0,
+    topics: named,
+  }
+}

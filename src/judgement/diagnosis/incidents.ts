@@ -1,0 +1,161 @@
+// The diagnosis of a broken cluster, from the rules that hold: which failure explains the others, what to run or to do
+// by hand, and what not to do.
+import { compact, unique } from '../../collections.ts'
+import {
+  DEPENDENCY_LAYERS,
+  type Diagnosis,
+  type DiagnosisAdvice,
+  type DiagnosisClue,
+  type Incident,
+  type Survey,
+} from '../../model/survey.ts'
+import { sortIds } from '../findings.ts'
+import {
+  FOREIGN_KRAFT_ADVICE,
+  formatQuorumCommand,
+  REBUILD_ON_NEW_DISKS_ADVICE,
+  usesKraft,
+} from '../quorum/identity.ts'
+import type { DiagnosisFacts, DiagnosisTableRule, RuleResult } from './rules.ts'
+import type { DiagnosisTable } from './table.ts'
+import { RESTORE_METADATA_FIRST } from './warnings.ts'
+
+const ZOOKEEPER_LOST_ADVICE =
+  'restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, ' +
+  `a copy of one (kdr recover zookeeper --snapshot <copy>). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+
+/** The advice for one rule that holds. */
+const buildAdvice = (
+  rule: DiagnosisTableRule,
+  answer: RuleResult,
+  survey: Survey,
+  { scenariosWithBrokerFlag }: DiagnosisTable,
+): DiagnosisAdvice => {
+  if (answer.final === true)
+    return { next: [], instead: usesKraft(survey) ? FOREIGN_KRAFT_ADVICE : ZOOKEEPER_LOST_ADVICE }
+  const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
+  if (answer.advice !== undefined)
+    return {
+      next: [],
+      instead:
+        answer.command === undefined
+          ? answer.advice
+          : `${answer.advice}: kdr ${[...answer.command, ...cluster].join(' ')}`,
+    }
+  const scenario = answer.scenario ?? rule.scenario
+  if (scenario === null) return { next: [], instead: rule.instead ?? null }
+  const brokers = scenariosWithBrokerFlag.has(scenario)
+    ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)])
+    : []
+  return { next: ['recover', scenario, ...brokers, ...cluster], instead: answer.byHand ?? null }
+}
+
+export interface EvaluatedRule {
+  readonly row: DiagnosisTableRule
+  readonly answer: RuleResult
+}
+
+const toIncident = ({ row, answer }: EvaluatedRule, survey: Survey, table: DiagnosisTable): Incident => ({
+  layer: row.layer,
+  verdict: row.verdict,
+  brokers: sortIds(answer.brokers),
+  because: answer.because,
+  ...buildAdvice(row, answer, survey, table),
+  consequenceOf: null,
+})
+
+/** In order of dependency. In each layer the first rule that holds counts. */
+const pickRulePerLayer = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly EvaluatedRule[] =>
+  compact(
+    DEPENDENCY_LAYERS.map((layer) =>
+      [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true),
+    ),
+  )
+
+/** The evidence: first that of the match, then what speaks for and against each other candidate. */
+const collectEvidence = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly DiagnosisClue[] => {
+  const all = [match, ...evaluated.filter((each) => each !== match)].flatMap(({ answer }) => answer.evidence)
+  return all.filter((item, at) => all.findIndex((other) => JSON.stringify(other) === JSON.stringify(item)) === at)
+}
+
+/** The quorum needs a repair by hand. Until then, no other recovery may run. */
+const isBlocking = ({ layer, verdict, next }: Incident): boolean =>
+  layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
+
+/** The recovery of a lost quorum also starts its brokers, so they need no second command. */
+const deferToQuorumRecovery = (incidents: readonly Incident[], survey: Survey): readonly Incident[] => {
+  const quorum = incidents.find(({ layer, verdict }) => layer === 'quorum' && verdict !== 'at-risk')
+  if (quorum === undefined) return incidents
+  const instead = isBlocking(quorum)
+    ? 'start no broker before the quorum has its metadata again'
+    : `${formatQuorumCommand(usesKraft(survey) ? 'kraft' : 'zookeeper')} also starts these brokers`
+  // A complete loss builds the quorum again too, so it waits for no repair by hand.
+  const waits = ({ layer, verdict, next }: Incident): boolean =>
+    layer === 'brokers' && next.length > 0 && !(verdict === 'complete-loss' && isBlocking(quorum))
+  return incidents.map((each) => (waits(each) ? { ...each, next: [], instead, consequenceOf: quorum.verdict } : each))
+}
+
+export const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly string[] =>
+  unique(compact(evaluated.map(({ answer: { holds, because, open } }) => (holds === null ? because : open))))
+
+/** The larger failure that explains an incident; null: the incident needs a repair of its own. */
+const findCause = (
+  incident: Incident,
+  own: Incident,
+  { row }: EvaluatedRule,
+  survey: Survey,
+): Incident['consequenceOf'] => {
+  if (own.verdict === 'complete-loss') return own.verdict
+  const isKafkaBroken = own.layer === 'brokers' || own.verdict === 'zookeeper'
+  return isKafkaBroken && row.lacksKafka?.(survey) === true ? own.verdict : incident.consequenceOf
+}
+
+/** Only the warnings that are true of this survey, those of the verdict first. */
+const listWarnings = (rules: readonly EvaluatedRule[], facts: DiagnosisFacts): readonly string[] =>
+  unique(
+    rules.flatMap(({ row, answer }) =>
+      (answer.doNot ?? compact([answer.final === true && RESTORE_METADATA_FIRST, ...row.doNot]))
+        .filter(({ holds }) => holds?.(facts, answer.brokers) ?? true)
+        .map(({ text }) => text),
+    ),
+  )
+
+/** `match` is the first of the `evaluated` rules that holds. */
+export const buildProblemDiagnosis = (
+  match: EvaluatedRule,
+  evaluated: readonly EvaluatedRule[],
+  facts: DiagnosisFacts,
+  table: DiagnosisTable,
+): Diagnosis => {
+  const { survey } = facts
+  const together = pickRulePerLayer(evaluated, match)
+  const incidents = deferToQuorumRecovery(
+    together.map((each) => toIncident(each, survey, table)),
+    survey,
+  )
+  // The layer on which the others depend comes first, even if another rule matched first.
+  const own = toIncident(match, survey, table)
+  // The recovery of a service refuses while brokers wait for a repair by hand.
+  const isKafkaFirst = own.layer === 'brokers' && own.verdict !== 'at-risk'
+  const isByHand =
+    own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own))
+  const first = incidents.find(
+    ({ next, layer }) => !isByHand && next.length > 0 && (!isKafkaFirst || layer === 'quorum' || layer === 'brokers'),
+  )
+  return {
+    verdict: own.verdict,
+    brokers: own.brokers,
+    because: own.because,
+    evidence: collectEvidence(evaluated, match),
+    compound: together.map(({ row }) => row.verdict),
+    incidents: incidents.map((each, at) => ({
+      ...each,
+      consequenceOf:
+        each.layer === own.layer || each === first ? null : findCause(each, own, together[at] ?? match, survey),
+    })),
+    notSeen: listOpenQuestions(evaluated),
+    doNot: listWarnings([match, ...together], facts),
+    next: first?.next ?? [],
+    instead: own.instead,
+  }
+}

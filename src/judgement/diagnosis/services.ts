@@ -1,0 +1,125 @@
+// The last layers of the diagnosis table: Kafka Connect and the applications, which depend on everything else. The
+// runbook has no page for them, but kdr reports their failures, so that a cluster with failed applications is not
+// called healthy.
+import { compact, unique } from '../../collections.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import type { Connector, ConnectWorker } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import { joinTruncated, listNames } from '../findings.ts'
+import {
+  type DiagnosisTableRule,
+  isKafkaUnusable,
+  type RuleResult,
+  ruleExcluded,
+  ruleMatches,
+  ruleUnknown,
+} from './rules.ts'
+import { KEEP_CONNECT_WORKERS, NO_APPLICATION_RESTART } from './warnings.ts'
+
+/** Paused and stopped connectors are that way on purpose (KIP-875). */
+const HEALTHY_CONNECTOR_STATES = new Set(['RUNNING', 'PAUSED', 'STOPPED'])
+
+const isHealthyState = (state: string): boolean => HEALTHY_CONNECTOR_STATES.has(state.toUpperCase())
+
+/** `orders-sink task 1 is FAILED`: a connector may be RUNNING although all its tasks have failed. */
+const listConnectorProblems = ({ name, state, tasks }: Connector): readonly string[] =>
+  compact([
+    !isHealthyState(state) && `${name} is ${state}`,
+    ...tasks.filter((task) => !isHealthyState(task.state)).map((task) => `${name} task ${task.id} is ${task.state}`),
+  ])
+
+const checkConnectWorkers = (
+  workers: readonly ConnectWorker[],
+  down: readonly ClusterNode[],
+  by: string,
+): RuleResult => {
+  const reported = workers.flatMap(({ connectors }) => (connectors.known ? [connectors] : []))
+  const problems = unique(reported.flatMap(({ value }) => value.flatMap(listConnectorProblems)))
+  const dead = down.map(({ name }) => `${name} does not run`)
+  if (problems.length + dead.length > 0)
+    return ruleMatches('connect', joinTruncated([...dead, ...problems]), reported[0]?.by ?? by)
+  const unreadable = workers.filter(({ connectors }) => !connectors.known)
+  const [first] = unreadable
+  if (first !== undefined && !first.connectors.known)
+    return ruleUnknown(
+      `the connectors of ${joinTruncated(unreadable.map(({ member: node }) => node))}: ${first.connectors.why}`,
+    )
+  const all = [
+    ...new Map(
+      reported.flatMap(({ value }) => value.map((connector) => [connector.name, connector] as const)),
+    ).values(),
+  ]
+  const idle = all
+    .filter(({ tasks }) => !tasks.some(({ state }) => state.toUpperCase() === 'RUNNING'))
+    .map(({ name }) => name)
+  const running = all.length - idle.length
+  const text = compact([
+    running > 0 && `${plural(running, 'connector runs', 'connectors run')}, with every task`,
+    idle.length > 0 && `${joinTruncated(idle)} runs no task: it is paused or stopped, or has none`,
+  ])
+  return {
+    ...ruleExcluded('connect', text.join('; ') || 'Connect has no connectors', reported[0]?.by ?? by),
+    examined: toEvidence(running, 'connector'),
+  }
+}
+
+/** A connector or one of its tasks has failed, or a worker does not run. HTTP 200 only proves that a process runs. */
+export const connectFailureRule: DiagnosisTableRule = {
+  layer: 'connect',
+  verdict: 'connect',
+  scenario: null,
+  instead:
+    'once Kafka and the schema registry are healthy, restart the failed connectors and tasks: ' +
+    'POST /connectors/<name>/restart?includeTasks=true&onlyFailed=true (KIP-745)',
+  doNot: [KEEP_CONNECT_WORKERS],
+  lacksKafka: isKafkaUnusable,
+  evaluate: ({ survey }) => {
+    const nodes = filterNodesByRole(survey.members, 'connect')
+    if (!survey.members.known) return ruleUnknown('whether Connect is expected')
+    if (!survey.connect.known) return ruleUnknown(`Connect: ${survey.connect.why}`)
+    const workers = survey.connect.value
+    if (workers === null) return ruleExcluded('connect', 'kdr is not configured to check Connect', survey.connect.by)
+    if (nodes.length + workers.length === 0) return ruleExcluded('connect', 'no Connect is expected', survey.members.by)
+    const down = nodes.filter(({ state }) => state.known && state.value !== 'running')
+    const unreadable = nodes.filter(({ state }) => !state.known).map(({ name }) => name)
+    if (down.length === 0 && unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs`)
+    const liveWorkers = workers.filter(({ member: node }) => !down.some(({ name }) => name === node))
+    return checkConnectWorkers(liveWorkers, down, survey.members.by)
+  },
+}
+
+/**
+ * The application ended with an error, or restarts again and again. One that ended without an error may have been meant
+ * to. null: not known.
+ */
+const hasFailed = ({ state, lastExit, waiting }: ClusterNode): boolean | null => {
+  if (!state.known) return null
+  if (state.value === 'running') return false
+  if (state.value === 'pending') return waiting.known ? waiting.value !== null : null
+  return lastExit.known
+    ? lastExit.value !== null && (lastExit.value.oomKilled || (lastExit.value.code ?? 0) !== 0)
+    : null
+}
+
+/** All other services on the platform. kdr knows only the state that the platform reports. */
+export const applicationFailureRule: DiagnosisTableRule = {
+  layer: 'applications',
+  verdict: 'applications',
+  scenario: null,
+  instead: 'restart them, or let the platform restart them, once Kafka and the services they need are healthy',
+  doNot: [NO_APPLICATION_RESTART],
+  lacksKafka: isKafkaUnusable,
+  evaluate: ({ survey }) => {
+    if (!survey.members.known) return ruleUnknown('the applications')
+    const nodes = filterNodesByRole(survey.members, 'service')
+    const { by } = survey.members
+    const failed = listNames(nodes.filter((node) => hasFailed(node) === true))
+    const unreadable = listNames(nodes.filter((node) => hasFailed(node) === null))
+    if (failed.length > 0)
+      return ruleMatches('applications', `${joinTruncated(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
+    if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs, or has finished its work`)
+    const text = nodes.length === 0 ? 'no application is watched' : `no application of ${nodes.length} has failed`
+    return { ...ruleExcluded('applications', text, by), examined: toEvidence(nodes.length, 'service') }
+  },
+}

@@ -1,0 +1,100 @@
+// The diagnosis `unknown`: why kdr cannot judge a cluster, and how to make the missing information readable.
+import { DOCTOR_HINT } from '../../engine/approval.ts'
+import type { Diagnosis, DiagnosisClue, Survey } from '../../model/survey.ts'
+import type { DiagnosisFacts } from './rules.ts'
+import type { DiagnosisTable } from './table.ts'
+
+export const MIGRATION_ADVICE = {
+  doNot: [
+    'do not restart, stop or reconfigure anything: a ZooKeeper-to-KRaft migration is running; ' +
+      'finish it or roll it back first',
+  ],
+  instead: 'finish the migration or roll it back with its own procedure, then run kdr diagnose again',
+}
+
+const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
+
+const DENIED_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
+
+/** Without ACLs, kdr sees too little for any rule. The first rule that it cannot decide says nothing about the cause. */
+export const explainDenial = (diagnosis: Diagnosis, { coordination, partitions }: Survey): Diagnosis => {
+  const quorum = coordination.known ? coordination.value.quorum : coordination
+  const reasons = [diagnosis.because, ...[quorum, partitions].map((each) => (each.known ? '' : each.why))]
+  const [denial] = DENIED_PATTERN.exec(reasons.join(' ')) ?? []
+  if (denial === undefined) return diagnosis
+  return {
+    ...diagnosis,
+    because: diagnosis.because.includes(denial)
+      ? diagnosis.because
+      : `kdr lacks the permissions to see this cluster (${denial})`,
+    instead: 'ask an administrator for the missing ACLs: kdr doctor prints the commands',
+  }
+}
+
+export const buildUnknownDiagnosis = (
+  because: string,
+  facts: DiagnosisFacts,
+  evidence: readonly DiagnosisClue[],
+  { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = {
+    doNot: [UNKNOWN_VERDICT_WARNING],
+    instead: findAccessHint(facts.survey),
+  },
+): Diagnosis => ({
+  verdict: 'unknown',
+  brokers: [...facts.status].filter(([, { status }]) => status !== 'up').map(([id]) => id),
+  because,
+  evidence,
+  compound: [],
+  incidents: [],
+  notSeen: [because],
+  doNot,
+  next: [],
+  instead,
+})
+
+/** How to make the missing information readable: the first hint of the port that failed, or else where to look. */
+const findAccessHint = ({
+  members: nodes,
+  brokers,
+  coordination,
+  partitions,
+  clusterId,
+  registry,
+  connect,
+  transactions,
+}: Survey): string => {
+  const ofBrokers = brokers.known
+    ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
+    : []
+  const ofRegistry =
+    registry.known && registry.value !== null
+      ? [...registry.value.instances.map(({ reads }) => reads), registry.value.leader]
+      : []
+  const readings = [
+    nodes,
+    brokers,
+    coordination,
+    partitions,
+    clusterId,
+    ...ofBrokers,
+    registry,
+    ...ofRegistry,
+    connect,
+    transactions,
+  ]
+  return readings.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? DOCTOR_HINT
+}
+
+/** Why kdr cannot judge anything; null: it can. */
+export const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: DiagnosisTable): string | null => {
+  const { survey } = facts
+  if (!survey.brokers.known) return `nothing to judge by: kdr could not list the brokers (${survey.brokers.why})`
+  // A lost disk does not show which broker it belonged to. But kdr can still see that all disks are lost.
+  if (
+    facts.ids.length === 0 &&
+    facts.absent.length === 0 &&
+    !rows.some((row) => row.everything === true && row.evaluate(facts).holds === true)
+  )
+    return 'nothing to judge by: kdr found no broker'
+  return survey.members.known ? null : `kdr could not list the nodes: ${survey.members.why}`
+}

@@ -1,0 +1,180 @@
+// What not to do in an incident, and when each warning is true. A warning that is false of the state, such as one about
+// brokers that no longer run, makes the operator doubt the others. `test/simulated/warning-facts.ts` judges each one.
+import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown } from '../../model/node.ts'
+import type { PartitionRow } from '../../model/partitions.ts'
+import { findBrokerNode, listPartitionRows, type Survey } from '../../model/survey.ts'
+import { getQuorumRole } from '../quorum/status.ts'
+import { findDependencyProblem, getRegistryView } from '../schema-registry.ts'
+import { type DiagnosisFacts, type DiagnosisWarning, doesBrokerAnswer, isKafkaUnusable, mayHaveData } from './rules.ts'
+
+// Brokers.
+
+const isUp = ({ status }: DiagnosisFacts, id: number): boolean => status.get(id)?.status === 'up'
+
+const mayBrokersHaveData = ({ survey }: DiagnosisFacts): boolean =>
+  filterNodesByRole(survey.members, 'broker').some(mayHaveData)
+
+const mayHavePartitions = ({ volumes }: ClusterNode): boolean =>
+  volumes.length === 0 || volumes.some(({ state, partitionFolders }) => !state.known || partitionFolders !== undefined)
+
+/** For a survey without partitions: no broker answers, and a disk may have records. */
+const mayHaveOfflineRecords = (survey: Survey): boolean =>
+  !doesBrokerAnswer(survey) && filterNodesByRole(survey.members, 'broker').some(mayHavePartitions)
+
+/** Metadata may still name a dead leader, so the ISR decides. */
+const listOfflinePartitions = (facts: DiagnosisFacts): readonly PartitionRow[] => {
+  const mayServe = (id: number): boolean => isUp(facts, id) || facts.status.get(id)?.status === 'unknown'
+  return listPartitionRows(facts.survey).filter(({ isr }) => !isr.some(mayServe))
+}
+
+/** With KRaft, the ISR of an offline partition is empty, and its last members are the eligible leader replicas. */
+const hasStaleReplica = ({ replicas, isr, elr }: PartitionRow): boolean =>
+  replicas.length > 1 && replicas.some((id) => !isr.includes(id) && elr?.includes(id) !== true)
+
+export const KEEP_OTHER_BROKERS: DiagnosisWarning = {
+  text: 'do not restart any other broker until this one is repaired',
+  holds: (facts, brokers) => facts.ids.some((id) => !brokers.includes(id) && isUp(facts, id)),
+}
+
+export const KEEP_IN_SYNC_BROKERS: DiagnosisWarning = {
+  text: 'do not stop or restart brokers that serve: they have the in-sync replicas that are left',
+  holds: (facts) =>
+    listPartitionRows(facts.survey).some(({ isr, replicas }) => {
+      const left = isr.filter((id) => isUp(facts, id)).length
+      return left > 0 && left < replicas.length
+    }),
+}
+
+export const KEEP_FAILED_DISKS: DiagnosisWarning = {
+  text: 'do not delete or empty the disk of a failed broker: it may have the only copy of some records',
+  holds: (facts, brokers) => {
+    const { survey } = facts
+    const kept = brokers.filter((id) => {
+      const node = findBrokerNode(survey, id)
+      return node === undefined || mayHaveData(node)
+    })
+    if (!survey.partitions.known) return mayHaveOfflineRecords(survey)
+    return listOfflinePartitions(facts).some(({ replicas }) => replicas.some((id) => kept.includes(id)))
+  },
+}
+
+export const NO_UNCLEAN_ELECTION: DiagnosisWarning = {
+  text: 'do not switch on unclean leader election: a replica that lacks records could become leader',
+  holds: (facts) =>
+    facts.survey.partitions.known
+      ? listOfflinePartitions(facts).some(hasStaleReplica)
+      : mayHaveOfflineRecords(facts.survey) && facts.ids.length + facts.absent.length > 1,
+}
+
+export const NO_PREFERRED_ELECTION: DiagnosisWarning = {
+  text: 'do not elect preferred leaders before the repair: this broker would lead partitions',
+  holds: ({ survey }, brokers) => listPartitionRows(survey).some(({ replicas }) => brokers.includes(replicas[0] ?? -1)),
+}
+
+export const NO_USELESS_RESTART: DiagnosisWarning = { text: 'do not restart brokers: a restart does not repair this' }
+
+export const KEEP_SEGMENTS: DiagnosisWarning = {
+  text: 'do not delete segments by hand: Kafka treats missing segments as damage, and records may be lost',
+}
+
+export const KEEP_FULL_BROKER_RUNNING: DiagnosisWarning = {
+  text: 'do not restart a broker whose disk is full before it has room: it could not start again',
+}
+
+export const KEEP_FILES_OF_RUNNING_BROKERS: DiagnosisWarning = {
+  text: 'do not delete files of a broker that runs: it then takes the whole log directory offline',
+}
+
+// The quorum.
+
+const listQuorumNodes = ({ members: nodes, coordination }: Survey): readonly ClusterNode[] =>
+  coordination.known ? filterNodesByRole(nodes, getQuorumRole(coordination.value)) : []
+
+export const KEEP_BROKERS_RUNNING: DiagnosisWarning = {
+  text: 'do not stop or restart brokers that still answer: they cannot start again without their quorum',
+  holds: ({ survey }) => doesBrokerAnswer(survey),
+}
+
+export const NO_EMPTY_QUORUM: DiagnosisWarning = {
+  text: 'do not start the empty nodes of the quorum: they would elect each other, without the metadata',
+  holds: (facts) => {
+    const nodes = listQuorumNodes(facts.survey)
+    const empty = nodes.filter((node) => !mayHaveData(node))
+    const isAnythingLeft = empty.length < nodes.length || mayBrokersHaveData(facts)
+    return empty.length > nodes.length / 2 && empty.some(isNodeDown) && isAnythingLeft
+  },
+}
+
+export const KEEP_QUORUM_DISKS: DiagnosisWarning = {
+  text: 'do not delete or empty a disk of the quorum: it may have the last copy of the metadata',
+  holds: ({ survey }) => listQuorumNodes(survey).some(mayHaveData),
+}
+
+export const DISTRUST_METADATA: DiagnosisWarning = {
+  text: 'do not trust the leaders and ISRs that brokers report: they come from a frozen cache',
+  holds: ({ survey }) => doesBrokerAnswer(survey),
+}
+
+export const RESTORE_METADATA_FIRST: DiagnosisWarning = {
+  text: 'do not edit meta.properties or start brokers: restore the metadata first',
+  holds: mayBrokersHaveData,
+}
+
+export const NO_BROKER_START: DiagnosisWarning = {
+  text: 'do not restart or start any broker: it would join the empty quorum, and set its partitions aside or delete them',
+  holds: mayBrokersHaveData,
+}
+
+export const NO_AUTOMATIC_RESTART: DiagnosisWarning = {
+  text: 'do not let the platform or an operator restart brokers either: pause automatic restarts first',
+  holds: mayBrokersHaveData,
+}
+
+export const NO_STOP_WITHOUT_CONTROLLER: DiagnosisWarning = {
+  text: 'do not stop or restart brokers: no partition gets a new leader until a controller acts',
+  holds: ({ survey }) => doesBrokerAnswer(survey),
+}
+
+export const KEEP_OTHER_VOTERS: DiagnosisWarning = {
+  text: 'do not stop or restart another node of the quorum: it needs a majority, and one is missing already',
+}
+
+// A complete loss.
+
+export const KEEP_BACKUPS: DiagnosisWarning = {
+  text: 'do not prune or delete backups: no broker has the records any more',
+}
+
+export const NO_NEW_TOPICS: DiagnosisWarning = {
+  text: 'do not create topics again before the backup is chosen and checked',
+}
+
+// Services that use Kafka.
+
+export const KEEP_REGISTRY_RUNNING: DiagnosisWarning = {
+  text: 'do not restart a registry that still answers: it serves schemas from its memory, and may not load them again',
+  holds: ({ survey }) =>
+    getRegistryView(survey)?.instances.some(({ reads }) => isKnownTrue(reads)) === true &&
+    findDependencyProblem(survey) !== null,
+}
+
+export const KEEP_SCHEMAS_TOPIC: DiagnosisWarning = {
+  text: 'do not delete or recreate the topic of the registry: it stores the schemas',
+  holds: (facts) => {
+    const view = getRegistryView(facts.survey)
+    const rows = view === null ? undefined : valueOr(facts.survey.partitions, null)?.rowsOf(view.topic)
+    const isServed = [...(rows ?? [])].some(({ leader }) => isUp(facts, leader))
+    return isServed && view?.standalone !== true && findDependencyProblem(facts.survey) === null
+  },
+}
+
+export const KEEP_CONNECT_WORKERS: DiagnosisWarning = {
+  text: 'do not restart Connect workers that answer: every restart moves their tasks',
+  holds: ({ survey }) => valueOr(survey.connect, null)?.some(({ connectors }) => connectors.known) === true,
+}
+
+export const NO_APPLICATION_RESTART: DiagnosisWarning = {
+  text: 'do not restart applications before Kafka works again',
+  holds: ({ survey }) => isKafkaUnusable(survey),
+}

@@ -1,0 +1,137 @@
+// What `kdr diagnose` advises while a run is under way, or has crashed or stopped. Each advised command is then run:
+// none may end at the lock.
+import { expect, it } from 'vitest'
+import { adviseWithRun, findOpenRun } from '../../src/cli/commands/diagnose/open-run.ts'
+import type { DiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
+import { buildDiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
+import { startRun } from '../../src/engine/runner.ts'
+import type { Fault } from '../../src/ports/faults.ts'
+import { hours, seconds } from '../../src/units.ts'
+import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
+import { runCommand } from './follow-next.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import type { Simulation } from './simulation.ts'
+
+const NO_ABORT = new AbortController().signal
+
+const breakMore = async (simulation: Simulation, fault: Fault, broker = 2): Promise<Simulation> => {
+  await simulation.beside().faults.inject(fault, { broker }, NO_ABORT)
+  await simulation.beside().clock.sleep(seconds(30))
+  return simulation
+}
+const openBroken = () => breakMore(openSimulation(), 'kill-broker')
+
+/** The journal of a real cluster: kdr resumes no run on a simulated one. */
+const composeRealRun = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
+  const { ports } = simulation
+  const identity = async (signal: AbortSignal) => ({
+    ...(await ports.platform.identity(signal)),
+    platform: 'process' as const,
+  })
+  return composeRun(simulation, { ports: { ...ports, platform: { ...ports.platform, identity } }, ...given }).deps
+}
+
+/** Kills kdr at its first question. */
+const crashRun = async (world: Simulation): Promise<string> => {
+  const simulation = world.beside()
+  const events = ({ type }: { readonly type: string }) => type === 'gate.asked' && simulation.kill()
+  await expect(startRun(composeRealRun(simulation, { events }))).rejects.toThrow()
+  return world.store.list()[0] ?? ''
+}
+
+/** Ctrl-C right after the first change. */
+const interruptRun = async (world: Simulation): Promise<string> => {
+  const stop = new AbortController()
+  const events = ({ type }: { readonly type: string }) => type === 'step.acted' && stop.abort()
+  const interrupt = { signal: stop.signal, cause: () => 'SIGINT' as const }
+  const { run, outcome } = await startRun(composeRealRun(world.beside(), { events, interrupt }))
+  expect(outcome).toBe('stopped')
+  await world.clock.sleep(seconds(60))
+  return run
+}
+
+const readText = async (view: DiagnosisView): Promise<string> =>
+  (await formatScreen(view)).join(' ').replaceAll(/ +/g, ' ')
+
+it('follows a run that waits at a question', async () => {
+  const simulation = await openBroken()
+  const seen: DiagnosisView[] = []
+  const drill = createDrillApprover()
+  const ask: typeof drill.ask = async (...given) => {
+    seen.push(await readDiagnosisView(simulation))
+    return drill.ask(...given)
+  }
+  const { run } = await startRun(composeRealRun(simulation.beside(), { approver: { ask } }))
+  const [view] = seen as [DiagnosisView]
+  expect(view.next).toEqual(['runs', 'show', run, '--follow'])
+  expect(await readText(view)).toMatch(
+    /Run: single-broker by \S+ is under way, begun .* ago, and waits for an answer Do not: start another recovery/,
+  )
+  expect(await formatScreen(await readDiagnosisView(simulation))).toHaveLength(5)
+})
+
+it('resumes a run that has crashed', async () => {
+  const simulation = await openBroken()
+  const run = await crashRun(simulation)
+  const view = await readDiagnosisView(simulation)
+  expect(view).toMatchObject({ openRun: { state: 'crashed', hasLock: true }, command: `kdr runs resume ${run}` })
+  expect(await runCommand(simulation, view.next)).toMatchObject({ outcome: 'recovered' })
+  expect((await readDiagnosisView(simulation)).run).toBeNull()
+})
+
+it.each([
+  ['the failure is a larger one', (simulation: Simulation) => breakMore(simulation, 'kill-broker', 3), 'multi-broker'],
+  ['it is days old', (simulation: Simulation) => simulation.clock.sleep(hours(25)), 'single-broker'],
+])('takes the lock of a crashed run if %s', async (_, change, scenario) => {
+  const simulation = await openBroken()
+  const run = await crashRun(simulation)
+  await change(simulation)
+  const { next } = await readDiagnosisView(simulation)
+  expect([...next.slice(0, 2), ...next.slice(-2)]).toEqual(['recover', scenario, '--take-over', run])
+})
+
+it('resumes an interrupted run although the cluster has healed, for a day', async () => {
+  const simulation = await openBroken()
+  const run = await interruptRun(simulation)
+  const view = await readDiagnosisView(simulation)
+  expect(view).toMatchObject({ diagnosis: { verdict: 'healthy' }, next: ['runs', 'resume', run] })
+  await simulation.clock.sleep(hours(25))
+  expect(await readDiagnosisView(simulation)).toMatchObject({ run: null, next: [] })
+})
+
+it.each<[Fault, string]>([
+  ['kill-broker', 'single-broker'],
+  ['stop-zookeeper', 'zookeeper'],
+])('does not resume an interrupted run for a new failure: %s', async (fault, scenario) => {
+  const simulation = await openBroken()
+  await interruptRun(simulation)
+  const { next } = await readDiagnosisView(await breakMore(simulation, fault, 3))
+  expect(next.slice(0, 2)).toEqual(['recover', scenario])
+})
+
+it('says why a run has failed, and does not advise the same failure again', async () => {
+  const simulation = await openBroken()
+  simulation.state.hooks.exitAfter = () => 100
+  const { why, hint } = await startRun(composeRealRun(simulation.beside()))
+  expect(hint).not.toMatch(/^kdr runs resume/)
+  const view = await readDiagnosisView(simulation)
+  expect(view.run).toContain(why)
+  expect(await readText(view)).not.toContain('runs resume')
+})
+
+it('leaves it to the operator whether a run on another host has ended', async () => {
+  const simulation = await openBroken()
+  const run = await crashRun(simulation)
+  const { survey, diagnosis } = await readDiagnosisView(simulation)
+  const held = await simulation.lock.inspect(survey.target)
+  const now = simulation.clock.now()
+  const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey.target.identity, now)
+  const cluster = { cluster: 'prod', config: 'my.yaml', hasPlatform: true }
+  expect(buildDiagnosisView(cluster, survey, diagnosis, open && adviseWithRun(diagnosis, open, now))).toMatchObject({
+    next: [],
+    instead: expect.stringMatching(
+      `^ask .* If it does not: kdr runs resume ${run} --take-over ${run} --config my.yaml$`,
+    ),
+  })
+})

@@ -1,0 +1,24 @@
+// The screen of `kdr diagnose` for a simulated cluster, composed as the command composes it.
+import { adviseWithRun, findOpenRun } from '../../src/cli/commands/diagnose/open-run.ts'
+import { formatDiagnosis } from '../../src/cli/commands/diagnose/screen.ts'
+import { buildDiagnosisView, type DiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
+import { loadTextStyle } from '../../src/cli/output/text.ts'
+import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { composeRun } from './harness.ts'
+import type { Simulation } from './simulation.ts'
+
+const NO_ABORT = new AbortController().signal
+
+/** As a process of its own. */
+export const readDiagnosisView = async (world: Simulation): Promise<DiagnosisView> => {
+  const simulation = world.beside()
+  const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
+  const [diagnosis, now] = [diagnoseCluster(survey), simulation.clock.now()]
+  const run = findOpenRun(simulation.store, await simulation.lock.inspect(survey.target), survey.target.identity, now)
+  const cluster = { cluster: survey.target.cluster, config: undefined, hasPlatform: true }
+  return buildDiagnosisView(cluster, survey, diagnosis, run && adviseWithRun(diagnosis, run, now))
+}
+
+export const formatScreen = async (view: DiagnosisView, verbose = false): Promise<readonly string[]> =>
+  formatDiagnosis(view, await loadTextStyle({ colour: false, unicode: true }), { columns: 80, verbose })

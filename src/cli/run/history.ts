@@ -1,11 +1,12 @@
 // Reads the journals of earlier runs. A damaged journal is reported as unreadable; kdr never guesses from it.
 import { type JournalContents, type JournalLine, readJournal } from '../../engine/journal.ts'
 import { isRunFinal, type RunState, replayJournal } from '../../engine/run-state.ts'
-import { errorMessage, usageError } from '../../errors.ts'
+import { EXIT_CODES, errorMessage, usageError } from '../../errors.ts'
 import type { RunMeasurements } from '../../judgement/run-statistics.ts'
 import type { RunFolder, RunStore } from '../../ports/run-store.ts'
 import { findDrillFailure, getRunKind, hasObjectives, type JournalLineOf } from '../../report/journal-summary.ts'
 import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
+import { hours, parseInstant } from '../../units.ts'
 import { formatResumeCommand } from '../output/run-messages.ts'
 
 export interface RunSummary {
@@ -162,12 +163,25 @@ export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
   ]
 }
 
-/** The recovery of a real incident: no drill, and no run that was refused at its first step, as on a healthy cluster. */
-const isIncidentRun = ({ started, finished, lines }: RunSummary): boolean =>
+/** The recovery of a real incident: no drill, and no run that found the cluster healthy. */
+const isIncidentRun = ({ started, finished }: RunSummary): boolean =>
   started !== null &&
   getRunKind(started) === 'recovery' &&
   started.mode !== 'drill' &&
-  (finished?.outcome !== 'refused' || lines.some(({ type }) => type === 'step.settled'))
+  !(finished?.outcome === 'refused' && finished.why.includes('nothing to recover'))
+
+/** The command was given again after its recovery, and was refused because its work is done. */
+const isRefusedRepeat = ({ started, finished }: RunSummary, earlier: readonly RunSummary[]): boolean =>
+  started !== null &&
+  finished?.exitCode === EXIT_CODES.refused.code &&
+  earlier.some(
+    (run) =>
+      isIncidentRun(run) &&
+      hasRunRecovered(run) &&
+      run.started?.identity === started.identity &&
+      run.started.scenario === started.scenario &&
+      parseInstant(started.at) - parseInstant(run.finished?.at ?? '') < hours(24),
+  )
 
 /** Newest first, of one cluster if `cluster` is given. No copies. A journal without a beginning may be of any cluster. */
 const listReportableRuns = (store: RunStore, cluster: string | undefined): readonly RunSummary[] =>
@@ -177,7 +191,7 @@ const listReportableRuns = (store: RunStore, cluster: string | undefined): reado
 
 const findLatestIncident = (runs: readonly RunSummary[], cluster: string | undefined): RunSummary => {
   const found =
-    runs.find((run) => run.started === null || isIncidentRun(run)) ??
+    runs.find((run, at) => run.started === null || (isIncidentRun(run) && !isRefusedRepeat(run, runs.slice(at + 1)))) ??
     runs.find(({ started }) => started !== null && hasObjectives(getRunKind(started))) ??
     runs[0]
   if (found !== undefined) return found

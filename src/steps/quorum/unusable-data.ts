@@ -157,7 +157,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
     id: 'set-data-aside',
     title: 'Move the unreadable data of the node aside',
     why:
-      'ZooKeeper exits at every start if its transaction log is truncated. ' +
+      'A node exits at every start if its transaction log is truncated. ' +
       'The leader sends all data again to a node without data.',
     effect: 'change',
     aspects: QUORUM_ASPECTS,

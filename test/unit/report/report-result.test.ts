@@ -50,7 +50,14 @@ const RUNS: Readonly<Record<string, (run: string) => readonly StoredJournalEntry
   '000008': (run) => [makeRunStarted(run, { scenario: 'run-in-pods', ...inStore }), makeRunFinished(run, untimed)],
   '000009': (run) => [makeRunStarted(run, { scenario: 'restore-backup', cluster: 'test' }), makeRunFinished(run)],
   '000010': (run) => [makeRunStarted(run, { mode: 'drill', scenario: 'multi-broker' }), intent],
-  '000011': (run) => [makeRunStarted(run), makeRunFinished(run, { outcome: 'refused', exitCode: 5, ...untimed })],
+  '000011': (run) => [
+    makeRunStarted(run, inTime),
+    makeRunFinished(run, { outcome: 'refused', exitCode: 5, ...untimed }),
+  ],
+  '000012': (run) => [
+    makeRunStarted(run, { scenario: 'zookeeper' }),
+    makeRunFinished(run, { outcome: 'refused', exitCode: 5, why: 'there is nothing to recover', ...untimed }),
+  ],
 }
 
 let kdr: KdrRunner
@@ -67,6 +74,7 @@ const out = async (...args: readonly string[]): Promise<string> => (await kdr(ar
 it('lists each run as what it is', async () => {
   const rows = (await out('runs', 'list')).trimEnd().split('\n').slice(1)
   expect(rows.map((row) => row.split(/ {2,}/).slice(-2))).toEqual([
+    ['-', 'refused'],
     ['-', 'refused'],
     ['-', 'unfinished, can be resumed'],
     ['12 s', 'restored'],

@@ -68,7 +68,7 @@ const create = async (
     bytesPerSecond: null,
     rack: null,
     parallel: 3,
-    kdrVersion: '0.1.0',
+    kdrVersion: '0.2.0',
     holder: 'a test',
     ...change,
   }

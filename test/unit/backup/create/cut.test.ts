@@ -32,7 +32,7 @@ const OPTIONS: CreateBackupOptions = {
   bytesPerSecond: null,
   rack: null,
   parallel: 3,
-  kdrVersion: '0.1.0',
+  kdrVersion: '0.2.0',
   holder: 'a test',
 }
 

@@ -79,7 +79,7 @@ const backUp = async (type: 'full' | 'auto' = 'auto'): Promise<string> => {
     bytesPerSecond: null,
     rack: null,
     parallel: 1,
-    kdrVersion: '0.1.0',
+    kdrVersion: '0.2.0',
     holder: 'a test',
   } as const
   const ports = { backup: cluster.backup, kafka: cluster.kafka, schemas: async () => null, store, clock }

@@ -198,7 +198,7 @@ const describeDecisions = (group: ItemGroup<ReportDecision>, report: IncidentRep
   const [first] = group
   const { what, why, effect } = first
   if (isRoutineApproval(first) && group.length > 1)
-    return `${what}, and what followed${formatRepeats(group, 'change', report)}`
+    return `${what}, and what followed${formatRepeats(group, 'approval', report)}`
   const hasReason = why !== null && (effect === undefined ? !what.startsWith('Declined: ') : effect === 'lose-data')
   return `${what}${hasReason ? `. ${capitalizeSentence(why)}` : ''}${formatRepeats(group, 'time', report)}`
 }

@@ -140,8 +140,8 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
         ? `${line.percent} % of the time target was used`
         : `The time target of ${formatSeconds(line.rtoTargetSeconds)} was missed`
     case 'note':
-      // This note only asks for patience.
-      return line.text.startsWith('kdr saves a survey') ? null : capitalizeSentence(line.text)
+      // The first note only asks for patience. The second one is among the detection gaps.
+      return /^(?:kdr saves a survey|no survey was saved)/.test(line.text) ? null : capitalizeSentence(line.text)
     case 'run.finished':
       return `The run ended: ${describeEnd(lines, line)}`
     default:

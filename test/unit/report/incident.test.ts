@@ -90,7 +90,7 @@ it('folds routine approvals, and gives only a loss its details', () => {
   )
   expect(text.split('\n').filter((row) => row.endsWith('| u@h |'))).toEqual([
     '| 03:00:40 | Do a. Details of a | u@h |',
-    '| 03:01:20 | Do b, and what followed (2 changes, the last at 03:02:00) | u@h |',
+    '| 03:01:20 | Do b, and what followed (2 approvals, the last at 03:02:00) | u@h |',
     '| 03:02:40 | Do d | u@h |',
   ])
 })

@@ -367,7 +367,7 @@ const checkRegistryProbe = (now: Survey): CheckOutcome => {
   const none = skipCheck(`a write succeeded, but kdr decoded no record${kinds}`)
   return passCheck(
     toEvidence(decoded.length, 'topic'),
-    `records of ${decoded.length} topics decode${kinds}, and a write succeeded`,
+    `records of ${plural(decoded.length, 'topic')} decode${kinds}, and a write succeeded`,
     none,
   )
 }

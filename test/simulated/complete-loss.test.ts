@@ -62,7 +62,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
     expect(events.filter(({ type }) => type === 'step.started').at(-1)).toMatchObject({ step: 'demand-applications' })
     expect(result.gates.map(({ effect, text }) => `${effect}: ${text[0]}`)).toEqual([
       expect.stringMatching(/^lose-data: restore full_backup/),
-      expect.stringMatching(/^stop: scale .*shop \(3\).* to 0/),
+      expect.stringMatching(/^stop: stop .*shop \(3 instances\)/),
       expect.stringMatching(/^change: apply the start scripts/),
       expect.stringMatching(/^change: create 3 topics/),
       expect.stringMatching(/^change: fill 1 partition/),

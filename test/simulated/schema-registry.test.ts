@@ -205,7 +205,7 @@ it.each([true, false])('decodes old records in a fresh cluster, raw records in t
   expect(result.outcome, result.why).toBe('recovered')
   for (const url of REGISTRY_URLS) expect(await readServedVersions(fresh, url)).toEqual(SAMPLE_VERSIONS)
   expect(events.find((event) => event.type === 'step.settled' && event.step === 'probe-registry')).toMatchObject({
-    detail: expect.stringContaining('records of 1 topics decode'),
+    detail: expect.stringContaining('records of 1 topic decode'),
   })
 })
 
@@ -313,7 +313,7 @@ it('is drilled on schemas, records and a manifest of its own, and leaves no topi
   const report = await runDrill({ ...asked, prepare, onPhase: () => {}, before: [] })
   expect(report).toMatchObject({ outcome: 'recovered', problems: [] })
   const proof = events.find((event) => event.type === 'step.settled' && event.step === 'probe-registry')
-  expect(proof).toMatchObject({ detail: expect.stringContaining('records of 1 topics decode') })
+  expect(proof).toMatchObject({ detail: expect.stringContaining('records of 1 topic decode') })
   const { partitions } = await simulation.ports.kafka.metadata(never)
   expect(partitions.topics.map(({ name }) => name).filter((name) => name.startsWith('__kdr'))).toEqual([])
 })

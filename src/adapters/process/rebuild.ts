@@ -207,7 +207,7 @@ export const planProcessDeployment = async (
       // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks
       // counts as the new cluster's.
       ...(state.rebuilding !== undefined && down.length === 0
-        ? [change(`${stateFile}: note that every broker is registered`, 'change')]
+        ? [change('the record of the rebuild: it is finished once every broker is registered', 'change')]
         : []),
     ],
   }

@@ -37,9 +37,11 @@ const isScaledUp = (now: Survey, name: string): boolean => (findSurveyedApplicat
 const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | null =>
   held ?? (replicas > 0 ? replicas : null)
 
+const formatInstances = (name: string, count: number): string => (count === 1 ? name : `${name} (${count} instances)`)
+
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
   const text = applications.map(({ name, count }) =>
-    count === null ? `${name} (already scaled to 0, not by kdr)` : `${name} (${count})`,
+    count === null ? `${name} (already scaled to 0, not by kdr)` : formatInstances(name, count),
   )
   const found = text.length === 0 ? 'no application was found' : joinTruncated(text, 10)
   return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
@@ -99,7 +101,7 @@ interface StopApplicationsTarget {
 type ScaledApplications = readonly Pick<KafkaApplication, 'name' | 'replicas'>[]
 
 const describeReplicas = (applications: ScaledApplications): string =>
-  joinTruncatedBy(applications, ({ name, replicas }) => `${name} (${replicas})`, 10)
+  joinTruncatedBy(applications, ({ name, replicas }) => formatInstances(name, replicas), 10)
 
 /**
  * A tool that manages the applications would scale them up again during the restore. Helm does that only at the next
@@ -163,7 +165,7 @@ export const stopApplications = (found: Decision<FoundApplications>, isRestored:
       return { target: { applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })) } }
     },
     preview: ({ applications }) => ({
-      sentence: `scale ${describeReplicas(applications)} to 0`,
+      sentence: `stop ${describeReplicas(applications)}`,
       changes: ['they start again once the records are back, with as many instances as now'],
     }),
     act: async (world, { applications }, signal) => {

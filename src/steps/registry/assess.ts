@@ -203,7 +203,8 @@ export const identifyRegistryFailure = ({
         commands.kafka('kafka-consumer-groups', ['--describe', '--group', 'schema-registry']),
       ],
     }),
-    summary: ({ because, expected }) => `${because}; ${expected.length} schemas must be there at the end`,
+    summary: ({ because, expected }) =>
+      expected.length === 0 ? because : `${because}; ${expected.length} schemas must be there at the end`,
   })
   return { ...decision, manifest: schemas }
 }
@@ -250,8 +251,13 @@ const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolu
         because: `${view.topic} has all ${expected.length} schemas, but the registry was left in mode IMPORT`,
       },
     }
-  if (missing.length === 0)
-    return { target: { how: 'none', lost: 0, because: `${view.topic} has all ${expected.length} expected schemas` } }
+  if (missing.length === 0) {
+    const because =
+      expected.length === 0
+        ? 'not checked: kdr has no earlier list of schemas'
+        : `${view.topic} has all ${expected.length} expected schemas`
+    return { target: { how: 'none', lost: 0, because } }
+  }
   const names = describeSchemas(missing)
   const absent = `${missing.length} schemas are not in ${view.topic}: ${names}`
   if (safe.length === 0)

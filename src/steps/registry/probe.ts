@@ -12,7 +12,7 @@ import type { KafkaRecord } from '../../ports/kafka.ts'
 import { retry } from '../../ports/retry.ts'
 import type { SchemaText } from '../../ports/services.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { KIB, minutes, seconds } from '../../units.ts'
+import { KIB, minutes, plural, seconds } from '../../units.ts'
 
 const MAGIC_BYTE = 0
 const HEADER_BYTES = 5
@@ -242,7 +242,7 @@ export const probeSchemaRegistry = (skipReason: () => string | null = () => null
       const records =
         decoded.length === 0
           ? 'not checked whether records decode: kdr has decoded none'
-          : `records of ${decoded.length} topics decode`
+          : `records of ${plural(decoded.length, 'topic')} decode`
       return { state: 'done', detail: `${records}; compatibility checks and writes work${kinds}${empty}` }
     },
   })

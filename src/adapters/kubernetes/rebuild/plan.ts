@@ -291,7 +291,7 @@ export const planKubeRebuild = async (
   // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new
   // cluster's.
   const end: DeploymentChange = {
-    what: `StatefulSet ${marked.join(', ')}: note that every broker is registered`,
+    what: `the record of the rebuild on ${marked.join(', ')}: it is finished once every broker is registered`,
     change: 'change',
     diff: [],
   }

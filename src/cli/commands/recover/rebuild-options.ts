@@ -14,7 +14,7 @@ import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
 import { formatDuration, formatInstant, type Instant, type Millis, seconds } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
-import { formatTable, wrapText } from '../../output/text.ts'
+import { formatTable, measureColumns, wrapText } from '../../output/text.ts'
 import {
   chooseBackupStore,
   findBackupStore,
@@ -54,7 +54,7 @@ const formatCandidateDate = (at: Instant): string =>
   Number.isNaN(at) ? '?' : formatInstant(at).slice(0, 16).replace('T', ' ')
 
 /**
- * Newest first, in 80 columns. `getLossWindow` gives the longest time whose records a backup lacks. The table marks
+ * Newest first, no wider than `columns`. `getLossWindow` gives the longest time whose records a backup lacks. The table marks
  * `taken`.
  */
 export const formatCandidateTable = (
@@ -78,8 +78,14 @@ export const formatCandidateTable = (
     defect === null ? [] : wrapText(`${name}: ${defect.why}`, columns, '  ', '    '),
   )
   const more = all.length - shown.length
+  const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]
+  // Most names contain their date.
+  const table = [cells, cells.map((row) => row.toSpliced(1, 1))]
+    .map((each) => formatTable(each))
+    .find((lines) => lines.every((line) => measureColumns(line) <= columns))
   return compact([
-    ...formatTable([['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]),
+    ...(table ??
+      rows.flatMap(([name, , loss, state]) => wrapText(`${name}: ${state}; loses ${loss}`, columns, '', '  '))),
     ...defects,
     more > 0 && `and ${more} older: kdr backup list`,
   ])

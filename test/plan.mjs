@@ -31,7 +31,7 @@ const SLOW_FILES = take(
   // They write or damage many archives.
   'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|write/write-archive|format/encryption)',
   // They play hundreds of runs.
-  'simulated/(*kill|seeds|home|follow-next|every-scenario|disk-full|stuck-partitions|restore-backup|complete-loss*)',
+  'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions|restore-backup|complete-loss*)',
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
@@ -50,7 +50,7 @@ const CI = [
     ...NEEDS_KAFKA,
     files: take(
       'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-transactions-4|backup-stores|released-4)',
-      'real/(manual|installed|alerts|printed-commands|terminal|secrets|recover-data|managed-service|client-properties)',
+      'real/(manual|installed|alerts|printed-commands|terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),
   },
 ]

@@ -10,6 +10,7 @@ import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets } from '../engine/redact.ts'
 import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { escapeControlChars, shellQuote } from '../model/escaping.ts'
+import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
 const knownSecrets = new Set<string>()
@@ -51,7 +52,7 @@ const replaceColours = (text: string, by: string): string =>
 export const stripColours = (text: string): string => replaceColours(text, '')
 
 /** Turns the marks into the terminal's colour codes. Must be the last change to a text. */
-export const applyColours = (text: string): string => replaceColours(text, '\u001b[$1m')
+const applyColours = (text: string): string => replaceColours(text, '\u001b[$1m')
 
 /** A safe line for a terminal, with kdr's colours. */
 export const toTerminalText = (text: string): string => applyColours(sanitiseText(text))
@@ -115,6 +116,7 @@ export interface Terminal {
   readonly colour: boolean
   readonly unicode: boolean
   readonly columns: number
+  readonly rows: number
   readonly quiet: boolean
   readonly verbose: boolean
   /** Lines of a result. A line end within a line comes from foreign text and is shown as a blank. */
@@ -123,8 +125,8 @@ export interface Terminal {
   json(value: unknown): void
   /** Progress, a note or an error, a line each. */
   err(...lines: readonly string[]): void
-  /** Replaces the line that the last call wrote to standard error; '' only erases it. */
-  inPlace(line: string): void
+  /** Keeps a live line or a question below all other output, on standard error. */
+  pin(footer: Footer): PinnedFooter
   /** Replaces the last `rows` rows of the screen by a result. */
   redraw(rows: number, lines: readonly string[]): void
   redact(text: string): string
@@ -168,6 +170,10 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
   const atTerminal = !isEnvEnabled(environment['CI'])
   registerSecrets(findEnvSecrets(environment))
   const joinLines = (lines: readonly string[]): string => lines.map((line) => `${toTerminalText(line)}\n`).join('')
+  const screen = new Screen(host, (line) => ({
+    text: toTerminalText(line),
+    width: countColumns(stripColours(sanitiseText(line))),
+  }))
   return {
     format,
     // Standard input last: Node opens it when it is first asked for.
@@ -178,13 +184,16 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     get columns() {
       return getTerminalWidth(environment, stderr.isTTY ? stderr : stdout)
     },
+    get rows() {
+      return stderr.rows || 24
+    },
     quiet: globals.quiet,
     verbose: globals.verbose,
-    out: (...lines) => void stdout.write(joinLines(lines)),
+    out: (...lines) => screen.write(stdout, joinLines(lines)),
     json: (value) =>
-      void stdout.write(`${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
-    err: (...lines) => void stderr.write(joinLines(lines)),
-    inPlace: (line) => void stderr.write(`\r\u001b[2K${toTerminalText(line)}`),
+      screen.write(stdout, `${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
+    err: (...lines) => screen.write(stderr, joinLines(lines)),
+    pin: (footer) => screen.pin(footer),
     redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),
     redact: redactKnownSecrets,
     registerSecrets: registerSecrets,

@@ -206,7 +206,7 @@ const GLOBAL_FLAGS: FlagTable = {
   },
   '--no-color': 'no colour',
   '-q, --quiet': 'only results and questions, no progress',
-  '-v, --verbose': 'all reasons, commands and causes',
+  '-v, --verbose': 'all steps, reasons, commands and causes',
 }
 
 export const buildCommandTree = (version: string, dispatch: CommandDispatcher): Command => {

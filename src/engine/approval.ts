@@ -17,7 +17,7 @@ import {
 } from './accepted-loss.ts'
 import type { RunContext } from './context.ts'
 import type { Gate } from './events.ts'
-import type { ApprovalGrants, Approver } from './interaction.ts'
+import type { ApprovalGrants, Approver, PlannedChange } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
 import { RunHalt, StepFailure } from './outcome.ts'
 import {
@@ -228,7 +228,8 @@ export const approveStep = async (
     const gate = buildGate({ step, target, preview, forced, cluster: context.cluster })
     // There was no question, so no time has passed: the guards used a current survey.
     if (gate === null) return { target, preview, effect }
-    if (!(await askAtGate(context, step, key, gate))) return skipDeclinedStep(context, step, key, preview)
+    if (!(await askAtGate(context, step, { key, sentence: preview.sentence, gate })))
+      return skipDeclinedStep(context, step, key, preview)
     const fresh = await resolveAgain()
     if (fresh === undefined) return undefined
     if (isSameTarget(fresh.value, target)) {
@@ -334,13 +335,14 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
 const askAtGate = async (
   context: RunContext,
   step: WriteStep<unknown> & Step,
-  key: string,
-  gate: Gate,
+  change: PlannedChange,
 ): Promise<boolean> => {
   const { journal, deps } = context
+  const { key, gate } = change
+  const plan = await context.planFrom(change)
   context.gates.push(gate)
   journal.record({ type: 'gate.asked', step: step.id, key, gate })
-  const { approved, by, answer } = await deps.approver.ask(gate, deps.interrupt.signal)
+  const { approved, by, answer } = await deps.approver.ask(gate, deps.interrupt.signal, plan)
   journal.record({ type: 'gate.answered', step: step.id, key, approved, by, answer })
   deps.interrupt.signal.throwIfAborted()
   if (approved) {

@@ -12,8 +12,8 @@ import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
-import type { Gate, JournalEntry, RunStarted } from './events.ts'
-import type { RehearsalDeps, RunDeps } from './interaction.ts'
+import type { Gate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
+import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
 import type { Journal } from './journal.ts'
 import type { RunState } from './run-state.ts'
 import { type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
@@ -128,6 +128,22 @@ export const buildRunStarted = (
   ...rest,
 })
 
+export const buildReadPreview = (
+  { ports }: RehearsalDeps<never>,
+  step: Step,
+  key: string,
+  target: unknown,
+  projected: boolean,
+): TransientEntry => ({
+  type: 'step.preview',
+  step: step.id,
+  key,
+  preview: step.preview(target, ports.platform.commands),
+  effect: 'read',
+  projected,
+  ...(step.isRoutine?.(target) === true && { routine: true }),
+})
+
 /** The last survey of a run, and the results of its probes. */
 export interface SurveyMemory {
   finding: ProbeResults
@@ -198,6 +214,16 @@ export class RunContext {
   readonly surveyMemory: SurveyMemory = { finding: {}, last: null }
   /** Intents of this or an earlier process that are not settled, by step key. */
   readonly open = new Map<string, unknown>()
+  /** Keys of the steps that this process has left behind. */
+  readonly passed = new Set<string>()
+  /** The values of the decisions so far, by step key. */
+  readonly decided = new Map<string, unknown>()
+  /** What steps have asked of their surveys to find their targets, beyond the usual. */
+  readonly askedAspects = new Set<SurveyAspect>()
+  /** The branches that this process has taken, by the id of their choice. */
+  readonly chosen = new Map<string, string>()
+  /** The plan for a question. `executeRun` sets it if the approver needs one. */
+  planFrom: (current: PlannedChange) => Promise<ChangePlan | undefined> = async () => undefined
   /** Decisions of an earlier process that later steps read, by step key. */
   readonly restoredDecisions = new Map<string, Step>()
   /** Keys of earlier decisions that do not fit the current steps. */

@@ -223,7 +223,16 @@ export type TransientEntry =
       readonly preview: StepPreview
       readonly effect: Effect
       readonly projected: boolean
+      /** The step only reads, and has found nothing that the operator must know. */
+      readonly routine?: true
     })
+  /** At a terminal: the changes that are left. It comes before the first question, and when the plan has changed. */
+  | {
+      readonly type: 'plan.made'
+      readonly done: number
+      readonly changes: readonly { readonly key: string; readonly effect: Effect; readonly sentence: string }[]
+      readonly endsAt: string | null
+    }
   | (StepEventFields & {
       readonly type: 'step.progress'
       readonly detail: string

@@ -17,13 +17,30 @@ export interface GateAnswer {
   readonly answer: string
 }
 
+export interface PlannedChange {
+  readonly key: string
+  readonly sentence: string
+  readonly gate: Gate
+}
+
+/** The changes of a run that are left. */
+export interface ChangePlan {
+  /** How many changes came before these, also in earlier processes of the run. */
+  readonly done: number
+  readonly changes: readonly PlannedChange[]
+  /** Why kdr cannot plan to the end of the run yet; null: it can. */
+  readonly endsAt: string | null
+  /** Counts from 1. It grows when the run needs a change that the plan did not have next. */
+  readonly revision: number
+}
+
 /** Asks before an effect. If there is no terminal, throws `approval-missing` (exit 4) with the missing flags. */
 export interface Approver {
-  ask(gate: Gate, signal: AbortSignal): Promise<GateAnswer>
+  ask(gate: Gate, signal: AbortSignal, plan?: ChangePlan): Promise<GateAnswer>
   /** Without a terminal: the flags that these gates need and lack, reported before kdr changes anything. */
   readonly missingFlags?: (gates: readonly Gate[]) => readonly string[]
-  /** At a terminal: shows the questions to come, before kdr changes anything. */
-  readonly previewGates?: (gates: readonly Gate[]) => void
+  /** At a terminal: `ask` gets the plan, which begins with the change of its gate. */
+  readonly needsPlan?: true
 }
 
 export interface FailurePrompt {

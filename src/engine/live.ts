@@ -4,7 +4,7 @@ import { errorMessage } from '../errors.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
-import type { RunContext } from './context.ts'
+import { buildReadPreview, type RunContext } from './context.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
 import {
   buildOperatorHalt,
@@ -56,9 +56,13 @@ export const createLiveInterpreter = (context: RunContext): StepInterpreter => {
       const branch = part.branches.find(({ id }) => id === picked.branch)
       if (branch === undefined) throw new RunHalt(`${part.id} has no branch ${picked.branch}`, 'failed', 'failed')
       if (past === undefined) journal.record({ type: 'choice.made', choose: part.id, title: part.title, ...picked })
+      context.chosen.set(part.id, branch.id)
       await walkBranch(branch)
     },
-    step: (step, key) => runStep(context, step, key),
+    step: async (step, key) => {
+      await runStep(context, step, key)
+      context.passed.add(key)
+    },
   }
 }
 
@@ -204,8 +208,7 @@ const attemptStep = async (context: RunContext, step: Step, key: string): Promis
   const target = await resolveStep(context, step, key)
   if (target === undefined) return
   if (!isWriteStep(step)) {
-    const preview = step.preview(target.value, context.deps.ports.platform.commands)
-    context.journal.show({ type: 'step.preview', step: step.id, key, preview, effect: 'read', projected: false })
+    context.journal.show(buildReadPreview(context.deps, step, key, target.value, false))
     return settleStep(context, step, key, target.value, since)
   }
   const approved = await approveStep(context, step, key, target.value, () => resolveStep(context, step, key))
@@ -222,7 +225,10 @@ const resolveStep = async (
   const { clock } = context.deps.ports
   const timeout = startStallTimeout(clock, step.budget.deadline, context.deps.interrupt.signal)
   // A survey ends by itself, and may take longer than the whole step: in a large cluster, or with --timeout.
-  const survey: RunContext['world']['survey'] = (aspects) => timeout.exclude(context.world.survey(aspects))
+  const survey: RunContext['world']['survey'] = (aspects) => {
+    for (const aspect of aspects ?? []) context.askedAspects.add(aspect)
+    return timeout.exclude(context.world.survey(aspects))
+  }
   const world = { ...context.world, survey, reportProgress: createStepReporter(context, step, key, timeout) }
   const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end)
   if ('target' in resolution) return { value: resolution.target }

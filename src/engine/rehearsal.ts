@@ -7,17 +7,18 @@ import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
 import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
-import { buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
-import type { Gate, JournalEntry, RunEvent, TransientEntry } from './events.ts'
-import type { RehearsalDeps, RunResult } from './interaction.ts'
+import { buildReadPreview, buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
+import type { JournalEntry, RunEvent, TransientEntry } from './events.ts'
+import type { ChangePlan, PlannedChange, RehearsalDeps, RunResult } from './interaction.ts'
 import { mapStrings } from './journal-values.ts'
 import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
 import { isWriteStep, type Step, type StepInterpreter, UndecidedError, type WriteStep, walkRunbook } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 
-interface RehearsalState {
+export interface RehearsalState {
   readonly deps: RehearsalDeps<never>
   readonly world: ReadWorld
+  readonly memory: SurveyMemory
   readonly cluster: string
   /** The expected survey, after something was withheld; null: still the live one. */
   projected: Survey | null
@@ -25,13 +26,15 @@ interface RehearsalState {
   halt: RunHalt | null
   /** Whether the problem was missing information. */
   lacksData: boolean
-  readonly gates: Gate[]
+  readonly changes: PlannedChange[]
+  /** Why changes may be missing from here on; null: none is. */
+  endsAt: string | null
   /** Evidence that a run would have saved. */
   readonly savedFiles: string[]
   readonly show: (entry: JournalEntry | TransientEntry) => void
 }
 
-export interface RehearsalResult extends RunResult {
+export interface RehearsalResult extends RunResult, Pick<ChangePlan, 'changes' | 'endsAt'> {
   /** The problem is missing information, which another survey may have. */
   readonly lacksData: boolean
 }
@@ -45,8 +48,14 @@ const REHEARSED = {
   hint: null,
 } as const
 
-/** Previews a run: exit 0 if it could begin, 5 if something refuses, 7 if something important is unknown. */
-export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<RehearsalResult> => {
+/**
+ * Previews a run: exit 0 if it could begin, 5 if something refuses, 7 if something important is unknown. `adapt` can
+ * leave out steps and branches.
+ */
+export const rehearse = async <Options>(
+  given: RehearsalDeps<Options>,
+  adapt: (dryRun: StepInterpreter, rehearsal: RehearsalState) => StepInterpreter = (dryRun) => dryRun,
+): Promise<RehearsalResult> => {
   const deps = given as unknown as RehearsalDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   const memory: SurveyMemory = { finding: {}, last: null }
@@ -66,11 +75,13 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
     } as RunEvent)
   const rehearsal: RehearsalState = {
     deps,
+    memory,
     cluster: target.cluster,
     projected: null,
     halt: null,
     lacksData: false,
-    gates: [],
+    changes: [],
+    endsAt: null,
     savedFiles,
     show,
     // One survey for the whole walk, so that the preview shows a single moment, even if a hung broker makes each survey
@@ -87,8 +98,8 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
       planDigest: '',
     }),
   )
-  await walkRunbook(deps.scenario.steps(deps.options as never), createDryRunInterpreter(rehearsal))
-  const { halt, lacksData, gates } = rehearsal
+  await walkRunbook(deps.scenario.steps(deps.options as never), adapt(createDryRunInterpreter(rehearsal), rehearsal))
+  const { halt, lacksData, changes, endsAt } = rehearsal
   const { outcome, exit, message: why, hint } = halt ?? REHEARSED
   show({ type: 'run.finished', run: 'dry-run', outcome, exitCode: EXIT_CODES[exit].code, ...NOT_MEASURED, why, hint })
   return {
@@ -100,7 +111,9 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
     ...NOT_MEASURED,
     survey: memory.last,
     finding: {},
-    gates,
+    gates: changes.map(({ gate }) => gate),
+    changes,
+    endsAt,
     lacksData,
   }
 }
@@ -137,6 +150,7 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
       await rehearseStep(rehearsal, step, key)
     } catch (error) {
       if (!(error instanceof UndecidedError)) throw error
+      rehearsal.endsAt ??= `${step.title}: ${error.message}`
       rehearsal.show({
         type: 'step.withheld',
         step: step.id,
@@ -167,13 +181,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   const now = await world.survey()
   if (isWriteStep(step)) previewWriteStep(rehearsal, step, key, target, now)
   else {
-    show({
-      type: 'step.preview',
-      ...at,
-      preview: step.preview(target, deps.ports.platform.commands),
-      effect: 'read',
-      projected: rehearsal.projected !== null,
-    })
+    show(buildReadPreview(deps, step, key, target, rehearsal.projected !== null))
     if (step.proves !== undefined) withhold('not evaluated: a dry run cannot verify', false)
     else if (wouldSave.length > 0) withhold(`would save ${wouldSave.join(', ')}`)
     else if (step.done(now, target).state !== 'done') withhold(`would wait: ${step.done(now, target).detail}`)
@@ -216,7 +224,7 @@ const previewWriteStep = (
       recordFailure(rehearsal, step, key, toRefusalFailure(refused), lacksData)
   }
   const gate = buildGate({ step, target, preview, forced, cluster: rehearsal.cluster })
-  if (gate !== null) rehearsal.gates.push(gate)
+  if (gate !== null) rehearsal.changes.push({ key, sentence: preview.sentence, gate })
   rehearsal.show({ type: 'step.withheld', step: step.id, key, gate, evaluated: true, why: 'withheld' })
 }
 
@@ -227,6 +235,7 @@ const recordFailure = (
   failure: StepFailure,
   lacksData = failure.kind === 'unknown',
 ): void => {
+  rehearsal.endsAt ??= failure.message
   if (rehearsal.halt === null) {
     rehearsal.halt = toRunHalt(failure, false)
     rehearsal.lacksData = lacksData

@@ -26,6 +26,7 @@ import {
 import { createLiveInterpreter } from './live.ts'
 import { adviseAfterRun, RunHalt, runToEnd } from './outcome.ts'
 import { startPaging } from './paging.ts'
+import { createPlanner } from './plan.ts'
 import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
@@ -234,6 +235,7 @@ const executeRun = async (
   fresh: boolean,
 ): Promise<RunResult> => {
   const context = new RunContext(deps, folder, journal, loadRunState(folder), parts)
+  if (deps.approver.needsPlan === true) context.planFrom = createPlanner(context)
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
   const ending = await runToEnd(context, async () => {
@@ -288,15 +290,7 @@ const rehearseQuietly = (deps: RunDeps<never>): Promise<RehearsalResult> =>
   rehearse({ ...deps, events: (event) => (event.type === 'step.progress' ? deps.events(event) : undefined) })
 
 const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<void> => {
-  const { approver, interrupt } = deps
-  // At a terminal, kdr shows the questions to come. A rehearsal that fails must not hold up the recovery, which can
-  // wait, ask and try again.
-  try {
-    if (approver.previewGates !== undefined) approver.previewGates((await rehearseQuietly(deps)).gates)
-  } catch (error) {
-    interrupt.signal.throwIfAborted()
-    journal.note(`kdr cannot list its questions beforehand: ${errorMessage(error)}`)
-  }
+  const { approver } = deps
   // Without a terminal, kdr first rehearses the whole list, so that a missing flag or a refusal shows before a change.
   if (approver.missingFlags === undefined) return
   const plan = await rehearseWithRetry(deps, journal)

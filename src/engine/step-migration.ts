@@ -75,10 +75,13 @@ export const publishDecision = (
   key: string,
   value: unknown,
   past: PastStep | null = null,
-): void =>
-  step.onDecided?.(
+): void => {
+  if (step.onDecided === undefined) return
+  context.decided.set(key, value)
+  step.onDecided(
     isDecidedAfterChange(context, key, past) ? trackReads(value, () => context.lateDecisionsRead.add(key)) : value,
   )
+}
 
 /**
  * A loss is measured against the cluster before the run. A proof that uses a decision taken too late cannot measure it.

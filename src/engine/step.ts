@@ -79,6 +79,8 @@ export interface StepProgress {
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
   /** A finer count of what is left, for example records to copy, if `measure` does not change for hours. */
   readonly left?: number
+  /** The time left, if the step knows it. */
+  readonly remaining?: Millis
   /** If nothing can be counted: a text that changes while the work goes on. */
   readonly activity?: string
   /** Set if waiting longer cannot help: the step fails at once with this reason. */
@@ -110,6 +112,8 @@ interface StepDefinition<T> {
   readonly done: (now: Survey, target: T) => StepProgress
   /** `scalesWithCluster`: the deadline is for a small cluster, see `computeStepTimeout`. */
   readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly scalesWithCluster?: true }
+  /** A step that reads has found nothing that the operator must know: only `-v` shows its result. */
+  readonly isRoutine?: (target: T) => boolean
   /** How long this target may take, if its own settings allow more than the budget's deadline. */
   readonly minTimeout?: (target: T) => Millis
   /**

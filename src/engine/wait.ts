@@ -98,7 +98,8 @@ const toTimeoutResult = (progress: StepProgress, deadline: Millis): StepWaitResu
  */
 const createEtaEstimator = (start: Millis) => {
   let first: { readonly done: number; readonly fine: boolean; readonly at: Millis } | null = null
-  return ({ measure, left }: StepProgress, now: Millis): Millis | null => {
+  return ({ measure, left, remaining }: StepProgress, now: Millis): Millis | null => {
+    if (remaining !== undefined) return remaining
     const fine = left !== undefined
     const counted = fine ? { done: -left, total: 0 } : measure
     if (counted === undefined) return null

@@ -21,7 +21,7 @@ const ended = drill.stderr
   .split('\n')
   .filter((line) => /^\d\d:\d\d:\d\d /.test(line) && (line.includes('✔') || /^\d\d:\d\d:\d\d \S*\w/.test(line)))
   .map((line) => line.slice(9))
-  .filter((line) => !/^(Run|Cluster) /.test(line) && !line.includes('$ '))
+  .filter((line) => !/^Run /.test(line) && !line.includes('$ '))
 const score = drill.stdout.trim().split('\n').slice(0, 5)
 const lines = ['$ npx kdr drill single-broker', ...ended, '', ...score]
 

@@ -244,7 +244,6 @@ export const detachOrDeleteJob = async (
     terminal,
     style: await loadTextStyle(terminal),
     interruption,
-    clearProgress: () => {},
     host,
   })
   const answer = await prompter.approver.ask(

@@ -3,6 +3,7 @@
 import { compact } from '../../collections.ts'
 import { formatBytes, formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
+import type { PinnedFooter } from '../screen.ts'
 import type { Terminal } from '../terminal.ts'
 import { clipText, formatThousands, printWrapped, type TextStyle } from './text.ts'
 
@@ -17,34 +18,22 @@ export interface BusyLine {
 
 const REDRAW_INTERVAL_MS: Millis = 1000
 
-/** The last line, rewritten once a second until it is erased. */
-export class LiveLine {
-  readonly #terminal: Terminal
-  readonly #text: () => string
-  readonly #timer: NodeJS.Timeout
-  #isShown = false
-
-  constructor(terminal: Terminal, text: () => string) {
-    this.#terminal = terminal
-    this.#text = text
-    this.#timer = setInterval(() => this.#isShown && this.draw(), REDRAW_INTERVAL_MS)
-    this.#timer.unref()
+/** The last line, rewritten once a second until it is closed. It is hidden while `text` is null. */
+export const openLiveLine = (terminal: Terminal, text: () => string | null): PinnedFooter => {
+  const lines = (): readonly string[] => {
+    const now = text()
+    // One column shorter than the terminal, so that it never wraps.
+    return now === null ? [] : [clipText(now, terminal.columns - 1, terminal.unicode ? '…' : '...')]
   }
-
-  draw(): void {
-    this.#isShown = true
-    // One column shorter than the terminal: a wrapped line could not be erased completely.
-    this.#terminal.inPlace(clipText(this.#text(), this.#terminal.columns - 1, this.#terminal.unicode ? '…' : '...'))
-  }
-
-  erase(): void {
-    if (this.#isShown) this.#terminal.inPlace('')
-    this.#isShown = false
-  }
-
-  end(): void {
-    this.erase()
-    clearInterval(this.#timer)
+  const { refresh, close } = terminal.pin({ isQuestion: false, lines, cursor: () => 0 })
+  const timer = setInterval(refresh, REDRAW_INTERVAL_MS)
+  timer.unref()
+  return {
+    refresh,
+    close: () => {
+      clearInterval(timer)
+      close()
+    },
   }
 }
 
@@ -52,11 +41,13 @@ export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => 
   if (terminal.quiet) return { update: () => {}, close: () => {} }
   let doing = ''
   let late = false
-  const line = terminal.live ? new LiveLine(terminal, () => `${style.busy} ${doing}`) : null
+  const line = terminal.live
+    ? openLiveLine(terminal, () => (late && doing !== '' ? `${style.busy} ${doing}` : null))
+    : null
   const show = (): void => {
     if (doing === '') return
     if (line === null) terminal.err(`${style.busy} ${doing}`)
-    else line.draw()
+    else line.refresh()
   }
   const timer = setTimeout(() => {
     late = true
@@ -70,7 +61,7 @@ export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => 
     },
     close: () => {
       clearTimeout(timer)
-      line?.end()
+      line?.close()
     },
   }
 }
@@ -137,19 +128,16 @@ export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () =>
     timer.unref()
     return { changed: () => {}, note: print, close: () => clearInterval(timer) }
   }
-  const line = new LiveLine(terminal, () => `${style.busy} ${text() ?? ''}`)
-  let drawn = false
+  let hasChanged = false
+  const line = openLiveLine(terminal, () => (hasChanged ? `${style.busy} ${text() ?? ''}` : null))
   return {
     changed: () => {
-      if (!drawn) line.draw()
-      drawn = true
+      if (hasChanged) return
+      hasChanged = true
+      line.refresh()
     },
-    note: (message) => {
-      line.erase()
-      print(message)
-      if (drawn) line.draw()
-    },
-    close: () => line.end(),
+    note: print,
+    close: line.close,
   }
 }
 

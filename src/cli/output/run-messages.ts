@@ -1,6 +1,7 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
+import { isRunFinal } from '../../engine/run-state.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import type { Notifier } from '../../ports/services.ts'
@@ -15,6 +16,7 @@ import {
 } from '../../report/journal-summary.ts'
 import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
 import { formatDuration, type Millis, plural } from '../../units.ts'
+import { joinWithLimit } from './text.ts'
 
 export type RunEventOfType<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 
@@ -61,9 +63,8 @@ export const formatRtoUsage = ({
 }: RunEventOfType<'rto.used'>): string => {
   const usage = percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'
   const clock = `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ${usage}`
-  return rpoSeconds === null || rpoSeconds === 0
-    ? clock
-    : `${clock}; ${formatRpoWindow(rpoSeconds, rpoTargetSeconds, false)}`
+  if (rpoSeconds === null || rpoSeconds === 0) return clock
+  return `${clock}; loss: ${formatLostPeriod(rpoSeconds)}${formatRpoVerdict(rpoSeconds, rpoTargetSeconds, false)}`
 }
 
 /** Whom kdr would call during a recovery, for a dry run. */
@@ -100,15 +101,6 @@ export const formatClusterSample = ({
     consumerLag !== null && `consumer groups are ${plural(consumerLag, 'record')} behind`,
   ])
   return figures.length === 0 ? null : figures.join(', ')
-}
-
-const formatMinutesSeconds = (length: Millis): string =>
-  `${Math.floor(length / 60_000)}:${String(Math.floor(length / 1000) % 60).padStart(2, '0')}`
-
-/** `RTO 0:42/10:00`, for a line with little space. */
-export const formatShortRtoClock = (elapsed: Millis, targetSeconds: number): string => {
-  const target = targetSeconds * 1000
-  return `RTO ${formatMinutesSeconds(elapsed)}/${formatMinutesSeconds(target)}${elapsed > target ? ' OVER' : ''}`
 }
 
 const formatPastRtos = (past: readonly number[]): string | null =>
@@ -172,67 +164,103 @@ const formatOutcomeHeadline = (finished: RunEventOfType<'run.finished'>, dryRun:
     : getOutcomeLabel(finished.outcome)
 }
 
-/**
- * `isMet`: the run has ended, and the engine has found the loss within the target. Before that, a loss can only miss
- * it.
- */
-const formatRpoWindow = (lost: number, target: number | null, isMet: boolean): string => {
-  const loss = `RPO ${lost === 0 ? 'no record lost' : `the records of ${formatDurationSeconds(lost)} are lost`}`
-  if (target === null) return loss
-  if (lost > target) return `${loss}, of ${formatDurationSeconds(target)}: TARGET MISSED`
-  return `${loss}, of ${formatDurationSeconds(target)}${isMet ? ': target met' : ''}`
+/** A refusal ends with everything that its guard protects. The journal has the whole list. */
+export const shortenRefusal = (why: string): string =>
+  why.includes(' refuses: ')
+    ? why.replace(/ \[([^[\]]*)\]$/, (_, names: string) => ` [${joinWithLimit(names.split(', '))}]`)
+    : why
+
+/** The parts of a run's reason that its headline, or its line about the loss, already say. */
+const REPEATED_REASON_PATTERNS = [
+  /^(declined|stopped by the operator|the recovery is not verified|kdr cannot tell whether records were lost): /,
+  /^recovered and verified(; the records of [^;,]+ are lost(, as accepted|; no one accepted this loss)?)?(; |$)/,
+]
+
+const formatOutcomeLine = (finished: RunEventOfType<'run.finished'>, dryRun: boolean, kind: RunKind): string => {
+  const head = formatOutcomeHeadline(finished, dryRun, kind)
+  const why = REPEATED_REASON_PATTERNS.reduce((text, pattern) => text.replace(pattern, ''), finished.why)
+  const isRedundant =
+    head === 'PASSED' ||
+    head.startsWith('INTERRUPTED') ||
+    head.toLowerCase().includes(why.toLowerCase()) ||
+    why.startsWith('dry run:')
+  if (isRedundant) return head
+  const signal = /^stopped by (SIG\w+) part-way$/.exec(why)?.[1]
+  return signal === undefined ? `${head}: ${shortenRefusal(why)}` : `${head}, by ${signal.replace('SIGINT', 'Ctrl-C')}`
 }
 
-const formatRtoResult = (
+const formatLostPeriod = (lost: number): string => `the records of ${formatDurationSeconds(lost)}`
+
+/** `isMet`: the run has ended, and the engine has found the loss within the target. Before that, it can only miss it. */
+const formatRpoVerdict = (lost: number, target: number | null, isMet: boolean): string => {
+  if (target === null) return ''
+  const rpo = `; RPO ${formatDurationSeconds(target)}`
+  if (lost > target) return `${rpo}: TARGET MISSED`
+  return isMet ? `${rpo}: target met` : rpo
+}
+
+/** Only a verified recovery meets or misses its target. Any other run has used a part of it. */
+const formatTimeResult = (
   finished: RunEventOfType<'run.finished'>,
-  started: RunEventOfType<'run.started'> | null,
-): readonly string[] => {
+  started: RunEventOfType<'run.started'>,
+): string | null => {
   const { rtoSeconds } = finished
-  if (rtoSeconds === null || !hasVerifiedRecovery(finished)) return []
-  const target = started?.rtoTargetSeconds
-  const formatVerdict = (limit: number): string =>
-    ` of ${formatDurationSeconds(limit)}: ${rtoSeconds <= limit ? 'target met' : 'TARGET MISSED'}`
-  const verdict = target === undefined ? '' : formatVerdict(target)
-  const past = formatPastRtos(started?.pastRunsSeconds ?? [])
-  return [`RTO ${formatDurationSeconds(rtoSeconds)}${verdict}${past === null ? '' : ` (${past})`}`]
+  const rto = `RTO ${formatDurationSeconds(started.rtoTargetSeconds)}`
+  if (rtoSeconds === null || !hasVerifiedRecovery(finished)) {
+    const elapsed = Date.parse(finished.at) - Date.parse(started.at)
+    return Number.isNaN(elapsed) ? null : `Time: ${formatDuration(elapsed)} so far; ${rto}`
+  }
+  const verdict = rtoSeconds <= started.rtoTargetSeconds ? 'target met' : 'TARGET MISSED'
+  const past = formatPastRtos(started.pastRunsSeconds)
+  return `Time: ${formatDurationSeconds(rtoSeconds)}; ${rto}: ${verdict}${past === null ? '' : ` (${past})`}`
 }
 
 /** A run that did not recover shows the losses that it has found, and never that there are none. */
-const formatLossResult = (
-  finished: RunEventOfType<'run.finished'>,
-  started: RunEventOfType<'run.started'> | null,
-): readonly string[] => {
-  const { outcome, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
+const describeLoss = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'>): string => {
+  const { outcome, exitCode, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
   const isFinal = outcome === 'recovered'
-  const isShown = (loss: number | null): loss is number => loss !== null && (loss > 0 || isFinal)
-  const isMet = isFinal && (rpoSeconds === 0 || lossAccepted.length > 0)
-  return compact([
-    isShown(rpoRecords) && `Acknowledged records lost: ${rpoRecords}`,
-    isShown(rpoSeconds) &&
-      (rpoSeconds > 0 || !rpoRecords) &&
-      formatRpoWindow(rpoSeconds, started?.rpoTargetSeconds ?? null, isMet),
-  ])
+  const records = rpoRecords ? plural(rpoRecords, 'acknowledged record') : null
+  if (rpoSeconds) {
+    const isAccepted = lossAccepted.length > 0
+    const acceptance = isAccepted ? ', as accepted' : ', which no one has accepted'
+    const verdict = formatRpoVerdict(rpoSeconds, started.rpoTargetSeconds ?? null, isFinal && isAccepted)
+    return `${compact([records, formatLostPeriod(rpoSeconds)]).join(', ')}${acceptance}${verdict}`
+  }
+  if (records !== null) {
+    const target = started.rpoTargetRecords
+    const isMissed = target !== null && rpoSeconds === null && (rpoRecords ?? 0) > target
+    return isMissed ? `${records}; RPO ${plural(target, 'record')}: TARGET MISSED` : records
+  }
+  if (isFinal && (rpoRecords === 0 || rpoSeconds === 0)) return 'no acknowledged record'
+  return outcome === 'unverified' && exitCode === 9 ? 'not known' : 'not measured'
 }
 
-/** The result of a run as lines for a person. */
+/** For a run that has no advice of its own. */
+const formatUsualNext = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'>): string => {
+  if (isRunFinal(finished)) return `kdr runs report ${shellQuote(finished.run)}`
+  if (finished.outcome !== 'refused') return formatResumeCommand(started)
+  const config = started.config === undefined ? [] : ['--config', started.config]
+  return ['kdr', 'diagnose', ...(started.clusterFlags ?? ['--cluster', started.cluster]), ...config]
+    .map(shellQuote)
+    .join(' ')
+}
+
+/** The result of a run for a person: outcome, time, loss and next command, once each. */
 export const formatRunEnding = (
   finished: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
 ): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
   const kind = started === null ? 'recovery' : getRunKind(started)
-  const head = formatOutcomeHeadline(finished, dryRun, kind)
-  const why = finished.why.replace(/^(declined: |stopped by the operator: |recovered and verified; )/, '')
-  const isRedundant =
-    head === 'PASSED' ||
-    head.startsWith('INTERRUPTED') ||
-    head.toLowerCase().includes(why.toLowerCase()) ||
-    why.startsWith('dry run:')
+  const isMeasured = started !== null && !dryRun && hasObjectives(kind)
+  const next = finished.hint ?? (isMeasured ? formatUsualNext(finished, started) : null)
+  const isReportNext = isMeasured && finished.hint === null && isRunFinal(finished)
   return compact([
-    isRedundant ? head : `${head}: ${why}`,
-    ...(hasObjectives(kind) ? [...formatRtoResult(finished, started), ...formatLossResult(finished, started)] : []),
-    finished.hint !== null && `Next: ${finished.hint}`,
-    !dryRun && finished.run !== '' && `Record: kdr runs show ${shellQuote(finished.run)}`,
+    formatOutcomeLine(finished, dryRun, kind),
+    isMeasured && formatTimeResult(finished, started),
+    isMeasured && `Loss: ${describeLoss(finished, started)}`,
+    !dryRun && !isReportNext && finished.run !== '' && `Record: kdr runs show ${shellQuote(finished.run)}`,
+    next !== null && `Next: ${next}`,
   ])
 }
 

@@ -2,6 +2,7 @@
 // or a symbol; colour only repeats it.
 import { escapeControlChars } from '../../model/escaping.ts'
 import { formatInstant, type Instant } from '../../units.ts'
+import { countColumns } from '../screen.ts'
 import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
 
 type Paint = (text: string) => string
@@ -49,19 +50,8 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
   }
 }
 
-/** Characters that take two columns on every terminal, and characters that take none. */
-const WIDE_CHARACTER_PATTERN =
-  /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/gu
-const ZERO_WIDTH_PATTERN = /[\p{Mn}\p{Me}\p{Cf}]/gu
-const countMatches = (text: string, pattern: RegExp): number => text.match(pattern)?.length ?? 0
-
 /** The number of columns that a line takes. */
-export const measureColumns = (text: string): number => {
-  const plain = stripColours(text)
-  return /^[ -~]*$/.test(plain)
-    ? plain.length
-    : [...plain].length + countMatches(plain, WIDE_CHARACTER_PATTERN) - countMatches(plain, ZERO_WIDTH_PATTERN)
-}
+export const measureColumns = (text: string): number => countColumns(stripColours(text))
 
 /**
  * Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line

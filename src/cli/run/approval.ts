@@ -1,13 +1,13 @@
 // Who approves the effects of a run: the flags (--allow, --confirm, --accept-loss, --force), or the operator, whom kdr
 // asks before an effect and after a failure. At a terminal, flags answer only y/N questions. Enter, n, Ctrl-D and a
-// closed terminal mean No; Ctrl-C interrupts. Questions go to standard error, and the first one loads inquirer.
-import { setTimeout } from 'node:timers/promises'
+// closed terminal mean No; Ctrl-C interrupts.
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { ALL_PARTITIONS, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import type { Gate } from '../../engine/events.ts'
 import type {
   ApprovalGrants,
   Approver,
+  ChangePlan,
   FailureChoice,
   FailureHandler,
   FailurePrompt,
@@ -19,10 +19,8 @@ import { findGuardId, GUARDS } from '../../model/guards.ts'
 import { plural } from '../../units.ts'
 import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
-import { type TextStyle, wrapText } from '../output/text.ts'
-import { listenForKeys } from '../output/watch.ts'
-import type { Interruption } from '../signals.ts'
-import { applyColours, sanitiseText, type Terminal } from '../terminal.ts'
+import { formatChange, formatGateScreen, formatPlan, type QuestionLayout } from '../output/question.ts'
+import { type PromptDeps, TerminalPrompt } from './prompt.ts'
 
 /** `--force` still accepts their names, without effect. */
 const REMOVED_GUARDS = ['G3', 'G4']
@@ -82,124 +80,6 @@ export const describeIgnoredGrants = (invocation: ApprovalInvocation): readonly 
     : []
 }
 
-type PromptQuestion =
-  | { readonly type: 'input'; readonly message: string }
-  | {
-      readonly type: 'select'
-      readonly message: string
-      readonly choices: readonly { value: string; name: string }[]
-      readonly default: string
-    }
-
-interface PromptDeps {
-  readonly terminal: Terminal
-  readonly style: TextStyle
-  readonly interruption: Interruption
-  /** Erases the live line. */
-  readonly clearProgress: () => void
-  readonly host: NodeJS.Process
-}
-
-/** Calls `onEnd` at the end of input: inquirer itself would wait forever. */
-const listenForEndOfInput = (host: NodeJS.Process, onEnd: () => void): (() => void) => {
-  const onKey = (_: string | undefined, key: { readonly ctrl?: boolean; readonly name?: string } | undefined) => {
-    if (key?.ctrl === true && key.name === 'd') onEnd()
-  }
-  host.stdin.on('keypress', onKey)
-  host.stdin.once('end', onEnd)
-  host.stdin.once('close', onEnd)
-  return () => {
-    host.stdin.off('keypress', onKey)
-    host.stdin.off('end', onEnd)
-    host.stdin.off('close', onEnd)
-  }
-}
-
-/** Time to read keys that were typed before the question appeared. */
-const TYPE_AHEAD_MS = 150
-
-/** Drops keys that were typed before the question appeared: they cannot answer it. Ctrl-C still interrupts. */
-const dropTypeAhead = async (host: NodeJS.Process, interrupt: () => void): Promise<void> => {
-  if (host.stdin.isTTY !== true) return
-  const stopListening = listenForKeys(host, ['\u0003'], interrupt)
-  await setTimeout(TYPE_AHEAD_MS)
-  stopListening()
-}
-
-/** kdr's colours and symbols: those of inquirer ignore NO_COLOR on Node 20. */
-const buildPromptTheme = (style: TextStyle): object => {
-  // inquirer writes to the terminal itself, so the colour codes must be final. It also passes more arguments than the
-  // text.
-  const bold = (text: string) => applyColours(style.bold(text))
-  const dim = (text: string) => applyColours(style.dim(text))
-  return {
-    prefix: { idle: bold('?'), done: bold('?') },
-    icon: { cursor: '>' },
-    style: {
-      answer: bold,
-      message: bold,
-      error: (text: string) => applyColours(style.red(text)),
-      defaultAnswer: (text: string) => dim(`(${text})`),
-      help: dim,
-      highlight: bold,
-      key: bold,
-      disabled: dim,
-      description: dim,
-    },
-  }
-}
-
-class TerminalPrompt {
-  readonly #deps: PromptDeps
-  constructor(deps: PromptDeps) {
-    this.#deps = deps
-  }
-
-  /** Lines that stay as they are, so that they can be copied. */
-  print(lines: readonly string[]): void {
-    this.#deps.terminal.err(...lines)
-  }
-
-  printWrapped(text: string, indent = '      '): void {
-    this.#deps.terminal.err(...wrapText(text, this.#deps.terminal.columns, indent))
-  }
-
-  /** The answer, or null at end of input. Throws the interrupt's reason on Ctrl-C or a signal. */
-  async ask<T>(question: PromptQuestion, signal: AbortSignal): Promise<T | null> {
-    const { interruption, style, host, clearProgress } = this.#deps
-    clearProgress()
-    signal.throwIfAborted()
-    const { createPromptModule } = await import('inquirer')
-    await dropTypeAhead(host, () => interruption.raise('SIGINT'))
-    signal.throwIfAborted()
-    const stop = new AbortController()
-    let ended = false
-    const stopListening = listenForEndOfInput(host, () => {
-      ended = true
-      stop.abort()
-    })
-    const onSignal = () => stop.abort()
-    signal.addEventListener('abort', onSignal, { once: true })
-    try {
-      const prompt = createPromptModule({ input: host.stdin, output: host.stderr, signal: stop.signal })
-      const sanitised = { ...question, message: sanitiseText(question.message) }
-      const { answer } = (await prompt([
-        { ...sanitised, name: 'answer', theme: buildPromptTheme(style) },
-      ] as never)) as { answer: T }
-      return answer
-    } catch (error) {
-      signal.throwIfAborted()
-      if (ended) return null
-      if (!(error instanceof Error) || error.name !== 'ExitPromptError') throw error
-      interruption.raise('SIGINT')
-      throw interruption.signal.reason
-    } finally {
-      stopListening()
-      signal.removeEventListener('abort', onSignal)
-    }
-  }
-}
-
 /** After this many wrong inputs, the answer is No: an operator who mistypes so often should stop and check. */
 const MAX_ANSWER_ATTEMPTS = 3
 
@@ -210,50 +90,78 @@ interface PrompterDeps extends PromptDeps {
 
 const decline = (answer: string): GateAnswer => ({ approved: false, by: 'operator', answer })
 
-const explainGate = (prompt: TerminalPrompt, { commands = [], passed = [] }: Gate): void => {
-  if (commands.length > 0)
-    prompt.printWrapped(commands.length === 1 ? 'The same by hand:' : 'The same by hand, in this order:')
-  prompt.print(commands.map((command) => `        $ ${command}`))
-  if (passed.length > 0)
-    prompt.printWrapped(`Checked, and checked again after your answer: ${passed.join(', ')} (kdr help guards)`)
+/** A y/N question is the only kind that `--allow` or one answer for the whole plan can settle. */
+const isYesNo = ({ ask }: Gate): boolean => ask === 'yes'
+
+/** One gate at the terminal. */
+interface GateDialog {
+  readonly prompt: TerminalPrompt
+  readonly layout: QuestionLayout
+  readonly gate: Gate
+  readonly plan: ChangePlan | undefined
+  readonly showsPlan: boolean
+  readonly signal: AbortSignal
 }
 
-/** `similarGates`: how many questions of this kind the plan has. With several, one answer can count for all of them. */
-const askYesNo = async (
-  prompt: TerminalPrompt,
-  gate: Gate,
-  similarGates: number,
-  signal: AbortSignal,
-): Promise<GateAnswer> => {
-  const [keys, all] = similarGates > 1 ? ['y/N/a/?', `, a to allow every ${gate.effect} in this plan`] : ['y/N/?', '']
-  for (let left = MAX_ANSWER_ATTEMPTS; left > 0; ) {
-    const typed = await prompt.ask<string>({ type: 'input', message: `Do it now? (${keys})` }, signal)
+/** The answer to `?`: everything that the question has folded or left out. */
+const explainGate = ({ prompt, layout, gate, plan }: GateDialog): void => {
+  const { commands = [], passed = [] } = gate
+  if (plan !== undefined && plan.changes.length > 1) prompt.print(formatPlan(layout, plan))
+  prompt.print(['', ...formatChange(layout, gate, plan)])
+  if (commands.length > 0)
+    prompt.print(prompt.wrap(commands.length === 1 ? 'The same by hand:' : 'The same by hand, in this order:'))
+  prompt.print(commands.map((command) => `    $ ${command}`))
+  if (passed.length > 0)
+    prompt.print(prompt.wrap(`Checked, and checked again after your answer: ${passed.join(', ')} (kdr help guards)`))
+}
+
+/** Returns a function that asks, with a hint above the question. Only its first call shows the plan. */
+const openGateQuestion = (dialog: GateDialog, message: string) => {
+  const { prompt, layout, gate, plan, signal } = dialog
+  let { showsPlan } = dialog
+  return async (hint: string | null): Promise<string | null> => {
+    for (;;) {
+      const screen = { gate, plan, showsPlan }
+      const above = () => formatGateScreen(layout, { ...screen, hint: hint === null ? [] : prompt.wrap(hint) }).lines
+      showsPlan = false
+      const typed = (await prompt.ask<string>({ type: 'input', message }, signal, above))?.trim() ?? null
+      if (typed !== '?' || typed === gate.challenge) return typed
+      explainGate(dialog)
+    }
+  }
+}
+
+const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {
+  const later = dialog.plan?.changes.slice(1).filter(({ gate }) => isYesNo(gate)).length ?? 0
+  const all = later === 0 ? '' : `, a for all ${later + 1} y/N changes that are left`
+  const advice = `Type y to do it${all}; Enter declines.`
+  const ask = openGateQuestion(dialog, `Do it now? (${later > 0 ? 'y/N/a/?' : 'y/N/?'})`)
+  for (let attempt = 1; attempt <= MAX_ANSWER_ATTEMPTS; attempt += 1) {
+    const typed = await ask(attempt > 1 || later > 0 ? advice : null)
     if (typed === null) return decline('end of input')
-    const answer = typed.trim().toLowerCase()
+    const answer = typed.toLowerCase()
     if (answer === '' || answer === 'n' || answer === 'no') return decline(answer || 'n')
     if (answer === 'y' || answer === 'yes') return { approved: true, by: 'operator', answer: 'y' }
-    if (similarGates > 1 && (answer === 'a' || answer === 'all')) return { approved: true, by: 'operator', answer: 'a' }
-    if (answer === '?') explainGate(prompt, gate)
-    else left -= 1
-    prompt.printWrapped(`Type y to do it${all}; Enter declines.`)
+    if (later > 0 && (answer === 'a' || answer === 'all')) return { approved: true, by: 'operator', answer: 'a' }
   }
   return decline('mistyped')
 }
 
-const askChallenge = async (prompt: TerminalPrompt, gate: Gate, signal: AbortSignal): Promise<GateAnswer> => {
-  for (let left = MAX_ANSWER_ATTEMPTS - 1; left >= 0; left -= 1) {
-    const typed = await prompt.ask<string>(
-      { type: 'input', message: `Type ${gate.challenge} to do it, Enter to decline:` },
-      signal,
+const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
+  const { prompt, layout, gate, plan } = dialog
+  // The operator types for the whole statement, so all of it is at least in the scrollback.
+  if (formatGateScreen(layout, { ...dialog, hint: [] }).isFolded)
+    prompt.print(['', ...formatChange(layout, gate, plan)])
+  const ask = openGateQuestion(dialog, `Type ${gate.challenge} to do it, Enter to decline:`)
+  for (let left = MAX_ANSWER_ATTEMPTS; left > 0; left -= 1) {
+    const answer = await ask(
+      left === MAX_ANSWER_ATTEMPTS ? null : `The text does not match; ${plural(left, 'attempt')} left.`,
     )
-    const answer = typed?.trim() ?? ''
-    if (typed === null) return decline('end of input')
+    if (answer === null) return decline('end of input')
     if (answer === gate.challenge) return { approved: true, by: 'operator', answer }
     if (answer === '' || /^no?$/i.test(answer)) return decline(answer)
-    const advice =
-      left === 0 ? '. kdr takes this as No. Ask a colleague to check with you.' : `; ${plural(left, 'attempt')} left.`
-    prompt.printWrapped(`The text does not match${advice}`)
   }
+  prompt.print(prompt.wrap('The text does not match. kdr takes this as No. Ask a colleague to check with you.'))
   return decline('mistyped')
 }
 
@@ -270,9 +178,11 @@ const askFailureChoice = async (
   signal: AbortSignal,
 ): Promise<FailureChoice> => {
   for (;;) {
-    const choices = failure.choices.map((value) => ({ value, name: FAILURE_CHOICE_LABELS[value] }))
+    const choices = failure.choices.map((value) => ({ value, name: FAILURE_CHOICE_LABELS[value], short: value }))
     const question = { type: 'select', message: `${failure.title}: what now?`, choices, default: 'stop' } as const
-    const choice = await prompt.ask<FailurePrompt['choices'][number]>(question, signal)
+    const choice = await prompt.ask<FailurePrompt['choices'][number]>(question, signal, () =>
+      failure.hint === null ? [] : prompt.wrap(`next: ${failure.hint}`),
+    )
     if (choice === null) return { choice: 'stop' }
     if (choice !== 'skip') return { choice }
     const typed = await prompt.ask<string>(
@@ -285,45 +195,46 @@ const askFailureChoice = async (
   }
 }
 
-export const createPrompter = (deps: PrompterDeps): { readonly approver: Approver; readonly desk: FailureHandler } => {
-  const prompt = new TerminalPrompt(deps)
-  let plan: readonly Gate[] = []
-  /** Effects that the operator has allowed for the plan as it was shown. */
-  const allowed = new Set<Effect>()
-  const approver: Approver = {
-    previewGates: (gates) => {
-      plan = gates
-      if (gates.length < 2) return
-      deps.clearProgress()
-      prompt.printWrapped(`kdr will ask before each of these ${gates.length} changes:`, '  ')
-      for (const [at, { text }] of gates.entries()) prompt.printWrapped(`${at + 1}. ${text[0] ?? ''}`, '    ')
-    },
-    ask: async (gate, signal) => {
-      const { effect } = gate
-      if (gate.ask === 'yes' && deps.allow?.includes(effect) === true)
-        return { approved: true, by: 'grant', answer: `--allow ${effect}` }
-      deps.clearProgress()
-      for (const line of gate.text) prompt.printWrapped(line)
-      if (gate.ask === 'type') return askChallenge(prompt, gate, signal)
-      // Only for the facts that the operator has seen: another text needs another answer.
-      const shown = plan.some(
-        ({ effect: planned, text }) => planned === effect && text.join('\n') === gate.text.join('\n'),
-      )
-      if (shown && allowed.has(effect)) {
-        prompt.printWrapped(`allowed by your answer for every ${effect} in this plan`)
-        return { approved: true, by: 'operator', answer: 'a' }
+const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): Approver => {
+  /** The gates that `a` has answered. Only for these very facts: another text needs another answer. */
+  const allowed = new Set<string>()
+  const toFacts = ({ text }: Gate): string => text.join('\n')
+  const findEarlierAnswer = (gate: Gate): GateAnswer | null => {
+    if (!isYesNo(gate)) return null
+    if (deps.allow?.includes(gate.effect) === true)
+      return { approved: true, by: 'grant', answer: `--allow ${gate.effect}` }
+    return allowed.has(toFacts(gate)) ? { approved: true, by: 'operator', answer: 'a' } : null
+  }
+  /** The revisions of the plan that kdr has last shown: anywhere, and above a question. */
+  const shown = { anywhere: 0, atQuestion: 0 }
+  return {
+    needsPlan: true,
+    ask: async (gate, signal, plan) => {
+      const revision = plan?.revision ?? 0
+      const earlier = findEarlierAnswer(gate)
+      const showsPlan = revision > (earlier === null ? shown.atQuestion : shown.anywhere)
+      shown.anywhere = revision
+      if (earlier !== null) {
+        const hint = earlier.by === 'operator' ? prompt.wrap('allowed by your answer for the plan') : []
+        prompt.print(formatGateScreen(deps, { gate, plan, showsPlan, hint }).lines)
+        return earlier
       }
-      const answer = await askYesNo(
-        prompt,
-        gate,
-        plan.filter(({ ask, effect: planned }) => ask === 'yes' && planned === effect).length,
-        signal,
-      )
-      if (answer.answer === 'a') allowed.add(effect)
+      shown.atQuestion = revision
+      const dialog = { prompt, layout: deps, gate, plan, showsPlan, signal }
+      const answer = await (isYesNo(gate) ? askYesNo(dialog) : askChallenge(dialog))
+      if (isYesNo(gate) && answer.answer === 'a')
+        for (const later of plan?.changes.slice(1) ?? []) allowed.add(toFacts(later.gate))
       return answer
     },
   }
-  return { approver, desk: { by: 'operator', choose: (failure, signal) => askFailureChoice(prompt, failure, signal) } }
+}
+
+export const createPrompter = (deps: PrompterDeps): { readonly approver: Approver; readonly desk: FailureHandler } => {
+  const prompt = new TerminalPrompt(deps)
+  return {
+    approver: createOperatorApprover(deps, prompt),
+    desk: { by: 'operator', choose: (failure, signal) => askFailureChoice(prompt, failure, signal) },
+  }
 }
 
 /** For runs without a terminal: a failed step stops the run. */

@@ -46,7 +46,6 @@ export const RUN_PACE = { poll: seconds(0.5), heartbeat: seconds(15) }
 
 export interface RunSession {
   readonly localState: LocalState
-  readonly renderer: RunRenderer
   readonly style: TextStyle
   readonly events: EventSink
   /** Surveys the world, and prints the cluster id when it is first known. */
@@ -157,7 +156,6 @@ export const openRunSession = async (
     return result.exit
   }
   interruption.onFirstSignal(() => {
-    renderer.yield()
     const stopping =
       'Stopping: kdr finishes the change under way, stops waiting and undoes nothing. ' +
       'Press Ctrl-C again to exit at once.'
@@ -181,7 +179,7 @@ export const openRunSession = async (
   ]
   // A recalled event is not printed as JSON again.
   const [events, recall] = [combineSinks(...sinks, jsonRenderer.sink), combineSinks(...sinks)]
-  return { localState, renderer, style, events, observe, finish, recall, close: () => renderer.close() }
+  return { localState, style, events, observe, finish, recall, close: () => renderer.close() }
 }
 
 /** The read-only dependencies of a run. A dry run gets nothing else. */
@@ -218,7 +216,7 @@ export const buildRunDeps = async <Options>(
   { scenario, options, need }: RunRequest<Options>,
 ): Promise<RunDeps<Options>> => {
   const { terminal, interruption } = invocation
-  const { localState, style, renderer } = session
+  const { localState, style } = session
   if (world.write === null) throw new Error('a run needs a world with a write half')
   const asks = canAskOperator(invocation)
   const grants = parseGrants(invocation)
@@ -226,7 +224,6 @@ export const buildRunDeps = async <Options>(
     terminal,
     style,
     interruption,
-    clearProgress: () => renderer.yield(),
     host: process,
     allow: grants.allow,
   })

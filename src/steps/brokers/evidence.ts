@@ -44,6 +44,7 @@ export const buildEvidenceStep = ({
     title: 'Capture evidence',
     resolve: async (world) => ({ target: await (save?.(world) ?? saveNodeEvidence(world, listNodes())) }),
     preview: (_, commands) => ({ sentence, commands: listNodes().map((node) => commands.logs(node)) }),
+    isRoutine: ({ missing }) => missing.every((file) => file.endsWith('(empty)')),
     summary: ({ files, missing }) =>
       `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
@@ -216,6 +217,7 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
       sentence: 'save the state of the cluster in the folder of the run',
       commands: [commands.kafka('kafka-topics', ['--describe']), commands.kafka('kafka-get-offsets', ['--time', '-1'])],
     }),
+    isRoutine: ({ warnings }) => warnings.length === 0,
     summary: ({ files, ends, warnings }) =>
       [
         `saved ${files.join(', ')}; log end offsets of ${plural(Object.keys(ends).length, 'partition')}`,

@@ -100,6 +100,7 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
         blocked.length === 0 ? NO_POD_WAITS : `lower ordinals block ${joinTruncated(listBlockedNodes(blocked))}`,
       changes: blocked.flatMap(({ because }) => because),
     }),
+    isRoutine: ({ blocked }) => blocked.length === 0,
     summary: ({ blocked }) =>
       blocked.length === 0 ? NO_POD_WAITS : blocked.flatMap(({ because }) => because).join('; '),
   })

@@ -67,6 +67,7 @@ export const planBrokerStarts = (
           : `start ${plan.order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
       changes: describeStartOrder(plan),
     }),
+    isRoutine: ({ order, held }) => order.length + held.length === 0,
     summary: (plan) => describeStartOrder(plan).join('; ') || 'no broker is left to start',
   })
 

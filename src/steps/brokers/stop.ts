@@ -156,6 +156,7 @@ export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
         }
       return { target: { broker: from.value().broker, session: computeSessionExpiryWait(now) } }
     },
+    isRoutine: () => true,
     minTimeout: ({ session }) => session,
     preview: ({ broker }, commands) => ({
       sentence: `wait until broker ${broker} is no longer registered`,

@@ -195,7 +195,8 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
           detail,
           fatalReason: `broker ${joinTruncated(fenced)} left the cluster during the check`,
         }
-      return { state: settled ? 'done' : 'under-way', detail }
+      const remaining = interval - (now.takenAt - since)
+      return { state: settled ? 'done' : 'under-way', detail, ...(remaining > 0 && { remaining }) }
     },
   })
 }
@@ -229,5 +230,6 @@ export const recordPriorProblems = ({
     resolve: async (world) => ({
       target: findPreexistingProblems(before() ?? (await world.survey()), through(), restarted()),
     }),
+    isRoutine: (found) => describePreexisting(found) === null,
     summary: (found) => describePreexisting(found) ?? 'no other problem',
   })

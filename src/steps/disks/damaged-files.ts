@@ -145,12 +145,14 @@ const findCrashLoop = async (
   return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
 }
 
+const NO_DAMAGE = 'found nothing that stops a start'
+
 const describeCheck = (member: string, { dirs }: FileCheckState, findings: readonly DamageFinding[]): string => {
   if (!dirs.known) return `the files of ${member} were not checked: ${dirs.why}`
   if (findings.length > 0) return describeFindings(findings).join('; ')
   if (dirs.value.length === 0) return `the files of ${member} were not checked: kdr found no log directory`
   const folders = sumBy(dirs.value, (dir) => dir.folders.length)
-  return `found nothing that stops a start in ${plural(folders, 'folder')}; kdr does not read segments`
+  return `${NO_DAMAGE} in ${plural(folders, 'folder')}; kdr does not read segments`
 }
 
 const checkFiles = (context: FileRepairContext): Step =>
@@ -174,6 +176,7 @@ const checkFiles = (context: FileRepairContext): Step =>
       state.needsRepair = state.dirs.known ? findings.length > 0 : findLoggedDamage(now, signals) !== null
       return { target: { result: describeCheck(member, state, findings) } }
     },
+    isRoutine: ({ result }) => result.startsWith(NO_DAMAGE),
     summary: ({ result }) => result,
   })
 

@@ -105,6 +105,7 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
       const names = joinTruncatedBy(elections, ({ name }) => name)
       return { sentence: `${elections.length} partitions can get a leader only by losing records: ${names}`, changes }
     },
+    isRoutine: ({ elections, stuck }) => elections.length + stuck.length === 0,
     summary: ({ elections, stuck }) => {
       const verdicts = [...elections.map(describeUncleanElection), ...stuck.map(describeStuckPartition)]
       return verdicts.join('; ') || 'every partition has a leader'
@@ -397,6 +398,7 @@ export const checkHangingTransactions = (): Step => {
         .slice(0, 5)
         .map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
     }),
+    isRoutine: ({ hanging, blind }) => hanging.length === 0 && blind === null,
     summary: ({ hanging, blind: unreadable }) => {
       if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
       return hanging.length === 0

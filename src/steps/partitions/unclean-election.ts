@@ -47,6 +47,7 @@ export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =
       commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'topics'])],
     }),
     expect: (now) => (isProjected(now) && isAnyBrokerUp(now) ? projectUnknownUncleanOff(now) : now),
+    isRoutine: ({ on }) => on.length === 0,
     summary: ({ on }) => (on.length === 0 ? 'off for every topic that kdr can read' : `on for ${joinTruncated(on)}`),
   })
 

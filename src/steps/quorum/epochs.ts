@@ -44,6 +44,7 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
       }
     },
     preview: () => 'record the leader epochs that the brokers know',
+    isRoutine: ({ unseen }) => unseen === null,
     summary: ({ epochs, unseen: unreadable }) =>
       unreadable === null
         ? `recorded the leader epochs of ${plural(Object.keys(epochs).length, 'partition')}`

@@ -171,5 +171,6 @@ export const recordNewBrokers = (): Decision<{ readonly brokers: readonly number
       return { target: { brokers: brokers.value.map(({ id }) => id) } }
     },
     preview: ({ brokers }) => `the new cluster has broker ${joinTruncated(brokers)}`,
+    isRoutine: () => true,
     summary: ({ brokers }) => `broker ${joinTruncated(brokers)}`,
   })

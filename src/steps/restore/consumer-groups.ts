@@ -207,6 +207,7 @@ export const translateGroupOffsets = (
       sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
       commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
     }),
+    isRoutine: ({ groups, notRestored }) => groups.length + notRestored.length === 0,
     summary: ({ groups, notRestored }) => {
       const count = plural(groups.length, 'group')
       const differences = joinTruncatedBy(notRestored, ({ what, why }) => `${what}, ${why}`, 3)

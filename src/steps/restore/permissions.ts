@@ -371,6 +371,7 @@ export const checkRestorePermissions = (restore: RestoreContext): Step =>
       sentence: 'ask the brokers what kdr may do',
       commands: [commands.kafka('kafka-acls', ['--list'])],
     }),
+    isRoutine: ({ unknown }) => unknown.length === 0,
     summary: ({ needs, unknown }) =>
       unknown.length === 0
         ? `kdr has every permission for ${plural(needs, 'topic and group', 'topics and groups')}`

@@ -156,7 +156,7 @@ const runDrillOn = async (
     scenario,
     prepares === 'backups' || grantsLoss === true,
   )
-  const onPhase = (line: string) => printDrillProgress(invocation, session, line)
+  const onPhase = (line: string) => printDrillProgress(invocation, line)
   const protect = backups && invocation.options.protect ? createProtectedDrill(deps, backups, onPhase) : null
   const report = await runDrill({
     deps,
@@ -235,10 +235,8 @@ const recordDrillResult = async (
   }
 }
 
-const printDrillProgress = ({ terminal }: Invocation, session: RunSession, line: string): void => {
-  if (terminal.quiet) return
-  session.renderer.yield()
-  terminal.err(`drill: ${line}`)
+const printDrillProgress = ({ terminal }: Invocation, line: string): void => {
+  if (!terminal.quiet) terminal.err(`drill: ${line}`)
 }
 
 const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] =>

@@ -9,8 +9,7 @@ import type { JobRunner } from '../../../../src/ports/workers.ts'
 
 it('says that a Job is still there, and how to delete it', async () => {
   const [stdin, stderr, said] = [new PassThrough(), new PassThrough(), [] as string[]]
-  stderr.once('data', () => setTimeout(() => stdin.write('y\r'), 30))
-  const host = { stdin, stderr, on: () => {}, exit: () => {} } as unknown as NodeJS.Process
+  const host = { stdin, stderr, on: () => {}, off: () => {}, exit: () => {} } as unknown as NodeJS.Process
   const interruption = listenForSignals(host, () => {})
   interruption.raise('SIGINT')
   const terminal = {
@@ -18,6 +17,10 @@ it('says that a Job is still there, and how to delete it', async () => {
     colour: false,
     unicode: true,
     interactive: true,
+    pin: () => {
+      setTimeout(() => stdin.write('y\r'), 30)
+      return { refresh: () => {}, close: () => {} }
+    },
     err: (...lines: readonly string[]) => said.push(...lines),
   }
   const jobs = {

@@ -4,15 +4,18 @@ import { createJunitReport } from '../../../../src/cli/output/junit.ts'
 import { createDryRunRenderer, createLiveRenderer, createLogRenderer } from '../../../../src/cli/output/renderers.ts'
 import { formatRunEnding, formatRunObjectives } from '../../../../src/cli/output/run-messages.ts'
 import { clipText, formatTable, loadTextStyle, measureColumns, wrapText } from '../../../../src/cli/output/text.ts'
+import type { Footer } from '../../../../src/cli/screen.ts'
 import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
 import type { Gate, RunEvent } from '../../../../src/engine/events.ts'
 import type { StepPreview } from '../../../../src/engine/step.ts'
 
-interface Screen extends Terminal {
+interface TestTerminal extends Terminal {
   readonly text: () => string
+  readonly liveLine: () => string | undefined
 }
 
-const screen = (given: Partial<Terminal> = {}): Screen => {
+const screen = (given: Partial<Terminal> = {}): TestTerminal => {
+  let footer: Footer | undefined
   let text = ''
   const write = (line: string): void => {
     text += line
@@ -24,6 +27,7 @@ const screen = (given: Partial<Terminal> = {}): Screen => {
     colour: false,
     unicode: true,
     columns: 80,
+    rows: 24,
     quiet: false,
     verbose: false,
   } as const
@@ -31,13 +35,17 @@ const screen = (given: Partial<Terminal> = {}): Screen => {
     ...base,
     out: (...lines) => write(lines.map((line) => `${line}\n`).join('')),
     err: (...lines) => write(lines.map((line) => `${line}\n`).join('')),
-    inPlace: (line) => write(`\r\u001b[2K${line}`),
+    pin: (pinned) => {
+      footer = pinned
+      return { refresh: () => {}, close: () => {} }
+    },
     redraw: () => {},
     json: () => {},
     redact: (line) => line,
     registerSecrets: () => {},
     ...given,
     text: () => text,
+    liveLine: () => footer?.lines()[0],
   }
 }
 
@@ -157,6 +165,8 @@ const RUN: readonly RunEvent[] = [
   },
 ]
 
+const PROTECTED = Array.from({ length: 14 }, (_, index) => `t-${index}`)
+
 const REFUSED: readonly RunEvent[] = [
   { ...at(3), type: 'step.started', ...key, title: 'Start the failed broker', why: '', effect: 'restart' },
   {
@@ -165,27 +175,20 @@ const REFUSED: readonly RunEvent[] = [
     ...key,
     guard: 'G1',
     because: 'broker 3 is down too',
-    protects: Array.from({ length: 30 }, (_, index) => `orders-${index}`),
+    protects: PROTECTED,
     forced: false,
   },
   {
     ...at(3),
     type: 'step.failed',
     ...key,
-    why: 'min-isr refuses: broker 3 is down too',
+    why: `min-isr refuses: broker 3 is down too [${PROTECTED.join(', ')}]`,
     hint: 'bring broker 3 back first',
     kind: 'refused',
   },
 ]
 
 const style = await loadTextStyle({ colour: false, unicode: true })
-
-/** The lines that a terminal shows at the end, without rewritten ones. */
-const remains = (text: string): string =>
-  text
-    .split('\n')
-    .map((line) => line.slice(line.lastIndexOf('\r') + 1).replace('\u001b[2K', ''))
-    .join('\n')
 
 describe('on a terminal', () => {
   const play = (events: readonly RunEvent[], given: Partial<Terminal> = {}) => {
@@ -197,74 +200,64 @@ describe('on a terminal', () => {
       renderer.sink(event)
     }
     renderer.close()
-    return terminal.text()
+    return terminal
   }
-
-  it('writes no status line over a question when it calls people', () => {
-    const asked = RUN.slice(0, RUN.findIndex(({ type }) => type === 'gate.asked') + 1)
-    const call = {
-      at: asked.at(-1)?.at ?? '',
-      role: 'On call',
-      by: 'PagerDuty',
-      cause: 'waiting',
-      alert: 'kdr-1',
-    } as const
-    const calls: readonly RunEvent[] = [
-      { type: 'page.begun', ...call, text: 'waits' },
-      { type: 'page.ended', ...call, delivered: true, why: null },
-    ]
-    const written = play([...asked, ...calls]).slice(play(asked).length)
-    expect(written).toContain('called On call, PagerDuty')
-    expect(written).not.toContain('RTO')
-  })
+  const until = (type: RunEvent['type']) => RUN.slice(0, RUN.findIndex((event) => event.type === type) + 1)
 
   it('leaves a checklist', () => {
-    expect(remains(play(RUN))).toMatchInlineSnapshot(`
-      "Single broker failure
-      Cluster prod (process)
+    expect(play(RUN).text()).toMatchInlineSnapshot(`
+      "Single broker failure on prod
       Target: recovered within 10 min, 0 records lost; past runs took 48.2 s, 52 s
       Run 20261122-030000-single-broker-ab12
 
       Look before touching anything
-        ✔ Check cluster status  1.2 s  broker 2 (kafka2) is stopped, seen by the
-            platform, by the controller and by a refused connection
+        ✔ Check cluster status: broker 2 (kafka2) is stopped, seen by the platform, by
+            the controller and by a refused connection (1.2 s)
 
       Bring the broker back
-        … Start the failed broker
-        ✔ Start the failed broker  19 s  broker 2 is registered again
-        – Give it back its leaders [2]  nothing to do: every partition that prefers it
-            is led by it
+        ✔ Start the failed broker: broker 2 is registered again (19 s)
       "
     `)
   })
 
-  it('fits 80 columns, except for commands, which are not wrapped', () => {
-    for (const line of play([...RUN, ...REFUSED]).split(/[\n\r]/))
-      if (!line.includes('$ ')) expect(measureColumns(line.replace('\u001b[2K', ''))).toBeLessThanOrEqual(80)
+  it('shows steps with nothing to do, routine checks and their phases only with -v', () => {
+    const pods = { ...at(1), step: 'pods', key: 'pods' }
+    const events: readonly RunEvent[] = [
+      { ...at(1), type: 'phase.started', phase: 'pods', title: 'Pods' },
+      { ...pods, type: 'step.started', title: 'Check the pods', why: '', effect: 'read' },
+      { ...pods, type: 'step.preview', preview, effect: 'read', projected: false, routine: true },
+      { ...pods, type: 'step.settled', effect: 'read', target: null, detail: 'no pod waits', seconds: 9, proves: null },
+      ...RUN.slice(-3),
+    ]
+    expect(play(events).text()).toBe('')
+    expect(play(events.slice(0, 3)).liveLine()).not.toContain('Check the pods')
+    expect(play(events, { verbose: true }).text()).toMatch(/Pods\n[\s\S]*no pod waits[\s\S]*nothing to do/)
   })
 
-  it('rewrites no line while a question is open', () => {
-    const until = (type: RunEvent['type']) => RUN.slice(0, RUN.findIndex((event) => event.type === type) + 1)
-    expect(
-      remains(play(until('gate.asked')))
-        .split('\n')
-        .at(-1),
-    ).toBe('')
-    expect(
-      remains(play(until('step.progress')))
-        .split('\n')
-        .at(-1),
-    ).toBe('')
-  })
-
-  it('shows the clock, the progress and the time left while it waits', () => {
-    const text = play(RUN.slice(0, 12))
-    expect(text.split('\r').at(-2)).toBe(
-      '\u001b[2K  … RTO 0:11/10:00  not registered yet, 3/12 replicas, about 20 s left, 1 s, g…',
+  it('says when a change of the plan is not needed', () => {
+    const changes = [{ key: 'skew[2]', effect: 'change', sentence: 'elect' }] as const
+    expect(play([{ ...at(1), type: 'plan.made', done: 0, changes, endsAt: null }, ...RUN.slice(-3)]).text()).toContain(
+      'Give it back its leaders [2]: not needed',
     )
   })
 
-  it('reports how much of the time target is used, but not during a question', () => {
+  it('fits 80 columns, except for commands, which are not wrapped', () => {
+    for (const line of play([...RUN, ...REFUSED])
+      .text()
+      .split('\n'))
+      if (!line.includes('$ ')) expect(measureColumns(line)).toBeLessThanOrEqual(80)
+  })
+
+  it('has one live line with the step, its progress and the time left', () => {
+    expect(play(until('step.acted')).liveLine()).toBe('… Start the failed broker (1 s, RTO 9 min left)')
+    expect(play(until('step.progress')).liveLine()).toBe(
+      '… Start the failed broker: 3 of 12 replicas, not regist… (2 s, about 20 s left)',
+    )
+    expect(play(until('step.progress'), { columns: 50 }).liveLine()).toMatch(/^… Start.*: 3 of.*20 s left\)$/)
+    expect(play(RUN).liveLine()).toBeUndefined()
+  })
+
+  it('reports how much of the time target is used', () => {
     const used = {
       ...at(8),
       type: 'rto.used',
@@ -274,23 +267,15 @@ describe('on a terminal', () => {
       rpoSeconds: null,
       rpoTargetSeconds: null,
     } as const
-    const asked = RUN.findIndex(({ type }) => type === 'gate.asked') + 1
-    expect(remains(play([...RUN.slice(0, asked), used]))).not.toContain('RTO 8')
-    expect(remains(play([...RUN.slice(0, asked), used, ...RUN.slice(asked, asked + 1)]))).toContain(
-      '  RTO 8 min of 10 min: 80 % used\n',
-    )
-    expect(remains(play([...RUN.slice(0, asked + 1), { ...used, percent: 100, elapsedSeconds: 600 }]))).toContain(
-      '  RTO 10 min of 10 min: TARGET MISSED, the run goes on\n',
+    expect(play([used, { ...used, percent: 100, elapsedSeconds: 600 }]).text()).toBe(
+      '  RTO 8 min of 10 min: 80 % used\n  RTO 10 min of 10 min: TARGET MISSED, the run goes on\n',
     )
   })
 
-  it('prints the failure and the next step', () => {
-    expect(remains(play(REFUSED))).toMatchInlineSnapshot(`
-      "      min-isr refuses: broker 3 is down too
-            protects orders-0, orders-1, orders-2, orders-3, orders-4, orders-5,
-            orders-6, orders-7, orders-8, orders-9, orders-10, orders-11 and 18 more
-        ✘ Start the failed broker  refused: min-isr refuses: broker 3 is down too
-            next: bring broker 3 back first
+  it('prints a refusal once, with a part of what it protects', () => {
+    expect(play(REFUSED).text()).toMatchInlineSnapshot(`
+      "  ✘ Start the failed broker: min-isr refuses: broker 3 is down too [t-0, t-1,
+            t-2, t-3, t-4, t-5, t-6, t-7, t-8, t-9, t-10, t-11 and 2 more]
       "
     `)
   })
@@ -310,21 +295,19 @@ it('without a terminal, kdr prints a line with its time for each change of a ste
   const { sink } = createLogRenderer(terminal, style)
   for (const event of RUN) sink(event)
   expect(terminal.text()).toMatchInlineSnapshot(`
-    "03:00:00 Single broker failure
-    03:00:00 Cluster prod (process)
+    "03:00:00 Single broker failure on prod
     03:00:00 Target: recovered within 10 min, 0 records lost; past runs took 48.2 s, 52 s
     03:00:00 Run 20261122-030000-single-broker-ab12
-    03:00:01 Look before touching anything
-    03:00:02   ✔ Check cluster status  1.2 s  broker 2 (kafka2) is stopped, seen by the platform, by the controller and by a refused connection
-    03:00:02 Bring the broker back
+    03:00:02 Look before touching anything
+    03:00:02   ✔ Check cluster status: broker 2 (kafka2) is stopped, seen by the platform, by the controller and by a refused connection (1.2 s)
+    03:00:03 Bring the broker back
     03:00:03   … Start the failed broker
     03:00:03       start kafka2, broker 2, on its own disk
     03:00:03       • broker 2 registers again and catches up
     03:00:03         $ nohup sh /srv/labs/lab/kafka2/start.sh > /dev/null 2>&1 &
     03:00:09       now: start kafka2, broker 2, on its own disk
     03:00:11   … Start the failed broker: not registered yet, 3/12 replicas, about 20 s left, 1 s, gives up at 3 min (RTO 11 s of 10 min)
-    03:00:30   ✔ Start the failed broker  19 s  broker 2 is registered again
-    03:00:31   – Give it back its leaders [2]  nothing to do: every partition that prefers it is led by it
+    03:00:30   ✔ Start the failed broker: broker 2 is registered again (19 s)
     "
   `)
   for (const control of ['\u001b', '\r']) expect(terminal.text()).not.toContain(control)
@@ -333,9 +316,12 @@ it('without a terminal, kdr prints a line with its time for each change of a ste
 it('a plan has numbers, gates, commands and refusals', () => {
   const terminal = screen()
   const { sink } = createDryRunRenderer(terminal, style)
+  const look = { sentence: 'look at the cluster', changes: [], commands: [] }
   const dry: readonly RunEvent[] = [
     { ...started, mode: 'dry-run' },
-    ...RUN.slice(1, 4),
+    ...RUN.slice(1, 3),
+    { ...at(2), type: 'step.preview', step: 'check', key: 'check', preview: look, effect: 'read', projected: false },
+    RUN[3] as RunEvent,
     RUN[5] as RunEvent,
     { ...at(3), type: 'step.preview', ...key, preview, effect: 'restart', projected: true },
     { ...at(3), type: 'step.withheld', ...key, gate, evaluated: true, why: 'withheld' },
@@ -348,6 +334,7 @@ it('a plan has numbers, gates, commands and refusals', () => {
       when: 'it leads fewer than it should',
     },
     { ...at(4), type: 'step.started', step: 'verify', key: 'verify', title: 'Verify', why: '', effect: 'read' },
+    { ...at(4), type: 'step.preview', step: 'verify', key: 'verify', preview: look, effect: 'read', projected: true },
     {
       ...at(4),
       type: 'step.withheld',
@@ -357,25 +344,21 @@ it('a plan has numbers, gates, commands and refusals', () => {
       evaluated: false,
       why: 'not evaluated: a plan cannot verify',
     },
-    { ...at(4), type: 'step.started', step: 'stable', key: 'stable', title: 'Watch', why: '', effect: 'read' },
-    {
-      ...at(4),
-      type: 'step.withheld',
-      step: 'stable',
-      key: 'stable',
-      gate: null,
-      evaluated: false,
-      why: 'not evaluated: a plan cannot verify',
-    },
+    ...RUN.slice(-3, -1),
+    ...['one', 'two'].flatMap((step): RunEvent[] => [
+      { ...at(4), type: 'step.started', step, key: step, title: step, why: '', effect: 'read' },
+      { ...at(4), type: 'step.withheld', step, key: step, gate: null, evaluated: false, why: 'no preview' },
+    ]),
+    ...RUN.slice(-1),
   ]
   for (const event of dry) sink(event)
   expect(terminal.text()).toMatchInlineSnapshot(`
-    "Single broker failure (dry run: nothing is changed)
-    Cluster prod (process)
+    "Single broker failure on prod (dry run: nothing is changed)
     Target: recovered within 10 min, 0 records lost; past runs took 48.2 s, 52 s
 
     Look before touching anything
        1. Check cluster status (read)
+          look at the cluster
           now: broker 2 (kafka2) is stopped, seen by the platform, by the controller
           and by a refused connection
        2. Start the failed broker (restart)
@@ -387,9 +370,10 @@ it('a plan has numbers, gates, commands and refusals', () => {
           not done in a dry run
       Are leaders skewed?: if it leads fewer than it should
        3. Verify (read)
+          look at the cluster
           NOT EVALUATED: a plan cannot verify
-       4. Watch (read)
-          NOT EVALUATED either
+
+    NOT EVALUATED: 2 later steps, for lack of an earlier result; -v lists them
     "
   `)
 })
@@ -430,22 +414,56 @@ describe('the ending', () => {
     expect(formatRunEnding(event, begun)[0]).toBe(first)
   })
 
-  it('shows an accepted loss as the time of the lost records', () => {
-    const begunInTime = { ...begun, rpoTargetRecords: null, rpoTargetSeconds: 3600 }
-    const lost = { ...finished, rpoRecords: null, rpoSeconds: 2100, lossAccepted: ['all'] }
-    expect(formatRunEnding(lost, begunInTime)).toContain('RPO the records of 35 min are lost, of 1 h: target met')
-    expect(formatRunObjectives(begunInTime)).toContain('recovered within 10 min, at most the records of 1 h lost')
+  const inTime = { ...begun, rpoTargetRecords: null, rpoTargetSeconds: 3600, pastRunsSeconds: [] }
+  const lost = {
+    ...finished,
+    rpoRecords: null,
+    rpoSeconds: 2100,
+    lossAccepted: ['all'],
+    why: 'recovered and verified; the records of 35 min are lost, as accepted',
+  }
+
+  it('says outcome, time, loss and next command once each', () => {
+    expect(formatRunEnding(finished, begun)).toEqual([
+      'RECOVERED and verified',
+      'Time: 32 s; RTO 10 min: target met (past runs took 48.2 s, 52 s)',
+      'Loss: no acknowledged record',
+      'Next: kdr runs report r1',
+    ])
+    expect(formatRunObjectives(inTime)).toContain('recovered within 10 min, at most the records of 1 h lost')
+    expect(formatRunEnding(lost, inTime)).toEqual([
+      'RECOVERED and verified',
+      'Time: 32 s; RTO 10 min: target met',
+      'Loss: the records of 35 min, as accepted; RPO 1 h: target met',
+      'Next: kdr runs report r1',
+    ])
   })
 
-  it('a failed run does not claim to have met its time target', () => {
-    expect(
-      formatRunEnding({ ...finished, outcome: 'failed', exitCode: 6, why: 'billing is not back' }, begun).join(),
-    ).not.toContain('RTO')
+  it('meets no target, and claims no absence of loss, in a run that has not recovered', () => {
+    const stopped = {
+      outcome: 'stopped',
+      exitCode: 6,
+      why: 'stopped by SIGINT part-way',
+      hint: 'kdr runs resume r1',
+    } as const
+    expect(formatRunEnding({ ...lost, ...stopped }, inTime)).toEqual([
+      'STOPPED before the end, by Ctrl-C',
+      'Time: 32 s so far; RTO 10 min',
+      'Loss: the records of 35 min, as accepted; RPO 1 h',
+      'Record: kdr runs show r1',
+      'Next: kdr runs resume r1',
+    ])
+    expect(formatRunEnding({ ...finished, ...stopped }, begun)).toContain('Loss: not measured')
   })
 
-  it('compares the time with the target and with past runs', () => {
-    expect(formatRunEnding(finished, begun)).toContain('RTO 32 s of 10 min: target met (past runs took 48.2 s, 52 s)')
-    expect(formatRunEnding({ ...finished, rtoSeconds: 700 }, begun)[1]).toContain('TARGET MISSED')
+  it.each([
+    [{ rtoSeconds: 700 }, begun, /^Time: 11 min 40 s; RTO 10 min: TARGET MISSED/m],
+    [{ rpoRecords: 3 }, begun, /^Loss: 3 acknowledged records; RPO 0 records: TARGET MISSED$/m],
+    [{ ...lost, rpoSeconds: 4000 }, inTime, /^Loss: .*RPO 1 h: TARGET MISSED$/m],
+    [{ ...lost, lossAccepted: [] }, inTime, /^Loss: the records of 35 min, which no one has accepted; RPO 1 h$/m],
+    [{ outcome: 'unverified', rpoRecords: null }, begun, /^Loss: not known$/m],
+  ] as const)('names the target that was missed: %#', (fields, start, line) => {
+    expect(formatRunEnding({ ...finished, ...fields, exitCode: 9 }, start).join('\n')).toMatch(line)
   })
 })
 
@@ -462,7 +480,7 @@ it('JUnit has a case for each step, each guard and the run', () => {
     <testsuites name="kdr" tests="4" failures="3" errors="0" skipped="0">
       <testsuite name="single-broker" tests="4" failures="3" errors="0" skipped="0">
         <testcase classname="single-broker.look" name="Check cluster status" time="1.200"/>
-        <testcase classname="single-broker.look" name="Start the failed broker" time="0.000"><failure message="min-isr refuses: broker 3 is down too"/></testcase>
+        <testcase classname="single-broker.look" name="Start the failed broker" time="0.000"><failure message="min-isr refuses: broker 3 is down too [t-0, t-1, t-2, t-3, t-4, t-5, t-6, t-7, t-8, t-9, t-10, t-11, t-12, t-13]"/></testcase>
         <testcase classname="single-broker.guards" name="G1 before start-broker" time="0.000"><failure message="broker 3 is down too"/></testcase>
         <testcase classname="single-broker.look" name="run" time="32.000"><failure message="&lt;refused&gt; &amp; &quot;over&quot;"/></testcase>
       </testsuite>

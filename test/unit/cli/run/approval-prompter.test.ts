@@ -1,11 +1,13 @@
 // The real prompts, with input from a stream.
+import { EventEmitter } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { describe, expect, it } from 'vitest'
 import { loadTextStyle } from '../../../../src/cli/output/text.ts'
 import { createPrompter } from '../../../../src/cli/run/approval.ts'
 import { listenForSignals } from '../../../../src/cli/signals.ts'
-import type { Terminal } from '../../../../src/cli/terminal.ts'
+import { openTerminal } from '../../../../src/cli/terminal.ts'
 import type { Gate } from '../../../../src/engine/events.ts'
+import type { ChangePlan } from '../../../../src/engine/interaction.ts'
 import type { Effect } from '../../../../src/engine/step.ts'
 
 const style = await loadTextStyle({ colour: false, unicode: true })
@@ -30,28 +32,33 @@ const atTerminal = (answers: readonly string[], allow: readonly Effect[] = []) =
   const stdin = new PassThrough()
   const stderr = new PassThrough()
   let shown = ''
-  let asked = 0
   const left = [...answers]
   stderr.on('data', (bytes) => {
     shown += String(bytes)
-    const questions = shown.split('? ').length - 1
-    if (questions <= asked || left.length === 0) return
-    asked = questions
-    const next = left.shift() ?? ''
-    setTimeout(() => (next === 'END' ? stdin.end() : stdin.write(next)), 30)
   })
-  const exits: number[] = []
-  const host = { stdin, stderr, on: () => {}, exit: (code: number) => exits.push(code) } as unknown as NodeJS.Process
-  const said: string[] = []
-  const terminal = { columns: 80, err: (...lines: readonly string[]) => said.push(...lines) } as unknown as Terminal
-  const interruption = listenForSignals(host, (text) => said.push(text))
-  return {
-    ...createPrompter({ terminal, style, interruption, clearProgress: () => {}, host, allow }),
-    interruption,
-    said,
-    shown: () => shown,
-  }
+  // Each question listens for the end of the input.
+  stdin.on('newListener', (name) => {
+    const next = name === 'close' ? left.shift() : undefined
+    if (next !== undefined) setTimeout(() => (next === 'END' ? stdin.end() : stdin.write(next)), 30)
+  })
+  const host = Object.assign(new EventEmitter(), {
+    stdin,
+    stdout: stderr,
+    stderr,
+    env: {},
+  }) as unknown as NodeJS.Process
+  const terminal = openTerminal({ color: false, quiet: false, verbose: false }, 'text', host)
+  const interruption = listenForSignals(host, terminal.err)
+  return { ...createPrompter({ terminal, style, interruption, host, allow }), interruption, shown: () => shown }
 }
+
+const planOf = (gates: readonly Gate[], more: Partial<ChangePlan> = {}): ChangePlan => ({
+  done: 0,
+  changes: gates.map((gate, at) => ({ key: `${at}`, sentence: gate.text[0]?.replace(/ \(.*/, '') ?? '', gate })),
+  endsAt: null,
+  revision: 1,
+  ...more,
+})
 
 describe('y/N', () => {
   it.each([
@@ -62,9 +69,9 @@ describe('y/N', () => {
     ['Ctrl-D', CTRL_D, false],
     ['end of input', 'END', false],
   ] as const)('%s', async (_, typed, approved) => {
-    const { approver, interruption, said } = atTerminal([typed])
+    const { approver, interruption, shown } = atTerminal([typed])
     expect(await approver.ask(yes, interruption.signal)).toMatchObject({ approved, by: 'operator' })
-    expect(said[0]).toContain('start kafka2 (restart, on prod)')
+    expect(shown()).toContain('start kafka2 (restart, on prod)')
   })
 
   it('Ctrl-C is an interrupt, never an answer', async () => {
@@ -87,27 +94,47 @@ describe('the questions of a plan', () => {
   const second: Gate = { ...yes, text: ['start kafka3 (restart, on prod)'] }
   const later: Gate = { ...yes, text: ['start kafka3 on an empty disk (restart, on prod)'] }
 
-  it('are listed first, and one answer can count for all of a kind', async () => {
-    const { approver, interruption, said } = atTerminal([`a${ENTER}`, ENTER])
-    approver.previewGates?.([yes, second])
-    expect(said.join('\n')).toMatch(/2 changes:[\s\S]*1\. start kafka2[\s\S]*2\. start kafka3/)
-    expect(await approver.ask(yes, interruption.signal)).toMatchObject({ approved: true, answer: 'a' })
-    expect(await approver.ask(second, interruption.signal)).toMatchObject({ approved: true })
+  it('are listed first, and one answer can count for all that ask y/N', async () => {
+    const { approver, interruption, shown } = atTerminal([`a${ENTER}`, ENTER, ENTER])
+    const { signal } = interruption
+    const change: Gate = { ...yes, effect: 'change', text: ['elect broker 2 (change, on prod)'] }
+    expect(await approver.ask(yes, signal, planOf([yes, second, type, change]))).toMatchObject({ answer: 'a' })
+    expect(shown()).toMatch(/Plan: 4 changes\n {2}1\. restart {2}start kafka2\n[\s\S]*Change 1 of 4: start kafka2/)
+    expect(await approver.ask(second, signal, planOf([second, type, change], { done: 1 }))).toMatchObject({
+      approved: true,
+    })
+    expect(await approver.ask(change, signal)).toMatchObject({ approved: true })
+    expect(shown().match(/Plan:/g)).toHaveLength(1)
+    expect(await approver.ask(type, signal)).toMatchObject({ approved: false })
     // These are other facts than those that the operator has seen.
-    expect(await approver.ask(later, interruption.signal)).toMatchObject({ approved: false })
+    const changed = planOf([later], { done: 2, revision: 2, endsAt: 'a disk was not read' })
+    expect(await approver.ask(later, signal, changed)).toMatchObject({ approved: false })
+    expect(shown()).toMatch(
+      /The plan has changed: 1 of 3 or more changes left[\s\S]*further yet: a disk[\s\S]*Change 3 of 3 or more/,
+    )
   })
 
   it('have no answer for all where the plan has only one', async () => {
     const { approver, interruption } = atTerminal([`a${ENTER}`, ENTER])
-    approver.previewGates?.([yes])
-    expect((await approver.ask(yes, interruption.signal)).approved).toBe(false)
+    expect((await approver.ask(yes, interruption.signal, planOf([yes, type]))).approved).toBe(false)
+  })
+
+  it('are folded to one screen, but a statement of losses is printed whole before', async () => {
+    const { approver, interruption, shown } = atTerminal([ENTER])
+    const losses = Array.from({ length: 200 }, (_, at) => `orders-${at} loses records`)
+    const gate: Gate = { ...type, text: [...type.text, ...losses] }
+    await approver.ask(gate, interruption.signal, planOf([gate, ...Array<Gate>(30).fill(yes), type]))
+    const [before = '', screen = ''] = shown().split('Plan: 32 changes')
+    for (const loss of losses) expect(before).toContain(loss)
+    expect(screen).toMatch(/28 more \(\? lists them\): 27 restart, 1 stop[\s\S]*more lines[\s\S]*orders-199/)
+    expect(screen.split('? Type')[0]?.split('\n').length).toBeLessThan(22)
   })
 
   it('are explained by a question mark', async () => {
-    const { approver, interruption, said } = atTerminal([`?${ENTER}`, `y${ENTER}`])
+    const { approver, interruption, shown } = atTerminal([`?${ENTER}`, `y${ENTER}`])
     const gate: Gate = { ...yes, commands: ['docker start kafka2'], passed: ['min-isr'] }
     expect((await approver.ask(gate, interruption.signal)).approved).toBe(true)
-    expect(said.join('\n')).toMatch(/\$ docker start kafka2[\s\S]*min-isr/)
+    expect(shown()).toMatch(/\$ docker start kafka2[\s\S]*min-isr/)
   })
 
   it('are spared by --allow, but never a typed one', async () => {

@@ -225,7 +225,6 @@ const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: 
     terminal,
     style: await loadTextStyle(terminal),
     interruption,
-    clearProgress: () => {},
     host: process,
   })
   return prompter.approver.ask(gate, interruption.signal)

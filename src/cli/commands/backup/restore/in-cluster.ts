@@ -224,7 +224,7 @@ export class RestorePods implements RestoreWorkerPods {
   }
 
   /** At the end of the run: removes the pods, unless they shall go on without kdr. */
-  async end(invocation: Invocation, clearProgress: () => void): Promise<void> {
+  async end(invocation: Invocation): Promise<void> {
     this.#closed.abort()
     const { jobs } = this.#context
     const [loading, found] = [this.#loading, this.#found]
@@ -237,7 +237,7 @@ export class RestorePods implements RestoreWorkerPods {
     const { job, run, hasBegunLoading, state } = loading
     if (state === 'at-work' && hasBegunLoading && invocation.interruption.signal.aborted) {
       const task = {
-        clearProgress,
+        clearProgress: () => {},
         deleteWarning: 'The records that its pods have loaded stay.',
         cleanUp: async () => 'The loaded records stay.',
       }

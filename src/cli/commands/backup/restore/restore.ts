@@ -262,7 +262,7 @@ const openRestoreSession = async (
       return detached && { resume: detached }
     }
     /** Removes the pods that load the records, or lets them continue. Call it before the result is printed. */
-    const settlePods = async (): Promise<void> => jobs?.loaders.end(invocation, () => session.renderer.yield())
+    const settlePods = async (): Promise<void> => jobs?.loaders.end(invocation)
     const close = async (): Promise<void> => {
       await settlePods()
       jobs?.close()

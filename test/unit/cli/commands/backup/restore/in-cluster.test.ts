@@ -113,7 +113,7 @@ it('removes pods that ended while no kdr led them', async () => {
     remove: async (job) => void there.delete(job),
   }).loaders
   expect(await later.finished(RUN, never)).toBe(true)
-  await later.end(invocation, () => {})
+  await later.end(invocation)
   expect([...there]).toEqual([])
 })
 
@@ -139,7 +139,7 @@ const led = async (seen = () => {}) => {
 it('removes its pods after it has released the lock', async () => {
   const { loaders, there, held } = await led()
   await held.release()
-  await loaders.end(invocation, () => {})
+  await loaders.end(invocation)
   expect([...there]).toEqual([])
 })
 
@@ -148,7 +148,7 @@ it('leaves its pods to the kdr that has taken over the run, also when that one h
   const other = await takeOver()
   await held.release()
   await other.release()
-  await loaders.end(invocation, () => {})
+  await loaders.end(invocation)
   expect([...there.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual([`Job kdr-restore-load-a1b2c3 stays: this kdr no longer leads run ${RUN}`])
 })
@@ -157,7 +157,7 @@ it('leaves its pods to a kdr that goes on with the run while this one still asks
   const { loaders, there, notes, held, takeOver } = await led()
   await held.release()
   await takeOver()
-  await loaders.end(invocation, () => {})
+  await loaders.end(invocation)
   expect([...there.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual([`Job kdr-restore-load-a1b2c3 stays: simulated@simulated leads run ${RUN} now`])
 })
@@ -170,7 +170,7 @@ it('leaves its pods, and says how to remove them, if it cannot see who led the r
   silence = true
   await held.release()
   silence = false
-  await loaders.end(invocation, () => {})
+  await loaders.end(invocation)
   expect([...there.keys()]).toEqual(['kdr-restore-load-a1b2c3'])
   expect(notes).toEqual([
     'kdr could not remove Job kdr-restore-load-a1b2c3: the API server does not answer; remove it: kubectl delete job kdr-restore-load-a1b2c3',
@@ -205,7 +205,7 @@ it('removes pods that still compare records when nothing is left to load', async
   const { loaders, there } = stage([], [])
   there.set('kdr-restore-load-a1b2c3', 'at-work')
   expect(await loaders.finished(RUN, never)).toBe(false)
-  await loaders.end(invocation, () => {})
+  await loaders.end(invocation)
   expect([...there]).toEqual([])
 })
 

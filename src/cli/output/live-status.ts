@@ -1,0 +1,108 @@
+// The live line of a run: the step, its progress, how long it has taken, and the time left. That is the step's own
+// estimate, or else what is left of the RTO.
+import { compact } from '../../collections.ts'
+import type { RunEvent } from '../../engine/events.ts'
+import { isHarmlessEffect } from '../../engine/step.ts'
+import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
+import type { Terminal } from '../terminal.ts'
+import type { RunEventOfType } from './run-messages.ts'
+import { clipText, formatThousands, measureColumns, type TextStyle } from './text.ts'
+
+/** Until a step has a target, it may have nothing to do, or belong to another platform: the line names the phase. */
+const LOOKING = 'looking at the cluster'
+
+/** Whole seconds, and from 10 min on whole minutes: the line is short. */
+const formatRoughDuration = (length: Millis): string => {
+  const unit = length < minutes(10) ? seconds(1) : minutes(1)
+  return length < unit ? '0 s' : formatDuration(Math.floor(length / unit) * unit)
+}
+
+/** The count comes first, because the end of the line is cut off. Many details begin with it themselves. */
+const formatProgress = ({ detail, done, total, unit }: RunEventOfType<'step.progress'>): string => {
+  if (done === null || total === null || detail.startsWith(`${done} of ${total} `)) return detail
+  const count = compact([`${formatThousands(done)} of ${formatThousands(total)}`, unit]).join(' ')
+  return detail === '' ? count : `${count}, ${detail}`
+}
+
+export class LiveStatus {
+  readonly #titleOf: (key: string) => string
+  #phase = ''
+  /** null: the run has not begun, or has ended. */
+  #activity: { title: string; detail: string; since: Instant; endsAt: Instant | null } | null = null
+  #rtoEndsAt: Instant = 0
+  /** A proof stops the RTO clock, until the run changes something again. */
+  #isProved = false
+
+  constructor(titleOf: (key: string) => string) {
+    this.#titleOf = titleOf
+  }
+
+  /** `now`: a resumed run begins with an old event. */
+  update(event: RunEvent, now: Instant): void {
+    const begin = (title: string, detail: string): void => {
+      this.#activity = { title, detail, since: now, endsAt: null }
+    }
+    const show = (key: string, detail: string, endsAt: Instant | null = null): void => {
+      this.#activity = { title: this.#titleOf(key), detail, since: this.#activity?.since ?? now, endsAt }
+    }
+    switch (event.type) {
+      case 'run.started':
+        this.#rtoEndsAt = Date.parse(event.at) + seconds(event.rtoTargetSeconds)
+        this.#phase = event.title
+        begin(this.#phase, LOOKING)
+        break
+      case 'phase.started':
+        this.#phase = event.title
+        break
+      case 'step.started':
+      case 'failure.answered':
+        begin(this.#phase, LOOKING)
+        break
+      case 'step.preview':
+        if (event.routine !== true) show(event.key, '')
+        break
+      case 'gate.answered':
+        begin(this.#titleOf(event.key), event.approved ? 'checking again that it is safe' : '')
+        break
+      case 'step.intent':
+        if (!isHarmlessEffect(event.effect) && event.optional !== true) this.#isProved = false
+        show(event.key, '')
+        break
+      case 'step.progress':
+        show(
+          event.key,
+          formatProgress(event),
+          event.remainingSeconds === null ? null : now + seconds(event.remainingSeconds),
+        )
+        break
+      case 'step.settled':
+        this.#isProved ||= event.proves === 'recovery'
+        begin(this.#phase, LOOKING)
+        break
+      case 'run.finished':
+        this.#activity = null
+        break
+      default:
+    }
+  }
+
+  /** null: there is nothing to show. */
+  format({ columns, unicode }: Terminal, style: TextStyle, now: Instant): string | null {
+    if (this.#activity === null) return null
+    const { title, detail, since, endsAt } = this.#activity
+    const times = compact([formatRoughDuration(now - since), this.#formatTimeLeft(now, endsAt)]).join(', ')
+    const room = columns - 1 - measureColumns(`${style.busy} ${detail === '' ? '' : ': '} (${times})`)
+    const clip = (text: string, width: number) => clipText(text, width, unicode ? '…' : '...')
+    const step = clip(title, Math.max(Math.floor(room / 2), room - measureColumns(detail)))
+    const progress = detail === '' ? '' : `: ${clip(detail, room - measureColumns(step))}`
+    return `${style.busy} ${step}${progress} ${style.dim(`(${times})`)}`
+  }
+
+  #formatTimeLeft(now: Instant, endsAt: Instant | null): string | null {
+    if (endsAt !== null && endsAt - now >= seconds(1)) return `about ${formatRoughDuration(endsAt - now)} left`
+    if (this.#isProved) return null
+    const left = this.#rtoEndsAt - now
+    if (left < 0) return 'RTO missed'
+    return `RTO ${formatRoughDuration(left < minutes(1) ? left : left - (left % minutes(1)))} left`
+  }
+}

@@ -1,0 +1,136 @@
+// Asks one question at the terminal. inquirer reads the keys and edits the answer, but draws into a stream of its own.
+// The screen shows its newest frame as a footer, so that no other output can overwrite the question or the answer.
+import { Writable } from 'node:stream'
+import { setTimeout } from 'node:timers/promises'
+import { stripVTControlCharacters } from 'node:util'
+import { type TextStyle, wrapText } from '../output/text.ts'
+import { listenForKeys } from '../output/watch.ts'
+import type { PinnedFooter } from '../screen.ts'
+import type { Interruption } from '../signals.ts'
+import { sanitiseText, type Terminal } from '../terminal.ts'
+
+type PromptQuestion =
+  | { readonly type: 'input'; readonly message: string }
+  | {
+      readonly type: 'select'
+      readonly message: string
+      readonly choices: readonly { value: string; name: string; short: string }[]
+      readonly default: string
+    }
+
+export interface PromptDeps {
+  readonly terminal: Terminal
+  readonly style: TextStyle
+  readonly interruption: Interruption
+  readonly host: NodeJS.Process
+}
+
+/** The lines that stay directly above a question, for the current size of the terminal. */
+export type QuestionContext = () => readonly string[]
+
+/** Calls `onEnd` at the end of input: inquirer itself would wait forever. */
+const listenForEndOfInput = (host: NodeJS.Process, onEnd: () => void): (() => void) => {
+  const onKey = (_: string | undefined, key: { readonly ctrl?: boolean; readonly name?: string } | undefined) => {
+    if (key?.ctrl === true && key.name === 'd') onEnd()
+  }
+  // After Ctrl-Z, readline leaves the input paused.
+  const onContinue = () => setImmediate(() => host.stdin.resume())
+  host.stdin.on('keypress', onKey)
+  host.stdin.once('end', onEnd)
+  host.stdin.once('close', onEnd)
+  host.on('SIGCONT', onContinue)
+  return () => {
+    host.stdin.off('keypress', onKey)
+    host.stdin.off('end', onEnd)
+    host.stdin.off('close', onEnd)
+    host.off('SIGCONT', onContinue)
+  }
+}
+
+/** Time to read keys that were typed before the question appeared. */
+const TYPE_AHEAD_MS = 150
+
+/** Drops keys that were typed before the question appeared: they cannot answer it. Ctrl-C still interrupts. */
+const dropTypeAhead = async (host: NodeJS.Process, interrupt: () => void): Promise<void> => {
+  if (host.stdin.isTTY !== true) return
+  const stopListening = listenForKeys(host, ['\u0003'], interrupt)
+  await setTimeout(TYPE_AHEAD_MS)
+  stopListening()
+}
+
+const PROMPT_THEME = { prefix: { idle: '?', done: '?' }, icon: { cursor: '>' } }
+
+/** So wide that inquirer wraps nothing. */
+const FRAME_COLUMNS = 100_000
+
+/** The stream that inquirer draws into. Each write is a whole frame, a move of the cursor, or both. */
+const openFrameStream = ({ terminal, style }: PromptDeps, above: QuestionContext) => {
+  let frame: readonly string[] = []
+  let cursor = 0
+  let pinned: PinnedFooter | null = null
+  let context = { size: '', lines: [] as readonly string[] }
+  const lines = (): readonly string[] => {
+    const size = `${terminal.columns}x${terminal.rows}`
+    if (size !== context.size) context = { size, lines: above() }
+    return [...context.lines, ...frame.map((line) => (/^[?>]/.test(line) ? style.bold(line) : line))]
+  }
+  const write = (chunk: Buffer, _: string, done: () => void): void => {
+    const text = stripVTControlCharacters(String(chunk))
+    const column = [...String(chunk).matchAll(/\[(\d+)G/g)].at(-1)?.[1]
+    if (text.trim() !== '') frame = text.trimEnd().split('\n')
+    if (column !== undefined) cursor = Number(column) - 1
+    if (frame.length > 0) pinned ??= terminal.pin({ isQuestion: true, lines, cursor: () => cursor })
+    pinned?.refresh()
+    done()
+  }
+  return { output: Object.assign(new Writable({ write }), { columns: FRAME_COLUMNS }), close: () => pinned?.close() }
+}
+
+export class TerminalPrompt {
+  readonly #deps: PromptDeps
+  constructor(deps: PromptDeps) {
+    this.#deps = deps
+  }
+
+  /** Lines that stay as they are, so that they can be copied. */
+  print(lines: readonly string[]): void {
+    for (const line of lines) this.#deps.terminal.err(line)
+  }
+
+  wrap(text: string): readonly string[] {
+    return wrapText(text, this.#deps.terminal.columns, '  ')
+  }
+
+  /** The answer, or null at end of input. Throws the interrupt's reason on Ctrl-C or a signal. */
+  async ask<T>(question: PromptQuestion, signal: AbortSignal, above: QuestionContext = () => []): Promise<T | null> {
+    const { interruption, host } = this.#deps
+    signal.throwIfAborted()
+    const { createPromptModule } = await import('inquirer')
+    await dropTypeAhead(host, () => interruption.raise('SIGINT'))
+    signal.throwIfAborted()
+    const stop = new AbortController()
+    let ended = false
+    const stopListening = listenForEndOfInput(host, () => {
+      ended = true
+      stop.abort()
+    })
+    const onSignal = () => stop.abort()
+    signal.addEventListener('abort', onSignal, { once: true })
+    const { output, close } = openFrameStream(this.#deps, above)
+    try {
+      const prompt = createPromptModule({ input: host.stdin, output, signal: stop.signal })
+      const sanitised = { ...question, message: sanitiseText(question.message) }
+      const asking = prompt([{ ...sanitised, name: 'answer', theme: PROMPT_THEME }] as never)
+      return ((await asking.finally(close)) as { answer: T }).answer
+    } catch (error) {
+      signal.throwIfAborted()
+      if (ended) return null
+      if (!(error instanceof Error) || error.name !== 'ExitPromptError') throw error
+      interruption.raise('SIGINT')
+      throw interruption.signal.reason
+    } finally {
+      stopListening()
+      signal.removeEventListener('abort', onSignal)
+    }
+  }
+}

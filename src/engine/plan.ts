@@ -1,0 +1,118 @@
+// The plan of a run at a terminal: the changes that are left. It is a rehearsal from where the run stands, with the
+// decisions that the run has taken. kdr makes it at the first question, also after a resume, and again whenever a
+// question is not the next one of the plan. A plan only informs: every change still has its guards and its gate.
+import { isPlainObject } from '../collections.ts'
+import { errorMessage } from '../errors.ts'
+import { formatDuration, type Millis, minutes } from '../units.ts'
+import type { RunContext } from './context.ts'
+import type { ChangePlan, PlannedChange } from './interaction.ts'
+import { type RehearsalState, rehearse } from './rehearsal.ts'
+import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter } from './step.ts'
+import { findSettledStep } from './step-migration.ts'
+
+/** A plan must not hold up the recovery. */
+const PLAN_TIMEOUT_MS: Millis = minutes(2)
+
+/** Passes on a decision of the run; false if the run has yet to take it. */
+const repeatDecision = (context: RunContext, step: Step, key: string): boolean => {
+  if (context.decided.has(key)) {
+    step.onDecided?.(context.decided.get(key))
+    return true
+  }
+  const past = findSettledStep(context, step, key)
+  if (past === undefined) return context.passed.has(key)
+  step.onDecided?.(step.migrate !== undefined && isPlainObject(past.target) ? step.migrate(past.target) : past.target)
+  return true
+}
+
+/** The run will not come to this step, or will find it done. */
+const isBehind = async (context: RunContext, { world }: RehearsalState, step: Step, key: string): Promise<boolean> => {
+  if (step.onDecided !== undefined) return repeatDecision(context, step, key)
+  // As after a resume, other steps that read run again: later steps may need what they find.
+  if (!isWriteStep(step)) return false
+  if (context.passed.has(key)) return true
+  const past = findSettledStep(context, step, key)
+  if (past === undefined || step.effect === 'probe') return false
+  return (
+    step.recheckOnResume !== true || ['done', 'under-way'].includes(step.done(await world.survey(), past.target).state)
+  )
+}
+
+/** Unlike a dry run, it walks only the branches that the run would take. */
+const skipFinishedSteps =
+  (context: RunContext) =>
+  (dryRun: StepInterpreter, rehearsal: RehearsalState): StepInterpreter => {
+    rehearsal.memory.finding = context.surveyMemory.finding
+    return {
+      ...dryRun,
+      choose: async (part, walkBranch) => {
+        const chosen = context.chosen.get(part.id)
+        const picked = chosen === undefined ? part.pick(await rehearsal.world.survey()) : { branch: chosen }
+        if ('unknown' in picked) rehearsal.endsAt ??= picked.unknown
+        else for (const branch of part.branches) if (branch.id === picked.branch) await walkBranch(branch)
+      },
+      step: async (step, key) => {
+        if (await isBehind(context, rehearsal, step, key)) return
+        await rehearsal.world.survey()
+        const { projected, endsAt } = rehearsal
+        await dryRun.step(step, key)
+        if (context.passed.has(key)) Object.assign(rehearsal, { projected, endsAt })
+      },
+    }
+  }
+
+type RemainingChanges = Pick<ChangePlan, 'changes' | 'endsAt'>
+
+/** null: the rehearsal took too long. */
+const rehearseRest = async (context: RunContext): Promise<RemainingChanges | null> => {
+  const { deps } = context
+  const ended = new AbortController()
+  const timeout = PLAN_TIMEOUT_MS + (deps.timeout ?? 0)
+  const signal = deps.ports.clock.deadline(timeout, AbortSignal.any([deps.interrupt.signal, ended.signal]))
+  try {
+    // The one survey of the rehearsal has everything that the steps so far have needed.
+    const scenario = { ...deps.scenario, aspects: [...(deps.scenario.aspects ?? []), ...context.askedAspects] }
+    const quietly = { ...deps, scenario, events: () => {}, interrupt: { ...deps.interrupt, signal } }
+    return await rehearse(quietly, skipFinishedSteps(context))
+  } catch (error) {
+    deps.interrupt.signal.throwIfAborted()
+    if (!signal.aborted) return { changes: [], endsAt: errorMessage(error) }
+    context.journal.note(`kdr goes on without a plan: it could not make one within ${formatDuration(timeout)}`)
+    return null
+  } finally {
+    ended.abort()
+  }
+}
+
+const NO_PLAN: RemainingChanges = { changes: [], endsAt: 'the cluster answers too slowly' }
+
+const outline = (changes: readonly PlannedChange[]): string =>
+  JSON.stringify(changes.map(({ key, gate }) => [key, gate.effect]))
+
+/** Returns a function that gives the plan for a question. Its first change is the one that kdr asks about. */
+export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
+  const begun = new Set([...context.past.steps].flatMap(([key, { effect }]) => (isHarmlessEffect(effect) ? [] : [key])))
+  let plan: ChangePlan = { done: 0, changes: [], endsAt: null, revision: 0 }
+  let isTooSlow = false
+  return async (current) => {
+    const expected = plan.changes.filter(({ key }) => !context.passed.has(key))
+    let rest: RemainingChanges | null = { changes: expected, endsAt: null }
+    if (plan.endsAt !== null || outline(expected.slice(0, 1)) !== outline([current]))
+      rest = isTooSlow ? null : await rehearseRest(context)
+    isTooSlow ||= rest === null
+    const { changes: found, endsAt } = rest ?? NO_PLAN
+    const changes = [current, ...found.filter(({ key }) => key !== current.key)]
+    const isNew = outline(changes) !== outline(expected)
+    const done = [...begun].filter((key) => !changes.some((change) => change.key === key)).length
+    plan = { done, changes, endsAt, revision: plan.revision + (isNew ? 1 : 0) }
+    begun.add(current.key)
+    if (isNew)
+      context.journal.show({
+        type: 'plan.made',
+        done,
+        changes: changes.map(({ key, sentence, gate }) => ({ key, effect: gate.effect, sentence })),
+        endsAt,
+      })
+    return plan
+  }
+}

@@ -176,6 +176,14 @@ const onDemand = ({ inputs, outputs }) => {
   return Object.fromEntries(parts.map(([file, { entryPoint }]) => [path.basename(file), nameOf(entryPoint)]))
 }
 
+/** The JSON Schema of kdr.yaml, as `kdr config schema` prints it. */
+const renderConfigSchema = async () => {
+  const entryPoints = ['src/config/json-schema.ts']
+  const { outputFiles } = await build({ entryPoints, bundle: true, format: 'esm', platform: 'node', write: false })
+  const code = Buffer.from(outputFiles[0].contents).toString('base64')
+  return (await import(`data:text/javascript;base64,${code}`)).renderConfigJsonSchema()
+}
+
 const options = {
   ...{ bundle: true, format: 'esm', platform: 'node', target: 'node20.19', external: Object.keys(dependencies) },
   ...{
@@ -215,5 +223,6 @@ if (broken.length > 0) {
     `A CommonJS package that import() loads has only its default export in dist. ${advice}\n${broken.join('\n')}`,
   )
 }
+writeFileSync('dist/kdr.schema.json', await renderConfigSchema())
 writeFileSync('dist/on-demand.json', JSON.stringify(onDemand(built[0].metafile), null, 2))
 writeFileSync('dist/THIRD-PARTY.txt', thirdParty(built.flatMap(({ metafile }) => Object.values(metafile.outputs))))

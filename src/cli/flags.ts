@@ -2,6 +2,7 @@
 // commands share. `kdr --help` loads this file: it must import nothing heavy.
 import { InvalidArgumentError } from 'commander'
 import { EFFECTS } from '../engine/step.ts'
+import { OWN_STEP_ANSWERS, type OwnStepAnswer } from '../model/own-steps.ts'
 import { hours, parseDuration, seconds } from '../units.ts'
 import type { OutputFormat } from './terminal.ts'
 
@@ -51,6 +52,16 @@ export const collectRepeated = (value: string, before: readonly string[] | undef
   ...(before ?? []),
   value,
 ]
+
+const parseStepFlag = (
+  value: string,
+  before: readonly (readonly [string, OwnStepAnswer])[] = [],
+): readonly (readonly [string, OwnStepAnswer])[] => {
+  const [, id, word] = /^(?:own:)?(.+)=(\w+)$/.exec(value) ?? []
+  const answer = OWN_STEP_ANSWERS.find((each) => each === word)
+  if (id === undefined || answer === undefined) throw new InvalidArgumentError('Write ID=done, ID=retry or ID=skip.')
+  return [...before, [id, answer]]
+}
 
 /** A list with commas of which every word must be among `known`. */
 export const createListParser =
@@ -123,6 +134,10 @@ export const APPROVAL_FLAGS = {
   '--force <guard>': {
     help: 'override a guard that refused and can be forced, as min-isr (repeatable); kdr help guards explains each',
     parse: collectRepeated,
+  },
+  '--step <id=answer>': {
+    help: 'for a step of your own: done (by hand, or seen to have worked), retry or skip (repeatable)',
+    parse: parseStepFlag,
   },
   '--take-over <run>': 'take the lock from this run; only if it no longer works on the cluster',
   '--junit <file>': 'write a JUnit report with a case per step and refusal',

@@ -97,6 +97,12 @@ const CONFIG: readonly CommandRow[] = [
     'show the settings in effect and where each comes from; hides secrets',
     () => import('./commands/config/show.ts'),
   ],
+  [
+    'steps [scenario]',
+    'list the ids of phases and steps, and where the steps of your own stand among them',
+    () => import('./commands/config/steps.ts'),
+  ],
+  ['schema', 'print the JSON Schema of the file, for editors', () => import('./commands/config/schema.ts')],
 ]
 
 const LAB: readonly CommandRow[] = [

@@ -2,7 +2,9 @@
 import * as v from 'valibot'
 import { compact } from '../collections.ts'
 import { DEFAULT_PAIR_SETTINGS, MIRROR_POLICIES, type MirrorControl, type PairSettings } from '../model/pair/pair.ts'
+import { ownStepsSchema } from './own-step-schema.ts'
 import {
+  acceptInEditors,
   booleanSchema,
   choiceSchema,
   commaListSchema,
@@ -45,6 +47,7 @@ const mirrorSchema = v.pipe(
       !connect?.forward.some((name) => connect.reverse?.includes(name)),
     'names the same mirror for both directions: kdr must run one while the other is stopped',
   ),
+  acceptInEditors({ type: ['object', 'string'], pattern: '^manual$' }),
 )
 
 const principalsSchema = v.pipe(
@@ -73,6 +76,7 @@ const pairSchema = strictObjectSchema({
     v.union([v.picklist(['size', 'stop']), strictObjectSchema({ acl: principalsSchema })], FENCE_MESSAGE),
   ),
   objectives: v.optional(strictObjectSchema({ rto: v.optional(durationSchema), rpo: v.optional(durationSchema) })),
+  steps: v.optional(ownStepsSchema),
 })
 
 export const pairsSectionSchema = v.record(

@@ -102,6 +102,10 @@ const findDuplicateKeys = (document: Document, counter: LineCounter): readonly C
 
 const isEmpty = (value: unknown): boolean => value === null || value === undefined || value === ''
 
+/** What a step of your own passes on: an empty argument counts, and so does the header x-api-key. */
+const isVerbatim = (path: readonly string[], key: string): boolean =>
+  key === 'command' ? path.at(-2) === 'steps' : path.at(-1) === 'http' && (key === 'headers' || key === 'body')
+
 /**
  * Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates,
  * except as names of clusters.
@@ -117,7 +121,9 @@ const normalizeObject = (value: object, path: readonly string[], cache: Map<obje
   const kept = entries.filter(
     ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)),
   )
-  return Object.fromEntries(kept.map(([key, item]) => [key, normalizeValue(item, [...path, key], cache)]))
+  return Object.fromEntries(
+    kept.map(([key, item]) => [key, isVerbatim(path, key) ? item : normalizeValue(item, [...path, key], cache)]),
+  )
 }
 
 /**
@@ -234,7 +240,11 @@ const findLiteralSecrets = (value: unknown, secret = false, seen = new Map<objec
 const listKnownKeys = (path: readonly string[]): readonly string[] =>
   KNOWN_CONFIG_KEYS[
     path
-      .map((key, index) => ((path[0] === 'clusters' && index === 1) || (index > 0 && /^\d+$/.test(key)) ? '*' : key))
+      .map((key, index) =>
+        ((path[0] === 'clusters' || path[0] === 'pairs') && index === 1) || (index > 0 && /^\d+$/.test(key))
+          ? '*'
+          : key,
+      )
       .join('.')
   ] ?? []
 

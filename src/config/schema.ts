@@ -3,6 +3,7 @@
 import * as v from 'valibot'
 import { compact, unique } from '../collections.ts'
 import { usageError } from '../errors.ts'
+import { ownStepsSchema } from './own-step-schema.ts'
 import { pairsSectionSchema } from './pairs.ts'
 import {
   backupSectionSchema,
@@ -12,6 +13,7 @@ import {
 } from './section-schemas.ts'
 import {
   booleanSchema,
+  checkForProblem,
   choiceSchema,
   commaListSchema,
   durationSchema,
@@ -21,12 +23,16 @@ import {
   listOrSingleSchema,
   minIntegerSchema,
   pathSchema,
+  pemFileSchema,
   ratioSchema,
   secretReferenceSchema,
   serviceUrlSchema,
   shorthandSchema,
+  storeFileSchema,
   strictObjectSchema,
   textSchema,
+  trustEntries,
+  userSchema,
   zooKeeperServersSchema,
 } from './value-schemas.ts'
 
@@ -93,23 +99,6 @@ export const findProtocolConflict = (
   if (!protocolHasTls(protocol) && configured.tls)
     return `names ${protocol}, which has no TLS, but kafka.tls is set: remove the protocol or kafka.tls`
   return null
-}
-
-/** Fails with the text that `findProblem` returns. */
-const checkForProblem = <Section>(findProblem: (section: Section) => string | null) =>
-  v.check(
-    (section: Section) => findProblem(section) === null,
-    ({ input }) => findProblem(input) ?? '',
-  )
-
-const pemFileSchema = v.optional(pathSchema('the path of a PEM file'))
-const storeFileSchema = v.optional(pathSchema('the path of a JKS, PKCS12 or PEM file'))
-
-/** The certificate authorities that kdr trusts for a server. */
-const trustEntries = {
-  ca: pemFileSchema,
-  truststore: storeFileSchema,
-  truststorePassword: v.optional(secretReferenceSchema),
 }
 
 const scopeSchema = v.pipe(
@@ -241,8 +230,6 @@ const kafkaSchema = v.pipe(
   })),
 )
 
-const userSchema = strictObjectSchema({ username: textSchema('a user name'), password: secretReferenceSchema })
-
 /** A REST service beside Kafka. */
 const restServiceSchema = strictObjectSchema({
   urls: commaListSchema(serviceUrlSchema, 'expected a list of http://host:port'),
@@ -335,6 +322,7 @@ const clusterKeysSchema = strictObjectSchema({
   scramUsers: v.optional(v.array(userSchema, 'expected a list of { username, password }')),
   backup: v.optional(backupSectionSchema),
   escalation: v.optional(escalationSectionSchema),
+  steps: v.optional(ownStepsSchema),
   notes: v.optional(v.string('expected text')),
 })
 
@@ -363,6 +351,7 @@ export const configFileSchema = strictObjectSchema({
   default: v.optional(textSchema("a cluster's name")),
   backup: v.optional(backupSectionSchema),
   escalation: v.optional(escalationSectionSchema),
+  steps: v.nullish(ownStepsSchema),
   pairs: v.nullish(pairsSectionSchema),
   // A file without a cluster is valid: the example has none.
   clusters: v.nullish(

@@ -2,6 +2,7 @@
 import * as v from 'valibot'
 import { ESCALATION_PERCENTS } from '../model/escalation.ts'
 import {
+  acceptInEditors,
   booleanSchema,
   choiceSchema,
   commaListSchema,
@@ -13,6 +14,7 @@ import {
   pathSchema,
   patternSchema,
   secretReferenceSchema,
+  secretUrlSchema,
   strictObjectSchema,
   textSchema,
 } from './value-schemas.ts'
@@ -146,8 +148,6 @@ export type BackupSection = v.InferOutput<typeof backupSectionSchema>
 
 const EMAIL_MESSAGE = 'expected an email address'
 const emailSchema = patternSchema(/^[^\s@,<>-][^\s@,<>]*@[^\s@,<>]+$/, EMAIL_MESSAGE, (text) => text.trim())
-const WEBHOOK_MESSAGE =
-  'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }'
 
 const CHANNEL_KINDS = ['slack', 'teams', 'pagerduty', 'opsgenie', 'jira', 'webhook', 'email', 'command'] as const
 const CHANNEL_MESSAGE = `expected one of ${CHANNEL_KINDS.join(', ')}`
@@ -163,7 +163,7 @@ const channelSchema = v.pipe(
       opsgenie: v.optional(secretReferenceSchema),
       /** Jira Service Management: the key of an API integration. */
       jira: v.optional(secretReferenceSchema),
-      webhook: v.optional(v.union([secretReferenceSchema, endpointUrlSchema], WEBHOOK_MESSAGE)),
+      webhook: v.optional(secretUrlSchema),
       email: v.optional(commaListSchema(emailSchema, EMAIL_MESSAGE)),
       command: v.optional(
         v.pipe(
@@ -193,6 +193,10 @@ const percentSchema = v.pipe(
     typeof value === 'number' || typeof value === 'bigint' ? `${value > 1 ? value : Number(value) * 100}%` : value,
   ),
   choiceSchema(LEVEL_PERCENTS, 'expected 50%, 80% or 100%'),
+  acceptInEditors({
+    type: ['string', 'number'],
+    anyOf: [{ enum: LEVEL_PERCENTS }, { enum: ESCALATION_PERCENTS.flatMap((percent) => [percent, percent / 100]) }],
+  }),
 )
 
 const levelSchema = strictObjectSchema({

@@ -52,6 +52,33 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #     - role: VP Engineering
 #       contacts: [vp-eng@example.com]
 
+# Steps of your own, for every cluster; a cluster or a pair can add more. kdr config steps lists the places for them.
+# steps:
+#   - title: Silence the alerts
+#     before: run                            # before or after: run, or the id of a phase or a step
+#     effect: notify                         # read, notify, restart, change, stop or delete: it decides the question
+#     command: [./silence.sh, --for, 2h]     # no shell; the facts of the run are in KDR_… variables
+#     env: { ALERTS_TOKEN: { env: ALERTS_TOKEN } }
+#     timeout: 30s
+#     optional: true                         # the run goes on if the step fails
+#     labs: false                            # true: it also runs on labs
+#   - title: Tell the incident channel
+#     id: tell-channel                       # for --step; default: made of the title
+#     after: run
+#     when: always                           # success (the default), failure or always
+#     effect: notify
+#     http:
+#       url: { env: CHANNEL_URL }
+#       method: POST
+#       headers: { x-team: streaming }       # a login: token, or auth; a private authority: ca
+#       body: { text: 'kdr on {{cluster}}: {{outcome}}' }
+#   - title: Switch DNS
+#     why: Clients still know the old addresses.
+#     after: verify
+#     scenarios: [complete-loss]
+#     effect: change
+#     manual: Point kafka.example.com to the new load balancer.
+
 clusters:
   # prod:
   #   # What runs the nodes: kubernetes, docker, hosts or process. Without it kdr can diagnose and back up a cluster that has

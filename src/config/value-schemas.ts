@@ -10,6 +10,19 @@ export const strictObjectSchema = <const Entries extends v.ObjectEntries>(
 ): v.StrictObjectSchema<Entries, undefined> =>
   v.objectWithRest(entries, v.never(), message) as unknown as v.StrictObjectSchema<Entries, undefined>
 
+/**
+ * Keywords for the JSON Schema. It is derived from the last type of a pipe, so a schema that also takes other spellings
+ * names them here.
+ */
+export const acceptInEditors = <Value>(keywords: Record<string, unknown>) =>
+  v.metadata<Value, Record<string, unknown>>(keywords)
+
+/** A pattern for one of these words in any case, with `-` or `_`. A JSON Schema has no flags. */
+const toAnyCasePattern = (words: readonly string[]): string => {
+  const toClass = (char: string) => (/[-_]/.test(char) ? '[-_]' : `[${char.toLowerCase()}${char.toUpperCase()}]`)
+  return `^\\s*(?:${words.map((word) => word.replaceAll(/[A-Za-z_.-]/g, toClass)).join('|')})\\s*$`
+}
+
 /** Changes a text before the check. `change` must return unknown texts as they are. */
 const preprocessText = (change: (text: string) => unknown) =>
   v.pipe(
@@ -49,6 +62,7 @@ export const choiceSchema = <const Options extends readonly string[]>(
   return v.pipe(
     preprocessText((text) => options.find((option) => normalize(option) === normalize(text)) ?? text),
     v.picklist(options, message),
+    acceptInEditors({ enum: undefined, anyOf: [{ enum: options }, { pattern: toAnyCasePattern(options) }] }),
   )
 }
 
@@ -65,6 +79,7 @@ export const commaListSchema = <const Item extends v.GenericSchema<unknown, unkn
         : splitCommas(value),
     ),
     v.array(item, message),
+    acceptInEditors({ type: ['array', 'string'] }),
   )
 
 /** A list, or a single text, which may contain commas. */
@@ -72,6 +87,7 @@ export const listOrSingleSchema = <const Item extends v.GenericSchema<unknown, u
   v.pipe(
     preprocessText((text) => [text]),
     v.array(item, message),
+    acceptInEditors({ type: ['array', 'string'] }),
   )
 
 const HOST_PORT_PATTERN = /^(?:\[[0-9A-Fa-f:]+\]|[^\s:/@,]+):(\d{1,5})$/
@@ -109,6 +125,7 @@ export const zooKeeperServersSchema = v.pipe(
 )
 
 const DURATION_MESSAGE = 'expected a duration such as 60s or 5m'
+const DURATION_PATTERN = String.raw`^\s*[\d.][\d.\s]*[mMsShHdD][sSeEcCiInN\s]*$`
 const parseLenientDuration = (text: string): Millis | undefined => {
   const joined = text.toLowerCase().replace(/\s+/g, '')
   return parseDuration(joined.replace(/(?<=\d)(s|m)(?:ec|in)s?$/, '$1'))
@@ -118,6 +135,7 @@ export const durationSchema = v.pipe(
   v.string(DURATION_MESSAGE),
   v.check((text) => parseLenientDuration(text) !== undefined, DURATION_MESSAGE),
   v.transform((text): Millis => parseLenientDuration(text) ?? 0),
+  acceptInEditors({ pattern: DURATION_PATTERN, examples: ['30s', '5m', '1h'] }),
 )
 
 export interface ListenAddress {
@@ -142,6 +160,8 @@ export const listenAddressSchema = v.pipe(
 
 const numericSchema = preprocessText((text) => (/^\d+(?:\.\d+)?$/.test(text.trim()) ? Number(text) : text))
 
+const NUMBER_PATTERN = String.raw`^\s*\d+(?:\.\d+)?\s*$`
+
 const RATIO_MESSAGE = 'expected a number from 0 to 1'
 
 export const ratioSchema = v.pipe(
@@ -150,15 +170,27 @@ export const ratioSchema = v.pipe(
   v.number(RATIO_MESSAGE),
   v.minValue(0, RATIO_MESSAGE),
   v.maxValue(1, RATIO_MESSAGE),
+  acceptInEditors({ type: ['number', 'string'], pattern: String.raw`^\s*\d+(?:\.\d+)?\s*%?\s*$` }),
 )
 
 const FACTOR_MESSAGE = 'expected a number, 1 or more'
 
-export const factorSchema = v.pipe(numericSchema, v.number(FACTOR_MESSAGE), v.minValue(1, FACTOR_MESSAGE))
+export const factorSchema = v.pipe(
+  numericSchema,
+  v.number(FACTOR_MESSAGE),
+  v.minValue(1, FACTOR_MESSAGE),
+  acceptInEditors({ type: ['number', 'string'], pattern: NUMBER_PATTERN }),
+)
 
 export const minIntegerSchema = (min: number) => {
   const message = `expected a whole number, ${min} or more`
-  return v.pipe(numericSchema, v.number(message), v.integer(message), v.minValue(min, message))
+  return v.pipe(
+    numericSchema,
+    v.number(message),
+    v.integer(message),
+    v.minValue(min, message),
+    acceptInEditors({ type: ['integer', 'string'], pattern: NUMBER_PATTERN }),
+  )
 }
 
 const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = {
@@ -175,6 +207,7 @@ export const booleanSchema = v.pipe(
     Object.hasOwn(BOOLEAN_WORDS, text.toLowerCase()) ? BOOLEAN_WORDS[text.toLowerCase()] : text,
   ),
   v.boolean('expected true or false'),
+  acceptInEditors({ type: ['boolean', 'string'], pattern: toAnyCasePattern(Object.keys(BOOLEAN_WORDS)) }),
 )
 
 /** The URL of a service. A gateway may add a path. Without a port, the default port of the protocol counts. */
@@ -204,6 +237,7 @@ export const shorthandSchema = <const Schema extends v.GenericSchema<unknown, un
   v.pipe(
     preprocessText((text) => ({ [key]: text })),
     schema,
+    acceptInEditors({ type: ['object', 'string'] }),
   )
 
 /** A reference to a secret: the name of an environment variable or the path of a file. Never the secret itself. */
@@ -214,3 +248,27 @@ export const secretReferenceSchema = v.union(
   ],
   'must be a reference, { env: NAME } or { file: path }, never the secret itself',
 )
+
+export const secretUrlSchema = v.union(
+  [secretReferenceSchema, endpointUrlSchema],
+  'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }',
+)
+
+export const userSchema = strictObjectSchema({ username: textSchema('a user name'), password: secretReferenceSchema })
+
+/** Fails with the text that `findProblem` returns. */
+export const checkForProblem = <Section>(findProblem: (section: Section) => string | null) =>
+  v.check(
+    (section: Section) => findProblem(section) === null,
+    ({ input }) => findProblem(input) ?? '',
+  )
+
+export const pemFileSchema = v.optional(pathSchema('the path of a PEM file'))
+export const storeFileSchema = v.optional(pathSchema('the path of a JKS, PKCS12 or PEM file'))
+
+/** The certificate authorities that kdr trusts for a server. */
+export const trustEntries = {
+  ca: pemFileSchema,
+  truststore: storeFileSchema,
+  truststorePassword: v.optional(secretReferenceSchema),
+}

@@ -109,6 +109,22 @@ interface GateRequest {
 /** The gate before this effect; null: it needs none. */
 export const buildGate = ({ step, target, preview, forced, cluster }: GateRequest): Gate | null => {
   const effect = computeStepEffect(step, target, forced)
+  if (step.own?.withheld !== undefined) return null
+  if (step.own !== undefined && 'instruction' in step.own.action) {
+    const [text, flags] = [
+      [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes],
+      [`--step ${step.own.id}=done`],
+    ]
+    return {
+      effect,
+      ask: 'type',
+      challenge: 'done',
+      manual: true,
+      text,
+      flags,
+      ...(step.optional && { optional: true }),
+    }
+  }
   if (isHarmlessEffect(effect)) return null
   const stepLosses = step.losses?.(target)
   const byForce = forced.flatMap((refusal) => refusal.force?.partitions ?? [])
@@ -142,6 +158,8 @@ const listMissingFlags = (gate: Gate, grants: ApprovalGrants, cluster: string): 
   gate.flags.filter((flag) => {
     const [name, value = ''] = flag.split(' ')
     if (name === '--allow') return !grants.allow.some((effect) => effect === value)
+    // A step with such an answer has no gate.
+    if (name === '--step') return true
     if (name === '--confirm') return grants.confirm !== cluster
     if (value === ALL_PARTITIONS) return !acceptsAllLosses(gate, grants)
     return !grants.acceptLoss.includes(parseAcceptedLoss(value))
@@ -162,10 +180,11 @@ export const approvalMissingError = (flags: readonly string[]): KdrError => {
   const allow = flags.filter((flag) => flag.startsWith('--allow ')).map((flag) => flag.slice('--allow '.length))
   const others = flags.filter((flag) => !flag.startsWith('--allow '))
   const all = compact([allow.length > 0 && `--allow ${unique(allow).join(',')}`, ...unique(others)]).join(' ')
+  const manual = all.includes('--step ') ? ' (=done: you have done that step by hand; =skip leaves it out)' : ''
   return new KdrError(`approval is missing, and there is no terminal to ask for it: ${all}`, {
     code: 'approval-missing',
     exit: 'approvalMissing',
-    hint: `run the command in a terminal, or add --non-interactive ${all}`,
+    hint: `run the command in a terminal, or add --non-interactive ${all}${manual}`,
   })
 }
 
@@ -332,19 +351,20 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
 }
 
 /** False: declined, and the run can continue without this step. */
-const askAtGate = async (
+export const askAtGate = async (
   context: RunContext,
   step: WriteStep<unknown> & Step,
   change: PlannedChange,
+  signal = context.deps.interrupt.signal,
 ): Promise<boolean> => {
   const { journal, deps } = context
   const { key, gate } = change
   const plan = await context.planFrom(change)
   context.gates.push(gate)
   journal.record({ type: 'gate.asked', step: step.id, key, gate })
-  const { approved, by, answer } = await deps.approver.ask(gate, deps.interrupt.signal, plan)
+  const { approved, by, answer } = await deps.approver.ask(gate, signal, plan)
   journal.record({ type: 'gate.answered', step: step.id, key, approved, by, answer })
-  deps.interrupt.signal.throwIfAborted()
+  signal.throwIfAborted()
   if (approved) {
     for (const name of listGateLosses(gate)) context.lossAccepted.add(name)
     return true

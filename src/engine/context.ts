@@ -6,6 +6,7 @@ import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
 import { type Known, known, unknown } from '../model/known.ts'
 import { isNodeDown, type TargetIdentity } from '../model/node.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -106,7 +107,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
 
 type RunStartDetails = Pick<
   RunStarted,
-  'run' | 'options' | 'mode' | 'pastRunsSeconds' | 'fence' | 'planDigest' | 'config' | 'clusterFlags'
+  'run' | 'options' | 'mode' | 'pastRunsSeconds' | 'fence' | 'planDigest' | 'config' | 'clusterFlags' | 'ownSteps'
 >
 
 export const buildRunStarted = (
@@ -191,19 +192,19 @@ const restoreLossWindow = (lossSeconds: RunState['lossSeconds']): Known<Millis> 
     : known(lossSeconds * 1000, 'journal')
 }
 
-/** The list's own steps, in order. Steps that repeat for each item are known only while there are items. */
-const listOwnSteps = (parts: readonly RunbookPart[]): readonly Step[] =>
+/** The steps that every run of the list has, in order. Steps that repeat for each item are known only while there are items. */
+const listFixedSteps = (parts: readonly RunbookPart[]): readonly Step[] =>
   parts.flatMap((part) => {
     if (part.kind === 'step') return [part]
-    if (part.kind === 'phase') return listOwnSteps(part.parts)
-    return part.kind === 'choose' ? part.branches.flatMap((branch) => listOwnSteps(branch.parts)) : []
+    if (part.kind === 'phase') return listFixedSteps(part.parts)
+    return part.kind === 'choose' ? part.branches.flatMap((branch) => listFixedSteps(branch.parts)) : []
   })
 
 export class RunContext {
   readonly deps: RunDeps<never>
   readonly journal: Journal
   readonly past: RunState
-  /** Ids of the list's own steps. */
+  /** Ids of the steps that every run of the list has, without those of the team. */
   readonly order: readonly string[]
   /**
    * The step that stops the RTO clock: restored data is proven before the applications start, but only the last proof
@@ -270,13 +271,13 @@ export class RunContext {
     this.deps = deps
     this.journal = journal
     this.past = past
-    const steps = listOwnSteps(parts)
+    const steps = listFixedSteps(parts)
     this.order = steps.map(({ id }) => id)
     this.lastProof = steps.findLast(({ proves }) => proves === 'recovery')?.id ?? null
     this.changed = past.changed
     this.proved = new Map(past.proved)
     this.clockStopped = this.lastProof !== null && this.proved.has(this.lastProof)
-    this.skipped = new Map(past.skipped)
+    this.skipped = new Map([...past.skipped].filter(([key]) => !isOwnStepKey(key)))
     this.lossAccepted = new Set(past.lossAccepted)
     this.lostWindow = restoreLossWindow(past.lossSeconds)
     for (const [key, step] of past.steps) if (step.status === 'intent') this.open.set(key, step.target)

@@ -3,6 +3,7 @@
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/node.ts'
+import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
 import type { Effect, StepPreview } from './step.ts'
 
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
@@ -29,6 +30,8 @@ export interface Gate {
   readonly challenge: string
   /** The run can continue without it: without an operator, a loss that no flag permits is left out. */
   readonly optional?: true
+  /** A manual step: the answer says that the operator has done it. */
+  readonly manual?: true
   /** The exact text shown above the question. */
   readonly text: readonly string[]
   readonly flags: readonly string[]
@@ -94,6 +97,8 @@ type DurableEntry<Word> =
       readonly config?: string
       /** The flags that name the cluster, for a resume; omitted if its name is enough. */
       readonly clusterFlags?: readonly string[]
+      /** The team's own steps; omitted if the run has none. */
+      readonly ownSteps?: readonly OwnStepOutline[]
     }
   | {
       readonly type: 'run.resumed'
@@ -132,7 +137,7 @@ type DurableEntry<Word> =
       readonly preview: StepPreview
       readonly optional?: true
     })
-  | (StepEventFields & { readonly type: 'step.acted' })
+  | (StepEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess })
   | (StepEventFields & {
       readonly type: 'step.settled'
       /** An older kdr does not write it. */
@@ -156,7 +161,7 @@ type DurableEntry<Word> =
   | (StepEventFields & { readonly type: 'step.skipped'; readonly reason: string })
   | (StepEventFields & {
       readonly type: 'failure.answered'
-      readonly choice: 'retry' | 'look' | 'skip' | 'stop'
+      readonly choice: 'retry' | 'look' | 'done' | 'skip' | 'stop'
       readonly by: 'operator' | 'policy'
     })
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }

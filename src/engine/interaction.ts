@@ -3,11 +3,12 @@
 import type { ExitName } from '../errors.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { RunLock, RunStore } from '../ports/run-store.ts'
-import type { Notifier } from '../ports/services.ts'
+import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { ReadPorts, WritePorts } from '../ports/world.ts'
 import type { createSurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
+import type { OwnStepSet } from './own-steps.ts'
 import type { Effect, Runbook } from './step.ts'
 
 export interface GateAnswer {
@@ -50,10 +51,12 @@ export interface FailurePrompt {
   readonly hint: string | null
   /** Choices that make sense here, in the order in which to offer them. */
   readonly choices: readonly FailureChoice['choice'][]
+  /** A step of the team's own: kdr cannot check what it has done. */
+  readonly own?: true
 }
 
 export type FailureChoice =
-  | { readonly choice: 'retry' | 'look' | 'stop' }
+  | { readonly choice: 'retry' | 'look' | 'done' | 'stop' }
   | { readonly choice: 'skip'; readonly reason: string }
 
 /** Decides what to do after a failed step. Without an operator: stop. */
@@ -98,6 +101,8 @@ export interface RehearsalDeps<Options> {
   readonly actor: RunActor
   /** Guards that are forced by name: `--force=G1`. */
   readonly force: readonly string[]
+  /** The team's own steps for this runbook. */
+  readonly ownSteps?: OwnStepSet
 }
 
 export interface RunDeps<Options> extends RehearsalDeps<Options> {
@@ -106,6 +111,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly lock: RunLock
   /** Calls people while the run goes on; omitted if no escalation is configured. */
   readonly notifier?: Notifier | null
+  /** Needed if there are own steps. */
+  readonly ownStepExecutor?: OwnStepExecutor
   readonly approver: Approver
   readonly failureHandler: FailureHandler
   readonly mode: Exclude<RunMode, 'dry-run'>

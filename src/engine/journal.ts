@@ -75,6 +75,7 @@ const RUN_STARTED_FIELDS: FieldChecks = {
   planDigest: isString,
   config: optional(isString),
   clusterFlags: optional(isStringArray),
+  ownSteps: optional(arrayOf(objectWith({ id: isString, title: isString, effect: isString, anchor: isString }))),
 }
 
 const RUN_FINISHED_FIELDS: FieldChecks = {
@@ -106,7 +107,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
     preview: isPreview,
     optional: optional(isBoolean),
   },
-  'step.acted': STEP_FIELDS,
+  'step.acted': { ...STEP_FIELDS, process: optional(objectWith({ pid: isNumber, start: isString })) },
   'step.settled': {
     ...STEP_FIELDS,
     title: optional(isString),
@@ -236,9 +237,10 @@ const redactEntry = (entry: JournalEntry | TransientEntry, redact: (text: string
   const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
   if ('target' in entry)
     return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
-  return entry.type === 'run.started'
-    ? { ...clean, options: mapStrings(entry.options, redact, UNREDACTED_OPTIONS) }
-    : clean
+  if (entry.type === 'step.acted') return entry
+  if (entry.type !== 'run.started') return clean
+  const ownSteps = entry.ownSteps?.map((own) => ({ ...own, title: redact(own.title) }))
+  return { ...clean, options: mapStrings(entry.options, redact, UNREDACTED_OPTIONS), ...(ownSteps && { ownSteps }) }
 }
 
 const INITIAL_HASH = '0'.repeat(64)

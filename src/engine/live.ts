@@ -1,6 +1,7 @@
 // The interpreter that acts: resolve → guards → preview → gate → guards again → intent → act → wait until done →
 // settled. Every risky action of a run goes through this file.
 import { errorMessage } from '../errors.ts'
+import type { OwnStep } from '../model/own-steps.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
@@ -19,7 +20,7 @@ import {
   withLoginFailure,
   wrapStepError,
 } from './outcome.ts'
-import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
+import { getOwnStep, isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
 import {
   callWithJournalledTarget,
   findSettledStep,
@@ -29,7 +30,10 @@ import {
 import { computeExtraTimeout, computeStepTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
 import { createProgressReporter, settleStep } from './wait.ts'
 
-export const createLiveInterpreter = (context: RunContext): StepInterpreter => {
+export const createLiveInterpreter = (
+  context: RunContext,
+  runOwnStep: (own: OwnStep, key: string) => Promise<void>,
+): StepInterpreter => {
   const { journal, deps } = context
   return {
     items: (part) => readWithDecisions(context, async () => part.items(await surveyIfNeeded(context, part.items))),
@@ -60,7 +64,8 @@ export const createLiveInterpreter = (context: RunContext): StepInterpreter => {
       await walkBranch(branch)
     },
     step: async (step, key) => {
-      await runStep(context, step, key)
+      const own = getOwnStep(step)
+      await (own === undefined ? runStep(context, step, key) : runOwnStep(own, key))
       context.passed.add(key)
     },
   }
@@ -240,16 +245,14 @@ const resolveStep = async (
   throw toResolutionFailure(resolution)
 }
 
-const performWrite = async (
+export const recordIntent = (
   context: RunContext,
   step: WriteStep<unknown> & Step,
   key: string,
   { target, preview, effect }: ApprovedAction,
-): Promise<void> => {
-  const { journal, deps } = context
-  const since = deps.ports.clock.monotonic()
+): void => {
   const { optional } = step
-  journal.record({
+  context.journal.record({
     type: 'step.intent',
     step: step.id,
     key,
@@ -261,8 +264,18 @@ const performWrite = async (
   context.open.set(key, target)
   if (!isHarmlessEffect(effect)) context.changed = true
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
-  await actOnce(context, step, key, target)
-  await settleStep(context, step, key, target, since)
+}
+
+const performWrite = async (
+  context: RunContext,
+  step: WriteStep<unknown> & Step,
+  key: string,
+  approved: ApprovedAction,
+): Promise<void> => {
+  const since = context.deps.ports.clock.monotonic()
+  recordIntent(context, step, key, approved)
+  await actOnce(context, step, key, approved.target)
+  await settleStep(context, step, key, approved.target, since)
 }
 
 /** Acts. After an error it checks on the live system whether the action worked anyway. */

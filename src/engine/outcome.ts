@@ -262,7 +262,7 @@ const adviseResume = ({ past, failure }: RunContext, { exit, why }: RunEnd): str
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
   const resume = `kdr runs resume ${shellQuote(past.run)}`
   if (failure === null) return resume
-  if (past.endedBecause !== null && stripNumbers(past.endedBecause) === stripNumbers(why))
+  if (past.endedBecause !== null && stripNumbers(past.endedBecause).startsWith(stripNumbers(why)))
     return `this run has ended like this before: repair the cause above by hand, then ${resume}`
   return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
 }

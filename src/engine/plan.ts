@@ -31,6 +31,7 @@ const isBehind = async (context: RunContext, { world }: RehearsalState, step: St
   // As after a resume, other steps that read run again: later steps may need what they find.
   if (!isWriteStep(step)) return false
   if (context.passed.has(key)) return true
+  if (step.own !== undefined && (step.own.when === 'failure' || context.past.skipped.has(key))) return true
   const past = findSettledStep(context, step, key)
   if (past === undefined || step.effect === 'probe') return false
   return (

@@ -12,6 +12,7 @@ import type { JournalEntry, RunEvent, TransientEntry } from './events.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunResult } from './interaction.ts'
 import { mapStrings } from './journal-values.ts'
 import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
+import { requireAnsweredSteps, withOwnSteps } from './own-steps.ts'
 import { isWriteStep, type Step, type StepInterpreter, UndecidedError, type WriteStep, walkRunbook } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 
@@ -57,6 +58,7 @@ export const rehearse = async <Options>(
   adapt: (dryRun: StepInterpreter, rehearsal: RehearsalState) => StepInterpreter = (dryRun) => dryRun,
 ): Promise<RehearsalResult> => {
   const deps = given as unknown as RehearsalDeps<never>
+  requireAnsweredSteps(deps.ownSteps)
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   const memory: SurveyMemory = { finding: {}, last: null }
   const savedFiles: string[] = []
@@ -98,7 +100,8 @@ export const rehearse = async <Options>(
       planDigest: '',
     }),
   )
-  await walkRunbook(deps.scenario.steps(deps.options as never), adapt(createDryRunInterpreter(rehearsal), rehearsal))
+  const parts = withOwnSteps(deps.scenario.steps(deps.options as never), deps.ownSteps)
+  await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
   const { halt, lacksData, changes, endsAt } = rehearsal
   const { outcome, exit, message: why, hint } = halt ?? REHEARSED
   show({ type: 'run.finished', run: 'dry-run', outcome, exitCode: EXIT_CODES[exit].code, ...NOT_MEASURED, why, hint })

@@ -1,6 +1,7 @@
 // Rebuilds the state of a run from its journal: settled steps, intents that were never settled, and losses.
 import { EXIT_CODES } from '../errors.ts'
 import type { OpenedAlert } from '../model/escalation.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
 import { type Instant, parseInstant } from '../units.ts'
 import { listGateLosses } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
@@ -20,7 +21,7 @@ export interface PastStep {
 }
 
 export interface RunState
-  extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest'> {
+  extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest' | 'ownSteps'> {
   readonly startedAt: number
   readonly steps: ReadonlyMap<string, PastStep>
   readonly choices: ReadonlyMap<string, string>
@@ -69,9 +70,9 @@ const createRunStateDraft = () => ({
 })
 type RunStateDraft = ReturnType<typeof createRunStateDraft>
 
-/** There is nothing left to do. An objective that was missed stays missed. */
+/** There is nothing left to do, not even a step of the team's own. An objective that was missed stays missed. */
 export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; readonly exitCode: number }): boolean =>
-  outcome === 'recovered' || exitCode === EXIT_CODES.breached.code
+  (outcome === 'recovered' && exitCode !== EXIT_CODES.stopped.code) || exitCode === EXIT_CODES.breached.code
 
 /** null if the journal does not begin with a run. */
 export const replayJournal = (lines: readonly JournalLine[]): RunState | null => {
@@ -79,7 +80,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
   if (first?.type !== 'run.started') return null
   const draft = createRunStateDraft()
   for (const line of lines) applyJournalLine(draft, line)
-  const { run, scenario, identity, cluster, options, planDigest } = first
+  const { run, scenario, identity, cluster, options, planDigest, ownSteps = [] } = first
   return {
     run,
     scenario,
@@ -87,6 +88,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     cluster,
     options,
     planDigest,
+    ownSteps,
     startedAt: parseInstant(first.at),
     alerts: listOpenedAlerts(lines, run),
     ...draft,
@@ -156,6 +158,11 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       draft.steps.set(line.key, { status: 'skipped', target: null, effect: 'read' })
       return
     case 'step.failed':
+      if (isOwnStepKey(line.key)) {
+        // Its failure says nothing about the cluster, and its exit code or status is its result.
+        if (line.kind !== 'unknown') draft.steps.set(line.key, { status: 'failed', target: null, effect: 'read' })
+        return
+      }
       if (past?.effect === 'probe') invalidateProofs(draft)
       // A failed act stays an open intent: only the live system can show whether it happened.
       if (past?.status === 'intent') return

@@ -25,6 +25,8 @@ import {
 } from './journal-values.ts'
 import { createLiveInterpreter } from './live.ts'
 import { adviseAfterRun, RunHalt, runToEnd } from './outcome.ts'
+import { OwnStepRunner } from './own-step-runner.ts'
+import { outlineOwnSteps, reconcileOwnSteps, requireAnsweredSteps, weaveOwnSteps } from './own-steps.ts'
 import { startPaging } from './paging.ts'
 import { createPlanner } from './plan.ts'
 import { type RehearsalResult, rehearse } from './rehearsal.ts'
@@ -143,6 +145,7 @@ const createRunId = (deps: RunDeps<never>): string => {
  */
 export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
+  requireAnsweredSteps(deps.ownSteps)
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   const run = createRunId(deps)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
@@ -160,7 +163,10 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
       planDigest: computePlanDigest(parts),
     }
     journal.record(
-      buildRunStarted(deps, target, { ...plan, ...omitUndefined({ config: config || undefined, clusterFlags }) }),
+      buildRunStarted(deps, target, {
+        ...plan,
+        ...omitUndefined({ config: config || undefined, clusterFlags, ownSteps: outlineOwnSteps(deps.ownSteps) }),
+      }),
     )
     if (deps.reason) journal.note(`reason: ${deps.reason}`)
     return await executeRun(deps, folder, journal, parts, true)
@@ -181,7 +187,9 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
     fillMissingOptions(decodeJournalValue(past.options), given.options),
     given.options,
   )
-  const deps = { ...given, options } as unknown as RunDeps<never>
+  const { ownSteps, notes } = reconcileOwnSteps(past.ownSteps ?? [], given.ownSteps)
+  requireAnsweredSteps(ownSteps)
+  const deps = { ...given, options, ownSteps } as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (target.identity !== past.identity) {
     throw new KdrError(`run ${run} belongs to ${past.identity}, but ${target.cluster} is now ${target.identity}`, {
@@ -209,6 +217,7 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
     })
     if (computePlanDigest(parts) !== past.planDigest)
       journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
+    for (const note of notes) journal.note(note)
     return await executeRun(deps, folder, journal, parts, false)
   } finally {
     await lock.release()
@@ -238,17 +247,23 @@ const executeRun = async (
   if (deps.approver.needsPlan === true) context.planFrom = createPlanner(context)
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
+  const own = new OwnStepRunner(context, folder)
   const ending = await runToEnd(context, async () => {
     if (fresh) {
       await runPreflight(deps, journal)
       await saveBaselineSurvey(context)
     } else skipRemovedSteps(context)
-    await walkRunbook(parts, createLiveInterpreter(context))
+    own.requireManualAnswers()
+    await walkRunbook(
+      weaveOwnSteps(parts, deps.ownSteps),
+      createLiveInterpreter(context, (step, key) => own.run(step, key)),
+    )
+    await own.runLeftovers(parts)
     noteOpenIntents(context)
   }).finally(stopRtoWatch)
-  const hint = await adviseAfterRun(context, ending)
+  const ended = await own.finish({ ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
-  const { outcome, examined, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
+  const { outcome, examined, exit, why, hint, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ended
   const measured = { rtoSeconds, rpoRecords, rpoSeconds, lossAccepted }
   recordRunFinished(journal, {
     type: 'run.finished',

@@ -2,6 +2,7 @@
 // a decision again if the current steps cannot read it.
 import { isPlainObject } from '../collections.ts'
 import { shellQuote } from '../model/escaping.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
 import type { RunContext } from './context.ts'
 import { MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
 import { RunHalt } from './outcome.ts'
@@ -131,7 +132,7 @@ export const skipRemovedSteps = (context: RunContext): void => {
   const reasons: string[] = []
   const commands: string[] = []
   for (const [key, { status, effect, preview }] of context.past.steps) {
-    if (status !== 'intent' || isForEachKey(key) || context.order.includes(key)) continue
+    if (status !== 'intent' || isForEachKey(key) || isOwnStepKey(key) || context.order.includes(key)) continue
     context.open.delete(key)
     const why = describeRemovedStep(key, preview?.sentence ?? key)
     // Probes only create kdr's own objects.
@@ -152,6 +153,7 @@ export const skipRemovedSteps = (context: RunContext): void => {
 /** Reports intents for items that are no longer in the list. The live system needs nothing more for them. */
 export const noteOpenIntents = (context: RunContext): void => {
   for (const key of context.open.keys()) {
+    if (isOwnStepKey(key)) continue
     const sentence = context.past.steps.get(key)?.preview?.sentence
     const what = sentence === undefined ? key : `"${sentence}" (${key})`
     context.journal.note(

@@ -3,6 +3,7 @@
 import type { Evidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'
 import type { Known } from '../model/known.ts'
+import type { OwnStep } from '../model/own-steps.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import type { ProbeResults, Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { PlatformCommands } from '../ports/platform.ts'
@@ -168,6 +169,8 @@ export interface WriteStep<T> extends StepDefinition<T> {
    * Such a step is `lose-data`.
    */
   readonly losses?: (target: T) => PossibleLosses
+  /** A step of the team's own. No survey shows whether it ran, so own-step-runner.ts does it. */
+  readonly own?: OwnStep
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
@@ -205,7 +208,11 @@ export interface ForEachPart {
   readonly items: (
     now: Survey,
   ) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
+  /** Every part that an item can have, for a made-up item. They never run: they give the ids for a team's own steps. */
+  readonly sample: () => readonly RunbookPart[]
 }
+
+export const SAMPLE_NAME = 'NAME'
 
 interface ChoiceBranch {
   readonly id: string
@@ -364,7 +371,11 @@ export const forEach = (definition: Omit<ForEachPart, 'kind'>): ForEachPart => (
 export const choose = (definition: Omit<ChoicePart, 'kind'>): ChoicePart => ({ kind: 'choose', ...definition })
 
 /** A write step has guards, a gate and an intent. */
-export const isWriteStep = (step: Step): step is Extract<Step, WriteStep<unknown>> => step.effect !== 'read'
+export const isWriteStep = (step: Step): step is Extract<Step, WriteStep<unknown>> =>
+  step.effect !== 'read' || 'own' in step
+
+/** undefined: it is one of kdr's steps. */
+export const getOwnStep = (part: RunbookPart): OwnStep | undefined => ('own' in part ? part.own : undefined)
 
 // Walks through phases, repetitions and branches in order and gives every step to an interpreter. It does not know
 // whether steps run, are withheld or are printed.

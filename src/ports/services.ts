@@ -1,6 +1,7 @@
 // The services around Kafka: ZooKeeper, Kafka Connect, the Schema Registry, applications, monitoring and paging.
 import type { EscalationLevel, PageMessage } from '../model/escalation.ts'
 import type { Known } from '../model/known.ts'
+import type { OwnCommand, OwnRequest, OwnStepFacts, OwnStepProcess } from '../model/own-steps.ts'
 import type { SchemaVersion } from '../model/schema-registry.ts'
 import type { Connector } from '../model/survey.ts'
 import type { Instant, Millis } from '../units.ts'
@@ -165,4 +166,31 @@ export interface Notifier {
    * retry may help, and `bad-reference`. `level` and `channel` are indexes into the lists.
    */
   send(level: number, channel: number, page: PageMessage, signal: AbortSignal): Promise<void>
+}
+
+// The commands and HTTP requests of a team's own steps.
+
+export interface OwnCallOptions {
+  /** The time limit. It ends a command with all processes of its group. */
+  readonly signal: AbortSignal
+  readonly onStart: (process: OwnStepProcess) => void
+}
+
+export interface OwnCallResult {
+  /** After `unknown` and `timeout`, the call may have had its effect. */
+  readonly state: 'done' | 'failed' | 'unknown' | 'timeout'
+  readonly detail: string
+  /** What the command wrote, or the server answered. It may have secrets. */
+  readonly output: string
+}
+
+export interface OwnStepExecutor {
+  /** Throws `bad-reference` if this machine lacks the program. */
+  check(call: OwnCommand | OwnRequest): void
+  /** One attempt. A failure is part of the result. */
+  execute(call: OwnCommand | OwnRequest, facts: OwnStepFacts, options: OwnCallOptions): Promise<OwnCallResult>
+  /** Whether it runs on this machine. */
+  isRunning(process: OwnStepProcess): boolean
+  /** false: something of it still runs. */
+  stop(process: OwnStepProcess): Promise<boolean>
 }

@@ -137,7 +137,8 @@ export const hasRunSucceeded = ({ outcome }: { readonly outcome: string }): bool
  */
 export const hasVerifiedRecovery = (
   finished: Pick<JournalLineOf<'run.finished'>, 'outcome' | 'exitCode' | 'rtoSeconds'> | null,
-): boolean => finished !== null && finished.rtoSeconds !== null && isRunFinal(finished)
+): boolean =>
+  finished !== null && finished.rtoSeconds !== null && (finished.outcome === 'recovered' || isRunFinal(finished))
 
 /**
  * Why a drill failed although its run may have recovered: the drill's ledger is the better evidence. null: it passed,
@@ -148,7 +149,7 @@ export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'
   return scored?.type === 'drill.scored' && scored.problems.length > 0 ? scored : null
 }
 
-const isIncompleteRestore = (lines: readonly JournalLine[]): boolean => {
+export const isIncompleteRestore = (lines: readonly JournalLine[]): boolean => {
   const report = lines
     .filter(isLineType('step.settled'))
     .findLast(({ target }) => typeof target === 'object' && target !== null && 'notRestored' in target)
@@ -167,6 +168,7 @@ export const listRunCaveats = (
     ...(rpoRecords ? [`${plural(rpoRecords, 'record')} lost`] : []),
     ...(rpoSeconds && !rpoRecords ? [`the records of ${formatSeconds(rpoSeconds)} lost`] : []),
     isIncompleteRestore(lines) && 'the restore is incomplete',
+    exitCode === EXIT_CODES.stopped.code && 'a step of your own is not done',
     rtoSeconds !== null && rtoSeconds > target && 'time target missed',
   ])
   return caveats.length === 0 && exitCode === EXIT_CODES.breached.code ? ['a target was missed'] : caveats

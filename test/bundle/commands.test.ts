@@ -71,10 +71,11 @@ beforeAll(async () => {
     },
     managed: { kafka: { bootstrap: [closed] }, schemaRegistry: { urls: [`http://${closed}`] } },
   }
+  const steps = [{ title: 'Call the desk', before: 'run', scenarios: 'restore', effect: 'notify', command: ['true'] }]
   const escalation = { levels: [{ role: 'on call', contacts: ['desk 7'] }] }
   writeFileSync(
     join(home, 'kdr.test.yaml'),
-    JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, clusters }),
+    JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, steps, clusters }),
   )
 })
 afterAll(() => around.close())
@@ -86,6 +87,8 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['config init --example', 0, 'config.yaml'],
   [`config check ${CONFIG}`, 0, 'is valid'],
   [`config show ${CONFIG}`, 0, 'backup.store'],
+  [`config steps restore ${CONFIG}`, 0, '+ call-the-desk'],
+  ['config schema', 0, 'draft-07'],
   [`contacts ${CONFIG}`, 0, 'desk 7'],
   [`objectives ${CONFIG}`, 0, 'Recovery time (RTO)'],
   [`doctor ${CONFIG}`, 1, 'Node.js'],

@@ -51,7 +51,9 @@ describe('docs/configuration.md', () => {
 
   it.each(listed)('has %s', (key) => {
     const inCluster = key.replace(/^clusters\.\*\./, '').replaceAll('.*', '')
-    if (key.startsWith('backup.')) expect(isIn(SECTIONS.backup, key.slice('backup.'.length))).toBe(true)
+    const ofStep = /\bsteps\.\*\.(?:.*\.)?(\w+)$/.exec(key)?.[1]
+    if (ofStep !== undefined) expect(readSection('docs/own-steps.md', 'Keys')).toMatch(new RegExp(`[\`.]${ofStep}\``))
+    else if (key.startsWith('backup.')) expect(isIn(SECTIONS.backup, key.slice('backup.'.length))).toBe(true)
     else if (key.startsWith('escalation.'))
       expect(isIn(SECTIONS.escalation, key.slice('escalation.'.length).replaceAll('.*', ''))).toBe(true)
     else if (key.startsWith('pairs.*.')) expect(isIn(SECTIONS.pairs, key.slice('pairs.*.'.length))).toBe(true)

@@ -137,18 +137,21 @@ const parseRetryAfter = ({ 'retry-after': value = '', date = '' }: IncomingHttpH
   return length > 0 ? length : null
 }
 
-/**
- * The text of an answer with 2xx. Throws a `TransientError` for 408, 429, 5xx and network errors. Errors name only the
- * host: the rest of such a URL is often a secret.
- */
-export const postViaProxy = async (
-  { url: at, headers, body, ...tls }: HttpPostRequest,
+interface ProxiedResponse {
+  readonly status: number
+  readonly headers: IncomingHttpHeaders
+  readonly text: string
+}
+
+/** Throws a `TransientError` for network errors. Errors name only the host: the rest of such a URL is often a secret. */
+export const requestViaProxy = async (
+  { method, url: at, headers, body, ...tls }: HttpPostRequest & { readonly method: string },
   { env, signal, code }: HttpPostOptions,
-): Promise<string> => {
+): Promise<ProxiedResponse> => {
   const url = new URL(at)
   const failed = (why: string, cause: unknown): KdrError => new TransientError(`${url.host} ${why}`, { code, cause })
   const options: RequestOptions = {
-    method: 'POST',
+    method,
     headers: { ...headers, 'content-length': Buffer.byteLength(body) },
     signal,
     // Node's shared agent would reuse a connection that other authorities have verified.
@@ -156,7 +159,7 @@ export const postViaProxy = async (
     ...(url.protocol === 'https:' ? { secureContext: getSecureContext(tls) } : {}),
     ...(tls.anyHost === true ? { checkServerIdentity: () => undefined } : {}),
   }
-  return new Promise<string>((resolve, reject) => {
+  return new Promise<ProxiedResponse>((resolve, reject) => {
     const request = (url.protocol === 'https:' ? secure : plain)(url, options, (response) => {
       const { statusCode = 0 } = response
       let responseText = ''
@@ -166,18 +169,22 @@ export const postViaProxy = async (
         responseText += text
         if (responseText.length > MAX_RESPONSE_CHARS) request.destroy(new Error('its answer is endless'))
       })
-      response.on('end', () => {
-        if (statusCode >= 200 && statusCode < 300) return resolve(responseText)
-        const excerpt = responseText.trim().slice(0, 300)
-        const detail = excerpt === '' ? '' : `: ${excerpt}`
-        const message = `${url.host} answered ${statusCode}${detail}`
-        if (!isTransientStatus(statusCode)) return reject(new KdrError(message, { code }))
-        reject(new TransientError(message, { code, retryAfter: parseRetryAfter(response.headers) }))
-      })
+      response.on('end', () => resolve({ status: statusCode, headers: response.headers, text: responseText }))
     })
     request.on('error', (cause) =>
       reject(signal.aborted ? signal.reason : failed(`cannot be reached: ${errorMessage(cause)}`, cause)),
     )
     request.end(body)
   })
+}
+
+/** The text of an answer with 2xx. Also throws a `TransientError` for 408, 429 and 5xx. */
+export const postViaProxy = async (request: HttpPostRequest, options: HttpPostOptions): Promise<string> => {
+  const { status, headers, text } = await requestViaProxy({ ...request, method: 'POST' }, options)
+  if (status >= 200 && status < 300) return text
+  const excerpt = text.trim().slice(0, 300)
+  const message = `${new URL(request.url).host} answered ${status}${excerpt === '' ? '' : `: ${excerpt}`}`
+  const { code } = options
+  if (!isTransientStatus(status)) throw new KdrError(message, { code })
+  throw new TransientError(message, { code, retryAfter: parseRetryAfter(headers) })
 }

@@ -6,6 +6,7 @@ import { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Options } from 'execa'
 import { omitUndefined, pick } from '../../collections.ts'
+import { hasCode } from '../../errors.ts'
 import { MIB, type Millis } from '../../units.ts'
 
 export type ProgramEnv = Readonly<Record<string, string | undefined>>
@@ -24,6 +25,8 @@ interface ProgramOptions {
   readonly killSignal?: NodeJS.Signals
   /** The program must end: SIGKILL follows after this time, kdr waits for the end, and kdr's own exit kills it, too. */
   readonly forceKillAfter?: Millis
+  /** In a process group and session of its own: it has no terminal, and Ctrl-C does not reach it. */
+  readonly detached?: boolean
   /** For `runProgram`, which kills a program that writes more. */
   readonly maxOutputBytes?: number
 }
@@ -115,7 +118,7 @@ export const startProgram = async (
 ): Promise<RunningProgram> => {
   const { env = process.env, input, stdin = 'ignore', signal, forceKillAfter } = options
   const { child, result } = await spawnProgram(program, args, {
-    ...pick(options, ['cwd', 'stderr', 'timeout', 'killSignal']),
+    ...pick(options, ['cwd', 'stderr', 'timeout', 'killSignal', 'detached']),
     ...(input === undefined ? { stdin } : { input }),
     ...omitUndefined({ cancelSignal: signal }),
     env,
@@ -199,6 +202,23 @@ export const startDetachedProgram = async (
   if (child.pid === undefined) return (await result).error
   child.unref()
   return null
+}
+
+const GROUP_STOP_MS = { grace: 2000, poll: 50 }
+
+/** Ends a detached program and all that it has started: SIGTERM, then SIGKILL. false: kdr may not end them. */
+export const stopProcessGroup = async (pid: number): Promise<boolean> => {
+  try {
+    if (!Number.isInteger(pid) || pid <= 1) return false
+    process.kill(-pid, 'SIGTERM')
+    for (let waited = 0; waited < GROUP_STOP_MS.grace; waited += GROUP_STOP_MS.poll) {
+      await sleep(GROUP_STOP_MS.poll)
+      process.kill(-pid, 0)
+    }
+    return process.kill(-pid, 'SIGKILL')
+  } catch (error) {
+    return hasCode(error, 'ESRCH')
+  }
 }
 
 /** A program that fails closes its pipes a moment before it exits. */

@@ -1,11 +1,15 @@
 // kdr show <scenario>: prints a recovery as Markdown, from the same list of steps that kdr runs. With a cluster, kdr
 // rehearses the steps on a survey in which the failure has happened, so that every command on the page fits that
 // cluster. With --offline, the page is a checklist for paper.
+
+import { compact, unique } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
+import { describeOwnAction, describeOwnConditions, withOwnSteps } from '../../engine/own-steps.ts'
 import { rehearse } from '../../engine/rehearsal.ts'
 import {
   type Effect,
   type ForEachPart,
+  getOwnStep,
   type Runbook,
   type RunbookPart,
   type Step,
@@ -15,6 +19,7 @@ import {
 import { type ExitName, errorMessage, KdrError, onCode } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
+import type { OwnStep } from '../../model/own-steps.ts'
 import { nameNextCommand, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
@@ -23,6 +28,7 @@ import { formatDuration } from '../../units.ts'
 import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
+import { listPlaces, openOwnSteps, openOwnStepsOffline } from '../run/own-steps.ts'
 import {
   buildScenarioOptions,
   resolveScenario,
@@ -88,16 +94,29 @@ const GATE_TEXT_BY_EFFECT: Readonly<Record<Effect, string>> = {
 const formatCommandBlock = (commands: readonly string[]): readonly string[] =>
   commands.length === 0 ? [] : ['', '```sh', ...new Set(commands), '```']
 
+/** Also on paper and outside of the rehearsed branches: the configuration alone says what the step does. */
+const listOwnStepDetails = (own: OwnStep): readonly string[] => [
+  `Your step \`${own.id}\`: ${describeOwnAction(own)}`,
+  ...compact([...describeOwnConditions(own), own.optional && 'optional: the run goes on if it fails']).map(
+    (line) => `- ${line}`,
+  ),
+  ...formatCommandBlock('commands' in own.action ? own.action.commands : []),
+]
+
 const renderStep = <O>(view: RunbookPageView<O>, step: Step, number: number): readonly string[] => {
-  const preview = view.previews.get(step.id)
+  const own = getOwnStep(step)
+  const preview = own === undefined ? view.previews.get(step.id) : undefined
   const gate = view.gates.get(step.id)
+  const limit = `gives up after ${formatDuration(step.budget.deadline)}`
   const budget =
-    `usually ${formatDuration(step.budget.expected)}, ` +
-    `gives up after ${formatDuration(step.budget.deadline)} without progress`
+    own === undefined ? `usually ${formatDuration(step.budget.expected)}, ${limit} without progress` : limit
+  const question =
+    own !== undefined && 'instruction' in own.action ? 'asks to type done' : GATE_TEXT_BY_EFFECT[step.effect]
   const granted = gate === undefined ? '' : `; unattended: \`${gate.flags.join(' ')}\``
   const box = view.checklist ? '[ ] ' : ''
   const text = [
     step.why,
+    ...(own === undefined ? [] : listOwnStepDetails(own)),
     ...(preview === undefined || view.checklist
       ? []
       : [`On this cluster: ${preview.sentence}.`, ...preview.changes.map((change) => `- ${change}`)]),
@@ -108,7 +127,7 @@ const renderStep = <O>(view: RunbookPageView<O>, step: Step, number: number): re
   const indent = ' '.repeat(`${number}. `.length)
   return [
     '',
-    `${number}. ${box}**${step.title}** (${step.effect}: ${GATE_TEXT_BY_EFFECT[step.effect]}${granted}; ${budget})`,
+    `${number}. ${box}**${step.title}** (${step.effect}: ${question}${granted}; ${budget})`,
     ...text.map((line) => (line === '' ? '' : `${indent}${line}`)),
   ]
 }
@@ -141,6 +160,9 @@ const renderRepeatedSteps = <O>(
   ]
 }
 
+const listOwnTitles = (parts: readonly RunbookPart[]): readonly string[] =>
+  unique(listPlaces(parts).flatMap((part) => getOwnStep(part)?.title ?? []))
+
 const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { steps: number }): readonly string[] => {
   const inside = (parts: readonly RunbookPart[]) => parts.flatMap((each) => renderPart(view, each, count))
   switch (part.kind) {
@@ -161,12 +183,16 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
             ...inside(branch.parts),
           ]),
       ]
-    case 'forEach':
+    case 'forEach': {
+      const example = getExampleSteps(view, part)
+      const unseen = example.length === 0 ? listOwnTitles(part.sample()) : []
       return [
         '',
         `### ${part.title.charAt(0).toUpperCase()}${part.title.slice(1)}`,
-        ...renderRepeatedSteps(view, inside(getExampleSteps(view, part))),
+        ...renderRepeatedSteps(view, inside(example)),
+        ...(unseen.length === 0 ? [] : ['', `If this part runs, it also has your steps: ${unseen.join('; ')}.`]),
       ]
+    }
   }
 }
 
@@ -224,9 +250,14 @@ const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
 }
 
 /** Builds the steps once, so that the page shows the decisions of the rehearsal. */
-const prepareRehearsal = async ({ interruption, terminal }: Invocation, entry: Scenario, options: RecoveryOptions) => {
+const prepareRehearsal = async (
+  { interruption, terminal }: Invocation,
+  entry: Scenario,
+  options: RecoveryOptions,
+  ownSteps: (runbook: string) => readonly OwnStep[],
+) => {
   const runbook = await loadRunbook(entry)
-  const parts = runbook.steps(options)
+  const parts = withOwnSteps(runbook.steps(options), { steps: ownSteps(entry.id), answers: new Map() })
   const scenario = { ...runbook, steps: () => parts }
   const [previews, gates] = [new Map<string, StepPreview>(), new Map<string, Gate>()]
   const events = (event: RunEvent): void => {
@@ -267,7 +298,8 @@ const renderClusterPage = async (
     ...(broker === null ? {} : { broker }),
   })
   const isKraft = valueOr(survey.coordination, null)?.kind === 'kraft'
-  const { deps, view } = await prepareRehearsal(invocation, isKraft ? withClusterTitle(entry, world) : entry, options)
+  const titled = isKraft ? withClusterTitle(entry, world) : entry
+  const { deps, view } = await prepareRehearsal(invocation, titled, options, await openOwnSteps(invocation, world))
   const { actor } = await openLocalState(invocation.env)
   try {
     await rehearse({ ...deps, ports: world.ports, observe: async () => example.survey, actor })
@@ -330,7 +362,12 @@ const OFFLINE_COMMANDS: PlatformCommands = {
  * cluster has.
  */
 const renderOfflinePage = async (invocation: Invocation, entry: Scenario, byHand = false): Promise<string> => {
-  const { deps, view } = await prepareRehearsal(invocation, entry, buildScenarioOptions(null, {}))
+  const ownSteps = await openOwnStepsOffline(invocation).catch((error: unknown) => {
+    if (!(error instanceof KdrError)) throw error
+    invocation.terminal.err(`note: the page lacks the steps of your own: ${error.message}`)
+    return () => []
+  })
+  const { deps, view } = await prepareRehearsal(invocation, entry, buildScenarioOptions(null, {}), ownSteps)
   const registries = entry.drill.services?.includes('schema-registry') === true ? 2 : 0
   const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'zookeeper', cluster: 'paper', registries })
   if (entry.subject === undefined)

@@ -1,9 +1,11 @@
 // The lines of a run that stay: at a terminal, in a log and in a dry run. Without -v they leave out the steps that had
 // nothing to do, the checks that found nothing, and the headings above these.
+
 import { compact } from '../../collections.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
+import { isOwnStepKey } from '../../model/own-steps.ts'
 import {
   formatDurationSeconds,
   formatPagingEvent,
@@ -158,7 +160,7 @@ export class Checklist {
   #formatResult({ key, detail, seconds }: RunEventOfType<'step.settled'>): readonly string[] {
     const { style, verbose } = this.#options
     const result = `${this.titleOf(key)}: ${detail}`
-    const isNews = !this.#routine.has(key) && result !== this.#lastResult
+    const isNews = isOwnStepKey(key) || (!this.#routine.has(key) && result !== this.#lastResult)
     if (!isNews && !verbose && !this.#announced.has(key)) return []
     this.#lastResult = result
     const time = verbose || seconds >= MIN_SHOWN_SECONDS ? ` ${style.dim(`(${formatDurationSeconds(seconds)})`)}` : ''

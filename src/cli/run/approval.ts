@@ -152,7 +152,8 @@ const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
   // The operator types for the whole statement, so all of it is at least in the scrollback.
   if (formatGateScreen(layout, { ...dialog, hint: [] }).isFolded)
     prompt.print(['', ...formatChange(layout, gate, plan)])
-  const ask = openGateQuestion(dialog, `Type ${gate.challenge} to do it, Enter to decline:`)
+  const purpose = gate.manual ? 'when you have done it' : 'to do it'
+  const ask = openGateQuestion(dialog, `Type ${gate.challenge} ${purpose}, Enter to decline:`)
   for (let left = MAX_ANSWER_ATTEMPTS; left > 0; left -= 1) {
     const answer = await ask(
       left === MAX_ANSWER_ATTEMPTS ? null : `The text does not match; ${plural(left, 'attempt')} left.`,
@@ -168,9 +169,16 @@ const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
 const FAILURE_CHOICE_LABELS = {
   retry: 'retry: check the cluster, then do the step again',
   look: 'look again: the cluster may have recovered meanwhile',
+  done: 'done: you have done it by hand, or have seen that it worked',
   skip: 'skip the step, with a reason: the run then ends as not verified',
   stop: 'stop here: kdr undoes nothing, and you can resume the run',
 } as const
+
+const OWN_STEP_CHOICE_LABELS = {
+  ...FAILURE_CHOICE_LABELS,
+  retry: 'retry: do the step again',
+  skip: 'skip the step, with a reason: the run goes on without it',
+}
 
 const askFailureChoice = async (
   prompt: TerminalPrompt,
@@ -178,7 +186,8 @@ const askFailureChoice = async (
   signal: AbortSignal,
 ): Promise<FailureChoice> => {
   for (;;) {
-    const choices = failure.choices.map((value) => ({ value, name: FAILURE_CHOICE_LABELS[value], short: value }))
+    const labels = failure.own ? OWN_STEP_CHOICE_LABELS : FAILURE_CHOICE_LABELS
+    const choices = failure.choices.map((value) => ({ value, name: labels[value], short: value }))
     const question = { type: 'select', message: `${failure.title}: what now?`, choices, default: 'stop' } as const
     const choice = await prompt.ask<FailurePrompt['choices'][number]>(question, signal, () =>
       failure.hint === null ? [] : prompt.wrap(`next: ${failure.hint}`),

@@ -7,7 +7,9 @@ import type { EventSink } from '../../engine/events.ts'
 import type { RehearsalDeps, RunDeps, RunResult } from '../../engine/interaction.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
+import type { OwnStep } from '../../model/own-steps.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
+import { isIncompleteRestore } from '../../report/journal-summary.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { seconds } from '../../units.ts'
 import { createJunitReport, writeJunit } from '../output/junit.ts'
@@ -24,7 +26,13 @@ import { formatPlannedCalls, formatRunEnding, type RunEventOfType } from '../out
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
 import { addClusterArgs, formatKdrCommand, loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
-import { inspectStateFolder, type LocalState, openLocalState, openRunNotifier } from '../wiring/world.ts'
+import {
+  inspectStateFolder,
+  type LocalState,
+  loadOwnStepExecutor,
+  openLocalState,
+  openRunNotifier,
+} from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
 import {
   type ApprovalInvocation,
@@ -37,6 +45,7 @@ import {
   STOP_ON_FAILURE,
 } from './approval.ts'
 import { listPastRtoSeconds } from './history.ts'
+import { openOwnSteps } from './own-steps.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'
 
@@ -50,6 +59,8 @@ export interface RunSession {
   readonly events: EventSink
   /** Surveys the world, and prints the cluster id when it is first known. */
   readonly observe: World['observe']
+  /** The team's own steps for a runbook. */
+  readonly ownSteps: (runbook: string) => readonly OwnStep[]
   /** Writes the JUnit file, prints the result, returns the exit. */
   finish(result: RunResult): ExitName
   /** Takes the clock, the target and the name from the beginning of a resumed run. */
@@ -126,6 +137,7 @@ export const openRunSession = async (
   const localState = await openLocalState(invocation.env)
   const style = await loadTextStyle(terminal)
   const notifier = dryRun ? await openRunNotifier(invocation, world) : null
+  const ownSteps = await openOwnSteps(invocation, world)
   let clusterId: string | null = null
   let started: RunEventOfType<'run.started'> | null = null
   let finished: RunEventOfType<'run.finished'> | null = null
@@ -179,7 +191,7 @@ export const openRunSession = async (
   ]
   // A recalled event is not printed as JSON again.
   const [events, recall] = [combineSinks(...sinks, jsonRenderer.sink), combineSinks(...sinks)]
-  return { localState, style, events, observe, finish, recall, close: () => renderer.close() }
+  return { localState, style, events, observe, ownSteps, finish, recall, close: () => renderer.close() }
 }
 
 /** The read-only dependencies of a run. A dry run gets nothing else. */
@@ -200,6 +212,11 @@ export const buildRehearsalDeps = <Options>(
   redact: invocation.terminal.redact,
   actor: session.localState.actor,
   force: parseForcedGuards(invocation),
+  ownSteps: {
+    steps: session.ownSteps(scenario.id),
+    answers: new Map(invocation.options.step),
+    isIncomplete: isIncompleteRestore,
+  },
 })
 
 interface RunRequest<Options> {
@@ -244,6 +261,7 @@ export const buildRunDeps = async <Options>(
     store: localState.store,
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world),
+    ownStepExecutor: await loadOwnStepExecutor(invocation),
     approver: asks ? prompter.approver : createGrantApprover(grants, world.name),
     failureHandler: asks ? prompter.desk : STOP_ON_FAILURE,
     mode: asks ? 'interactive' : 'scripted',

@@ -9,7 +9,7 @@ import type { KafkaLogin } from '../../model/connection.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunStore } from '../../ports/run-store.ts'
-import type { MetricsReader, Notifier } from '../../ports/services.ts'
+import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/services.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -137,6 +137,9 @@ export const loadNotifier = async (
   { env }: Pick<Invocation, 'env'>,
   escalation: EscalationSettings,
 ): Promise<Notifier> => (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env)
+
+export const loadOwnStepExecutor = async ({ env }: Pick<Invocation, 'env'>): Promise<OwnStepExecutor> =>
+  (await import('../../adapters/system/own-steps.ts')).openOwnStepExecutor(env)
 
 /** A run on a lab calls no one. With `drill`, it shows what would be sent. */
 export const openRunNotifier = async (

@@ -1,7 +1,7 @@
 // Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other
 // than in the runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes
 // with data start before empty ones, and empty ones start one at a time.
-import { choose, forEach, phase, type RunbookPart, type Step } from '../../engine/step.ts'
+import { choose, forEach, phase, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
@@ -57,6 +57,7 @@ const repairEachNode = (
   forEach({
     id,
     title,
+    sample: () => [...repairQuorumNode({ ...from, member: SAMPLE_NAME }), ...after],
     items: () =>
       sortNodesForStart(from, select(from.from.valueOrNull())).map((node) => ({
         key: node,

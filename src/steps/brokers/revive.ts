@@ -17,7 +17,7 @@ import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { repairBrokerFiles } from '../disks/repair-and-start.ts'
-import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
+import { buildElections, electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import {
   disableUncleanElection,
@@ -113,6 +113,11 @@ export const reviveEachBroker = (
   const each = forEach({
     id,
     title: 'For each broker, in this order',
+    sample: () => [
+      getUncleanCheck(0).step,
+      ...buildElections(disks, 0, []),
+      ...buildReviveSteps(outage, 0, disks, id === 'revive'),
+    ],
     items: () =>
       (plan.valueOrNull()?.order ?? []).map(({ broker }) => ({
         key: id === 'revive' ? `${broker}` : `${id}-${broker}`,

@@ -421,6 +421,7 @@ export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
   const repair = forEach({
     id: `damaged-${round}`,
     title: 'if files are damaged: move aside what Kafka can rebuild or fetch again',
+    sample: () => listParts(),
     items: () => (state.needsRepair ? [{ key: round, title: inputs.member(), parts: listParts() }] : []),
   })
   return { parts: [checkFiles(context), repair], hasMoved: () => state.kept !== null, signals: () => state.signals }

@@ -1,6 +1,6 @@
 // Where the recoveries of a broker check its files: before a start, after a start that ends at a damaged file, and in
 // the log directories that a serving broker has given up.
-import { forEach, type RunbookPart, type Step } from '../../engine/step.ts'
+import { forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { findLoggedDamage } from '../../judgement/survey-views.ts'
 import { valueOr } from '../../model/known.ts'
@@ -18,6 +18,7 @@ export const repairFailedLogDirs = ({ from, disks }: BrokerStartInputs): Runbook
   forEach({
     id: 'failed-log-dirs',
     title: 'if the broker serves without a log directory: check the files in it',
+    sample: () => repairDamagedFiles({ member: () => SAMPLE_NAME, disks, round: 'failed-dirs' }).parts,
     items: (now) => {
       const member = from.valueOrNull()?.member
       if (member === undefined || !isServing(now, member) || listFailedDirPaths(now, member).length === 0) return []
@@ -55,6 +56,7 @@ export const repairAndStartBroker = (
   const again = forEach({
     id: 'start-again',
     title: 'if the start ends at a damaged file: check the files, start again',
+    sample: () => [...first.parts, ...listStartSteps()],
     items: () => {
       if (!hasNewDamage) return []
       const { parts } = repairDamagedFiles({ member, disks, round: 'files-again' })

@@ -309,16 +309,20 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boo
     },
   })
 
+export const buildElections = (
+  disks: ReplicaDisks,
+  broker: number,
+  endangered: ReturnType<ReplicaDisks['endangered']>,
+) => [
+  electFullestReplicas(disks, broker, false),
+  electFullestReplicas(disks, broker, true),
+  restoreReplicaOrder(endangered),
+]
+
 /** The elections before `broker` starts. An intact cluster has none of these steps. */
 export const electBeforeBrokerStart = (disks: ReplicaDisks, broker: number): readonly RunbookPart[] => {
   const endangered = disks.endangered()
-  return endangered.length === 0
-    ? []
-    : [
-        electFullestReplicas(disks, broker, false),
-        electFullestReplicas(disks, broker, true),
-        restoreReplicaOrder(endangered),
-      ]
+  return endangered.length === 0 ? [] : buildElections(disks, broker, endangered)
 }
 
 /** The same for the one broker of a run, once it has stopped and its disk can be read. */
@@ -327,6 +331,7 @@ export const compareReplicasAndElect = ({ from, disks }: BrokerStartInputs): rea
   forEach({
     id: 'endangered',
     title: 'If the broker would lead without records of other replicas',
+    sample: () => buildElections(disks, 0, []),
     items: () => {
       const broker = from.valueOrNull()?.broker
       const parts = broker === undefined ? [] : electBeforeBrokerStart(disks, broker)

@@ -335,6 +335,7 @@ export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs
   forEach({
     id: 'lost',
     title: 'For each partition that no broker can lead without loss',
+    sample: () => [electWithLoss({} as UncleanElection, inputs), restoreReplicaOrder([])],
     items: () =>
       (judged.valueOrNull()?.elections ?? []).map((election) => ({
         key: election.name,

@@ -149,17 +149,23 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     return [step, plan.step]
   }
   const rounds: ReturnType<ForEachPart['items']>[number][] = []
+  const buildRepairs = (plan: Decision<ReplicaRepairPlan>, round: number) => [
+    liftLeftoverThrottle(plan),
+    moveLeadersOffDamage(plan),
+    fetchReplicasAgain(plan),
+    ...buildRound(round),
+  ]
   const listRounds = () => {
     const plan = plans[rounds.length]
     if (plan !== undefined && plan.valueOrNull() !== null) {
-      const repairs = [liftLeftoverThrottle(plan), moveLeadersOffDamage(plan), fetchReplicasAgain(plan)]
       const round = rounds.length + 1
-      rounds.push({ key: `${wait.id}-${round}`, title: `repair ${round}`, parts: [...repairs, ...buildRound(round)] })
+      rounds.push({ key: `${wait.id}-${round}`, title: `repair ${round}`, parts: buildRepairs(plan, round) })
     }
     return rounds
   }
   const title = 'each cause that holds a replica back: lift its throttle, move leadership, or fetch it again'
-  return [...buildRound(0), forEach({ id: `${wait.id}-repairs`, title, items: listRounds })]
+  const sample = () => plans.slice(0, 1).flatMap((plan) => buildRepairs(plan, 1))
+  return [...buildRound(0), forEach({ id: `${wait.id}-repairs`, title, items: listRounds, sample })]
 }
 
 const describeRepairPlan = ({ throttled, moves, refetches }: ReplicaRepairPlan): string =>

@@ -226,6 +226,7 @@ export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: R
   forEach({
     id: 'start-brokers',
     title: 'each stopped broker, in the order of the comparison: start it, wait until it serves',
+    sample: () => [startStoppedBroker(0, disks)],
     items: () =>
       (plan.valueOrNull()?.order ?? []).map((broker) => ({
         key: String(broker),
@@ -345,6 +346,7 @@ export const reviveDeadBrokers = (
   const each = forEach({
     id: 'dead-brokers',
     title: 'the brokers that are down: start them in the order that their partitions need',
+    sample: () => parts,
     items: () =>
       (outage.valueOrNull()?.dead ?? []).length === 0
         ? []

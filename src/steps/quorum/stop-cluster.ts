@@ -7,6 +7,7 @@ import {
   forEach,
   type Guard,
   type RunbookPart,
+  SAMPLE_NAME,
   type Step,
   type StepResolution,
 } from '../../engine/step.ts'
@@ -121,6 +122,7 @@ export const stopEmptyZooKeepers = ({ from }: QuorumStepInputs): RunbookPart =>
   forEach({
     id: 'running-empty',
     title: 'each ZooKeeper node that runs on an empty disk: stop it',
+    sample: () => [stopNode('stop-empty-member', SAMPLE_NAME)],
     items: (now) =>
       (from.valueOrNull()?.broken ?? [])
         .filter(
@@ -182,6 +184,7 @@ export const stopEachBroker = (found: Decision<ClusterStopPlan>): RunbookPart =>
   forEach({
     id: 'stop-brokers',
     title: 'each broker: stop it',
+    sample: () => [stopNode('stop-broker', SAMPLE_NAME)],
     items: () =>
       (found.valueOrNull()?.brokers ?? []).map(({ broker, member }) => ({
         key: String(broker),

@@ -5,6 +5,7 @@ import {
   forEach,
   type Guard,
   type RunbookPart,
+  SAMPLE_NAME,
   type Step,
   type StepResolution,
   type WriteStepSpec,
@@ -224,6 +225,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
   forEach({
     id: 'exited-members',
     title: 'each node that exited again: find out why, repair it, start it',
+    sample: () => repairExitedNode({ ...inputs, member: SAMPLE_NAME }),
     items: (now) =>
       listFailedNodesWithData(inputs.from.valueOrNull())
         .filter((member) => hasExited(now, { ...inputs, member }) || isCrashingController(now, member))
@@ -327,6 +329,7 @@ export const clearForeignZooKeeperNodes = ({ from }: QuorumStepInputs): RunbookP
   forEach({
     id: 'foreign-members',
     title: 'each ZooKeeper node that has no data of this cluster: stop it, move its data aside',
+    sample: () => [stopForeignNode(SAMPLE_NAME), moveForeignDataAside(SAMPLE_NAME)],
     items: () => {
       const quorum = from.valueOrNull()
       const nodes = quorum?.foreign === true ? quorum.broken : []

@@ -192,6 +192,7 @@ export const replaceVotersOfLostDisks = (inputs: QuorumStepInputs): readonly Run
   const each = forEach({
     id: 'moved-votes',
     title: 'each controller whose vote belongs to a lost disk: give the vote to the new disk',
+    sample: () => [replaceKraftVoter({} as VoteTransfer)],
     items: () =>
       (found.valueOrNull()?.votes ?? []).map((vote) => ({
         key: vote.member,

@@ -1,7 +1,7 @@
 // Replays a manifest: while every registry is stopped, kdr writes the records of the manifest unchanged into
 // `_schemas`. Subjects, versions, ids and deletions come back exactly as they were.
 import { inChunksBySize } from '../../collections.ts'
-import { act, type ForEachPart, forEach, type RunbookPart, type Step } from '../../engine/step.ts'
+import { act, type ForEachPart, forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
   noUnexpectedSchemasGuard,
@@ -73,6 +73,7 @@ const stopAllInstances = (incident: RegistryDecision): ForEachPart =>
   forEach({
     id: 'stop-registries',
     title: 'Every instance',
+    sample: () => [stopInstance(SAMPLE_NAME, incident)],
     items: (now) =>
       incident.manifest === null
         ? []
@@ -163,6 +164,7 @@ const startInstance = (name: string): Step =>
 const START_ALL_INSTANCES: ForEachPart = forEach({
   id: 'start-registries',
   title: 'Every instance',
+  sample: () => [startInstance(SAMPLE_NAME)],
   items: (now) =>
     listRegistryNodes(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startInstance(name)] })),
 })

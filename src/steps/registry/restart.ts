@@ -5,6 +5,7 @@ import {
   type ForEachPart,
   forEach,
   inspect,
+  SAMPLE_NAME,
   type Step,
   type StepProgress,
   type WriteStep,
@@ -262,6 +263,7 @@ export const rollRegistryInstances = (id: string, incident: RegistryDecision): F
   forEach({
     id: `${id}-rolling`,
     title: 'Each instance that does not work, one at a time',
+    sample: () => [buildRestartStep(id, SAMPLE_NAME, incident)],
     items: (now) =>
       listNeededRestarts(now, incident).map(({ member }) => ({
         key: member.name,

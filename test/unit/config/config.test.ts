@@ -250,7 +250,7 @@ describe('the example', () => {
 
   it('is valid with every line uncommented, so that it has only known keys', () => {
     const all = EXAMPLE_CONFIG.split('\n')
-      .map((line) => line.replace(/^( *)# (?=(default: |backup:|escalation:| {2}|prod:))/, '$1'))
+      .map((line) => line.replace(/^( *)# (?=(default: |backup:|escalation:|steps:| {2}|prod:))/, '$1'))
       .join('\n')
     const settings = parse(all)
     expect(settings.default).toBe('prod')
@@ -276,7 +276,7 @@ describe('the example', () => {
   })
 
   it('and the manual have every key of a cluster', () => {
-    const manual = ['configuration', 'secured-clusters']
+    const manual = ['configuration', 'secured-clusters', 'own-steps']
       .map((page) => readFileSync(new URL(`../../../docs/${page}.md`, import.meta.url), 'utf8'))
       .join()
     for (const [path, keys] of Object.entries(KNOWN_CONFIG_KEYS))

@@ -314,6 +314,7 @@ describe('a run', () => {
     const each = forEach({
       id: 'each',
       title: 'Every dark lamp',
+      sample: () => [],
       items: (now) =>
         ['a', 'b']
           .filter((lamp) => getLampState(now, lamp) === 'off')

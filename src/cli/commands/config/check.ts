@@ -5,6 +5,7 @@ import { compact } from '../../../collections.ts'
 import { readBackupSecrets, resolveConfiguredStore } from '../../../config/backup.ts'
 import type { ClientProperties } from '../../../config/client-properties.ts'
 import { type ClusterSettings, type ConfigRequest, type LoadedConfig, loadConfig } from '../../../config/load.ts'
+import { type ConfiguredStep, resolveOwnSteps } from '../../../config/own-steps.ts'
 import { ConfigError, type ConfigProblem } from '../../../config/parse.ts'
 import type { TlsPem } from '../../../config/references.ts'
 import { resolveClusterSettings, resolveEscalation } from '../../../config/resolve-cluster.ts'
@@ -16,7 +17,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
 import { readCommandConfig } from '../../wiring/select-cluster.ts'
-import { validateLoginSupport, validatePlatformFiles } from '../../wiring/world.ts'
+import { loadOwnStepExecutor, validateLoginSupport, validatePlatformFiles } from '../../wiring/world.ts'
 
 export const spec = defineCommand({
   flags: { '--command-config <file>': 'check this client.properties instead, with its stores and keys' },
@@ -93,6 +94,23 @@ const listEscalationChecks = (
     .map((check) => ({ path: '', check }))
 }
 
+/** `problems`: a step would not run where it is meant to. `warnings`: this machine lacks what a step needs. */
+const checkOwnSteps = async (invocation: Invocation, config: LoadedConfig, request: ConfigRequest) => {
+  const names = [null, ...Object.keys({ ...config.settings.clusters, ...config.settings.pairs })]
+  const steps = names.flatMap((name) =>
+    resolveOwnSteps(config, name, request).filter(({ owner }) => name === null || owner !== null),
+  )
+  if (steps.length === 0) return { problems: [], warnings: [] }
+  const { findPlacementProblem, findPreparationProblem, listRunbookOutlines } = await import('../../run/own-steps.ts')
+  const [runbooks, executor] = await Promise.all([listRunbookOutlines(), loadOwnStepExecutor(invocation)])
+  const collect = (find: (step: ConfiguredStep) => string | null): readonly ConfigProblem[] =>
+    compact(steps.map(find)).map((message) => ({ path: '', line: null, message }))
+  return {
+    problems: collect((step) => findPlacementProblem(step, runbooks)),
+    warnings: collect((step) => findPreparationProblem(step, executor)),
+  }
+}
+
 /** A cluster without a store of its own has the general one, which is checked once. */
 const listStoreChecks = (config: LoadedConfig, name: string | null, { cwd }: ConfigRequest): readonly ConfigCheck[] => {
   if (name !== null && config.settings.clusters?.[name]?.backup?.store === undefined) return []
@@ -129,7 +147,8 @@ const checkConfiguration = async (invocation: Invocation) => {
       ]),
     ),
   ]
-  const problems = (await Promise.all(checks.map(runConfigCheck))).flat()
+  const own = await checkOwnSteps(invocation, config, request)
+  const problems = [...(await Promise.all(checks.map(runConfigCheck))).flat(), ...own.problems]
   // Platforms are checked only if all clusters resolve: a cluster that does not resolve is reported already.
   const resolved = problems.length > 0 ? [] : clusters.map((name) => resolveClusterSettings(config, name, request))
   const optional = resolved.flatMap((settings) => [
@@ -142,7 +161,7 @@ const checkConfiguration = async (invocation: Invocation) => {
   ])
   const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
   const warnings = problems.length > 0 ? [] : (await Promise.all([...optional, ...calls].map(runConfigCheck))).flat()
-  return { path: config.path, clusters, problems, warnings }
+  return { path: config.path, clusters, problems, warnings: [...warnings, ...own.warnings] }
 }
 
 /** Reading the file opens its stores and keys. */

@@ -1,8 +1,9 @@
 // kdr config init [file]: writes a configuration for the clusters that kdr finds, else a commented example, where kdr
-// looks for it. Never overwrites a file.
+// looks for it, and its JSON Schema beside it. Never overwrites a file.
 import fs from 'node:fs'
-import { dirname, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { omitUndefined } from '../../../collections.ts'
+import { renderConfigJsonSchema } from '../../../config/json-schema.ts'
 import { listConfigSearchPaths } from '../../../config/load.ts'
 import {
   type DiscoveredPlatform,
@@ -30,6 +31,10 @@ export const spec = defineCommand({
   ],
   formats: ['text'],
 })
+
+/** Beside the configuration, so that both can go into a repository and work on every machine. */
+const SCHEMA_FILE = 'kdr.schema.json'
+const SCHEMA_COMMENT = `# yaml-language-server: $schema=./${SCHEMA_FILE}`
 
 const getDefaultConfigPath = (env: Invocation['env']): string =>
   listConfigSearchPaths(env, process.cwd()).at(-1) ?? 'kdr.yaml'
@@ -75,7 +80,9 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { text, found } = await buildConfigFile(invocation)
   try {
     fs.mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
-    fs.writeFileSync(path, text, { flag: 'wx', mode: 0o600 })
+    fs.writeFileSync(path, `${SCHEMA_COMMENT}\n${text}`, { flag: 'wx', mode: 0o600 })
+    const schema = join(dirname(path), SCHEMA_FILE)
+    if (!fs.existsSync(schema)) fs.writeFileSync(schema, renderConfigJsonSchema(), { flag: 'wx' })
   } catch (error) {
     if (hasCode(error, 'EEXIST')) throw configExistsError(path)
     throw new KdrError(`cannot write ${path}: ${errorMessage(error)}`, {

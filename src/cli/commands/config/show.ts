@@ -17,7 +17,8 @@ interface EffectiveSetting {
 }
 
 const flattenSettings = (value: unknown, path: string, origin: string): readonly EffectiveSetting[] => {
-  if (value === null || typeof value !== 'object' || Array.isArray(value) || Object.keys(value).length === 0)
+  const isPlainList = Array.isArray(value) && !/(?:^|\.)steps$/.test(path)
+  if (value === null || typeof value !== 'object' || isPlainList || Object.keys(value).length === 0)
     return [{ path, value, origin }]
   return Object.entries(value).flatMap(([key, item]) =>
     item === undefined ? [] : flattenSettings(item, path === '' ? key : `${path}.${key}`, origin),
@@ -38,7 +39,7 @@ const formatPlainValue = (value: unknown): string => (typeof value === 'string' 
 
 /** Settings in milliseconds. */
 const DURATION_PATH_PATTERN =
-  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
+  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|timeout|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
 
 const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
   if (typeof value === 'number' && DURATION_PATH_PATTERN.test(path)) return formatDuration(value)
@@ -49,7 +50,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { env, globals, terminal } = invocation
   const config = loadCommandConfig(invocation)
   const where = config.path ?? 'none'
-  const listSection = (name: 'clusters' | 'backup' | 'escalation') =>
+  const listSection = (name: 'clusters' | 'backup' | 'escalation' | 'steps') =>
     flattenSettings(config.settings[name] ?? {}, name, where).filter(({ path }) => path !== name)
   /** The value that wins: flag, else environment, else file, else default. */
   const resolveGlobal = (
@@ -71,6 +72,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     { path: 'state', value: resolveStateDir(env), origin: env['XDG_STATE_HOME'] ? '$XDG_STATE_HOME' : 'default' },
     ...listSection('backup'),
     ...listSection('escalation'),
+    ...listSection('steps'),
     ...clusters,
     ...Object.keys(config.settings.clusters ?? {}).flatMap((name) => listDefaultSettings(name, present)),
   ]

@@ -119,8 +119,13 @@ export const listScheduleVariables = (
 ): readonly string[] => {
   const { env } = invocation
   const { settings } = loadCommandConfig(invocation)
-  // Only a recovery reads the passwords of SCRAM users and the keys of the escalation.
-  const own = compact([name, lab]).map((each) => ({ ...settings.clusters?.[each], scramUsers: null, escalation: null }))
+  // Only a recovery reads the passwords of SCRAM users, and the secrets of the escalation and of own steps.
+  const own = compact([name, lab]).map((each) => ({
+    ...settings.clusters?.[each],
+    scramUsers: null,
+    escalation: null,
+    steps: null,
+  }))
   const mechanism: string | undefined = sasl?.mechanism
   const usesAws = store.startsWith('s3://') || mechanism === 'aws-msk-iam'
   const usesHttp = usesAws || mechanism === 'oauthbearer' || platform.kind === 'kubernetes'

@@ -1,0 +1,123 @@
+// Does the commands and HTTP requests of a team's own steps. The facts of the run reach a command by its environment
+// and its standard input, and a request in its body.
+import { basename, delimiter, dirname, isAbsolute, resolve } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { errorCode, errorMessage, KdrError } from '../../errors.ts'
+import { fillInFacts, type OwnCommand, type OwnRequest, type OwnStepFacts } from '../../model/own-steps.ts'
+import type { OwnCallOptions, OwnCallResult, OwnStepExecutor } from '../../ports/services.ts'
+import { KIB, seconds } from '../../units.ts'
+import { requestViaProxy } from '../http/proxy.ts'
+import { readProcessStart } from './actor.ts'
+import { findProgram, type ProgramEnv, startProgram, stopProcessGroup } from './programs.ts'
+
+/** The end of a command's output is kept. */
+const MAX_OUTPUT_CHARS = 256 * KIB
+/** A program that the command has left in the background may keep its output open. */
+const OUTPUT_WAIT_MS = seconds(0.5)
+
+const toFactsDocument = (facts: OwnStepFacts) => ({ schema: 'kdr/step/1', ...facts })
+
+const runCommand = async (
+  { command: [program = '', ...args], cwd, env }: OwnCommand,
+  facts: OwnStepFacts,
+  { signal, onStart }: OwnCallOptions,
+  inherited: ProgramEnv,
+): Promise<OwnCallResult> => {
+  const variables = Object.entries(facts).map(([name, fact]) => [
+    `KDR_${name.toUpperCase()}`,
+    fact.replaceAll('\0', ''),
+  ])
+  const { child, exit } = await startProgram(program, args, {
+    cwd,
+    env: { ...inherited, ...Object.fromEntries(variables), ...env },
+    input: `${JSON.stringify(toFactsDocument(facts))}\n`,
+    detached: true,
+  })
+  const { pid } = child
+  if (pid === undefined)
+    return { state: 'failed', detail: `it did not start: ${errorMessage((await exit).error)}`, output: '' }
+  let output = ''
+  const keep = (text: string): void => {
+    output += text
+    // Whole lines only: the rest of a secret would not be recognised.
+    if (output.length > 2 * MAX_OUTPUT_CHARS) output = output.slice(-MAX_OUTPUT_CHARS).replace(/^[^\n]*/, '')
+  }
+  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', keep).resume()
+  const hasEnded = new Promise<boolean>((settle) => {
+    child.once('exit', () => settle(true))
+    signal.addEventListener('abort', () => settle(false), { once: true })
+    if (signal.aborted || child.exitCode !== null || child.signalCode !== null) settle(!signal.aborted)
+  })
+  const start = readProcessStart(pid)
+  if (start !== null) onStart({ pid, start })
+  const isInTime = await hasEnded
+  const isStopped = isInTime || (await stopProcessGroup(pid))
+  await Promise.race([exit, sleep(OUTPUT_WAIT_MS, null, { ref: false })])
+  for (const stream of [child.stdin, child.stdout, child.stderr]) stream?.destroy()
+  child.unref()
+  if (!isInTime)
+    return { state: 'timeout', detail: isStopped ? 'kdr has ended it' : `kdr could not end process ${pid}`, output }
+  if (child.exitCode === null) return { state: 'unknown', detail: `it was killed by ${child.signalCode}`, output }
+  return { state: child.exitCode === 0 ? 'done' : 'failed', detail: `exit code ${child.exitCode}`, output }
+}
+
+const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
+
+const encodeBody = ({ method, headers, body }: OwnRequest, facts: OwnStepFacts) => {
+  if (body === undefined && (method === 'GET' || method === 'DELETE')) return { headers, body: '' }
+  const given = Object.entries(headers).find(([name]) => name.toLowerCase() === 'content-type')?.[1]
+  const text = typeof body === 'string' ? body : JSON.stringify(body ?? toFactsDocument(facts))
+  const type =
+    given ?? (typeof body !== 'string' || /^\s*(?:\{\s*"|\[\s*[{"])/.test(body) ? 'application/json' : 'text/plain')
+  let encode = (fact: string) => fact
+  if (typeof body !== 'string' || type.includes('json')) encode = escapeJson
+  else if (type.includes('urlencoded')) encode = encodeURIComponent
+  return {
+    headers: given === undefined ? { ...headers, 'content-type': type } : headers,
+    body: body === undefined ? text : fillInFacts(text, facts, encode),
+  }
+}
+
+/** After these, the server may have got the request. */
+const BROKEN_CONNECTION_PATTERN = /^(?:ECONNRESET|EPIPE|ETIMEDOUT|HPE_\w+)$/
+/** A gateway has passed the request on, and got no answer. */
+const GATEWAY_STATUSES = [502, 504]
+
+/** One attempt, and no redirect: kdr cannot know whether the request may be sent twice, or elsewhere. */
+const sendRequest = async (
+  request: OwnRequest,
+  facts: OwnStepFacts,
+  signal: AbortSignal,
+  env: ProgramEnv,
+): Promise<OwnCallResult> => {
+  const { method, url, ca } = request
+  const { host } = new URL(url)
+  try {
+    const outgoing = { method, url, ca, ...encodeBody(request, facts) }
+    const { status, text: output } = await requestViaProxy(outgoing, { env, signal, code: 'step-failed' })
+    const detail = `${host} answered ${status}`
+    if (status >= 200 && status < 300) return { state: 'done', detail, output }
+    return { state: GATEWAY_STATUSES.includes(status) ? 'unknown' : 'failed', detail, output }
+  } catch (error) {
+    if (signal.aborted) return { state: 'timeout', detail: `${host} may have got the request`, output: '' }
+    const code = error instanceof KdrError ? errorCode(error.cause) : errorCode(error)
+    const mayHaveArrived = BROKEN_CONNECTION_PATTERN.test(code ?? 'EPIPE')
+    return { state: mayHaveArrived ? 'unknown' : 'failed', detail: errorMessage(error), output: '' }
+  }
+}
+
+const requireProgram = ({ command: [program = ''], cwd, env }: OwnCommand, inherited: ProgramEnv): void => {
+  const path = (env['PATH'] ?? inherited['PATH'] ?? '/usr/bin:/bin').split(delimiter)
+  const folders = isAbsolute(program) ? [dirname(program)] : path.map((folder) => resolve(cwd, folder))
+  if (findProgram(basename(program), folders) !== null) return
+  const why = isAbsolute(program) ? 'does not exist, or is not executable' : 'is not in the PATH (a file needs ./)'
+  throw new KdrError(`the program ${program} ${why}`, { code: 'bad-reference', exit: 'usage' })
+}
+
+export const openOwnStepExecutor = (env: ProgramEnv): OwnStepExecutor => ({
+  check: (call) => ('command' in call ? requireProgram(call, env) : undefined),
+  execute: (call, facts, options) =>
+    'command' in call ? runCommand(call, facts, options, env) : sendRequest(call, facts, options.signal, env),
+  isRunning: ({ pid, start }) => readProcessStart(pid) === start,
+  stop: ({ pid }) => stopProcessGroup(pid),
+})

@@ -1,0 +1,78 @@
+// kdr config steps [scenario]: lists the ids of phases and steps for `before` and `after`, with the team's own steps in
+// their places. Needs no cluster.
+import { formatDidYouMean } from '../../../config/suggest.ts'
+import { toStepAnchor, withOwnSteps } from '../../../engine/own-steps.ts'
+import { getOwnStep, type RunbookPart } from '../../../engine/step.ts'
+import { type ExitName, usageError } from '../../../errors.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
+import { printLines, wrapText } from '../../output/text.ts'
+import { listRunbookOutlines, openOwnStepsOffline } from '../../run/own-steps.ts'
+
+export const spec = defineCommand({ examples: ['kdr config steps single-broker', 'kdr config steps --cluster prod'] })
+
+interface ListedPlace {
+  readonly kind: 'phase' | 'step' | 'own'
+  /** For `before` and `after`; null for the phases that hold only own steps. For an own step, the id for `--step`. */
+  readonly id: string | null
+  readonly title: string
+  /** It runs once for each broker, node or partition. */
+  readonly repeated: boolean
+}
+
+const outlinePlaces = (
+  parts: readonly RunbookPart[],
+  runbook: readonly RunbookPart[],
+  repeated = false,
+): readonly ListedPlace[] =>
+  parts.flatMap((part): readonly ListedPlace[] => {
+    const { id, title } = part
+    if (part.kind === 'forEach') return outlinePlaces(part.sample(), runbook, true)
+    if (part.kind === 'choose') return part.branches.flatMap((branch) => outlinePlaces(branch.parts, runbook, repeated))
+    if (part.kind === 'phase') {
+      const isAnchor = runbook.some((each) => each.id === id)
+      return [{ kind: 'phase', id: isAnchor ? id : null, title, repeated }, ...outlinePlaces(part.parts, runbook)]
+    }
+    const own = getOwnStep(part)
+    return [{ kind: own ? 'own' : 'step', id: own?.id ?? toStepAnchor(id, runbook), title, repeated }]
+  })
+
+/** Branches and repetitions share steps: a phase lists each one once. */
+const dropRepetitions = (places: readonly ListedPlace[]): readonly ListedPlace[] =>
+  places.filter((place, index) => {
+    const phase = places.findLastIndex(({ kind }, at) => at <= index && kind === 'phase')
+    return !places.slice(phase + 1, index).some(({ kind, id }) => kind === place.kind && id === place.id)
+  })
+
+const ID_COLUMNS = 30
+
+const formatPlace = ({ kind, id, title, repeated }: ListedPlace, columns: number): readonly string[] => {
+  const name = { phase: `  ${id ?? ''}`, step: `    ${id}`, own: `    + ${id}` }[kind]
+  const [first, ...more] = wrapText(`${title}${repeated ? ' (repeated)' : ''}`, Math.max(20, columns - ID_COLUMNS), '')
+  return [`${name.padEnd(ID_COLUMNS - 1)} ${first}`, ...more.map((line) => `${' '.repeat(ID_COLUMNS)}${line}`)]
+}
+
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { args, terminal } = invocation
+  const [named] = args
+  const all = await listRunbookOutlines()
+  const chosen = all.filter(({ names }) => named === undefined || names.includes(named))
+  const ids = all.map(({ names }) => names[0] ?? '')
+  if (chosen.length === 0)
+    throw usageError(
+      `there is no scenario ${named}${formatDidYouMean(named ?? '', ids)}`,
+      `scenarios: ${ids.join(', ')}`,
+      'scenario-not-found',
+    )
+  const selectSteps = await openOwnStepsOffline(invocation)
+  const scenarios = chosen.map(({ names: [id = ''], parts }) => ({
+    id,
+    places: dropRepetitions(outlinePlaces(withOwnSteps(parts, { steps: selectSteps(id), answers: new Map() }), parts)),
+  }))
+  if (terminal.format === 'json') terminal.json({ schema: 'kdr/config-steps/1', scenarios })
+  else {
+    for (const { id, places } of scenarios)
+      printLines(terminal, [id, ...places.flatMap((place) => formatPlace(place, terminal.columns)), ''])
+    terminal.out('before and after take run, or one of these ids. + marks a step of your own.')
+  }
+  return 'ok'
+}

@@ -1,0 +1,153 @@
+// Chooses the team's own steps for a run, and checks their scenarios and anchors against kdr's runbooks.
+import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
+import { unique } from '../../collections.ts'
+import { type ConfiguredStep, resolveOwnSteps } from '../../config/own-steps.ts'
+import { formatDidYouMean } from '../../config/suggest.ts'
+import { isAnchorOf, toStepAnchor } from '../../engine/own-steps.ts'
+import type { RunbookPart } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
+import { type OwnStep, RUN_ANCHOR } from '../../model/own-steps.ts'
+import type { OwnStepExecutor } from '../../ports/services.ts'
+import { ALL_SCENARIOS } from '../../scenarios/index.ts'
+import { buildRestoreRunbook, RESTORE_RUNBOOK_ID } from '../../scenarios/restore-backup.ts'
+import { loadRunbook, NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
+import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
+import {
+  buildConfigRequest,
+  type ChosenCluster,
+  findConfiguredClusterName,
+  loadCommandConfig,
+} from '../wiring/cluster-names.ts'
+import { loadOwnStepExecutor } from '../wiring/world.ts'
+
+/** A runbook that takes own steps. The first name is its id. */
+interface RunbookOutline {
+  readonly names: readonly string[]
+  /** It works on a pair of clusters. */
+  readonly isForPair?: boolean
+  readonly parts: readonly RunbookPart[]
+}
+
+/** No id depends on an option. */
+const LISTING_OPTIONS = {
+  broker: null,
+  gone: [],
+  schemas: null,
+  snapshot: null,
+  thresholds: DEFAULT_HEALTH_THRESHOLDS,
+  stability: 0,
+}
+
+export const listRunbookOutlines = async (): Promise<readonly RunbookOutline[]> => [
+  ...(await Promise.all(
+    ALL_SCENARIOS.map(async (scenario) => ({
+      names: [scenario.id, scenario.alias ?? scenario.id],
+      parts: (await loadRunbook(scenario)).steps(LISTING_OPTIONS),
+    })),
+  )),
+  {
+    names: [RESTORE_RUNBOOK_ID, 'restore'],
+    parts: buildRestoreRunbook(NO_SCENARIO_SOURCES.archives).steps({
+      ...DEFAULT_RESTORE_OPTIONS,
+      store: '',
+      name: '',
+      topics: [],
+    }),
+  },
+]
+
+/** Every phase and step, also those of branches and repetitions. */
+export const listPlaces = (parts: readonly RunbookPart[]): readonly RunbookPart[] =>
+  parts.flatMap((part) => {
+    if (part.kind === 'step') return [part]
+    if (part.kind === 'phase') return [part, ...listPlaces(part.parts)]
+    return listPlaces(part.kind === 'choose' ? part.branches.flatMap((branch) => branch.parts) : part.sample())
+  })
+
+const hasAnchor = ({ parts }: RunbookOutline, anchor: string): boolean =>
+  anchor === RUN_ANCHOR || listPlaces(parts).some((place) => isAnchorOf(anchor, place, parts))
+
+const isMeantFor = ({ owner, scenarios }: ConfiguredStep, { names, isForPair = false }: RunbookOutline): boolean =>
+  (owner === null || isForPair === (owner === 'pairs')) && (scenarios?.some((name) => names.includes(name)) ?? true)
+
+/** The runbooks that the step names and that lack its anchor. A step for all of them needs it only in one. */
+const listLackingRunbooks = (step: ConfiguredStep, all: readonly RunbookOutline[]): readonly RunbookOutline[] => {
+  const meant = all.filter((runbook) => isMeantFor(step, runbook))
+  const lacking = meant.filter((runbook) => !hasAnchor(runbook, step.anchor))
+  return step.scenarios === null && lacking.length < meant.length ? [] : lacking
+}
+
+/** Why the step would not run where it is meant to; null: it would. */
+export const findPlacementProblem = (step: ConfiguredStep, all: readonly RunbookOutline[]): string | null => {
+  const { path, position, anchor, scenarios } = step
+  const names = all.flatMap((runbook) => runbook.names)
+  const stray = scenarios?.find((name) => !names.includes(name))
+  if (stray !== undefined) return `${path}.scenarios: there is no scenario ${stray}${formatDidYouMean(stray, names)}`
+  const foreign = scenarios?.find((name) => !all.some((each) => each.names.includes(name) && isMeantFor(step, each)))
+  if (foreign !== undefined)
+    return `${path}.scenarios: ${foreign} takes its steps from ${step.owner === 'pairs' ? 'the cluster' : 'the pair'}`
+  const lacking = listLackingRunbooks(step, all)
+  if (lacking.length === 0) return null
+  const anchors = lacking.flatMap(({ parts }) =>
+    listPlaces(parts).map(({ kind, id }) => (kind === 'step' ? toStepAnchor(id, parts) : id)),
+  )
+  const where = scenarios === null ? 'no scenario has a' : `${lacking.map(({ names }) => names[0]).join(', ')} has no`
+  const suggestion = formatDidYouMean(anchor, unique([RUN_ANCHOR, ...anchors]))
+  return `${path}.${position}: ${where} phase or step ${anchor}${suggestion}; kdr config steps lists the ids`
+}
+
+/** What this machine lacks for the step: a secret, a file or its program; null: nothing. */
+export const findPreparationProblem = ({ title, action }: OwnStep, executor: OwnStepExecutor): string | null => {
+  try {
+    if ('prepare' in action) executor.check(action.prepare())
+    return null
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    return `your step "${title}" would fail: ${error.message}`
+  }
+}
+
+/** The steps of one runbook, with those that are meant for it but cannot be placed. */
+const selectOwnSteps = (steps: readonly ConfiguredStep[], id: string, all: readonly RunbookOutline[]) => {
+  const runbook = all.find(({ names }) => names[0] === id)
+  if (runbook === undefined) return []
+  return steps.flatMap((step): readonly ConfiguredStep[] => {
+    if (!isMeantFor(step, runbook)) return []
+    if (hasAnchor(runbook, step.anchor)) return [step]
+    return listLackingRunbooks(step, all).includes(runbook) ? [{ ...step, unplaced: true }] : []
+  })
+}
+
+/**
+ * Gives the own steps of a runbook on this cluster, and warns of those that would not work: a mistake in one of them
+ * must not prevent a recovery. They reach real systems, so a lab withholds them unless they say `labs: true`.
+ */
+export const openOwnSteps = async (
+  invocation: Invocation,
+  { name, kind }: { readonly name: string; readonly kind: ChosenCluster['kind'] | 'page' },
+): Promise<(runbook: string) => readonly OwnStep[]> => {
+  const configured = resolveOwnSteps(
+    loadCommandConfig(invocation),
+    kind === 'found' ? null : name,
+    buildConfigRequest(invocation),
+  )
+  if (configured.length === 0) return () => []
+  const [all, executor] = await Promise.all([listRunbookOutlines(), loadOwnStepExecutor(invocation)])
+  const warn = (text: string | null) => text !== null && printWrapped(invocation.terminal, `warning: ${text}`)
+  for (const step of configured) warn(findPlacementProblem(step, all))
+  return (runbook) =>
+    selectOwnSteps(configured, runbook, all).map((step) => {
+      if (kind === 'lab' && !step.labs) return { ...step, withheld: 'on a lab, without labs: true' }
+      if (kind !== 'page') warn(findPreparationProblem(step, executor))
+      return step
+    })
+}
+
+/** For pages without a cluster: the general steps, and those of the cluster or pair that is named or the default. */
+export const openOwnStepsOffline = (invocation: Invocation) =>
+  openOwnSteps(invocation, {
+    name: findConfiguredClusterName(invocation, loadCommandConfig(invocation)) ?? '',
+    kind: 'page',
+  })

@@ -1,0 +1,67 @@
+// The JSON Schema of the configuration file, for editors. It is derived from the validator, and accepts whatever kdr
+// accepts. It finds unknown keys and values of the wrong kind; only `kdr config check` applies the rules between keys.
+import { toJsonSchema } from '@valibot/to-json-schema'
+import { findKeyDescription } from './descriptions.ts'
+import { configFileSchema } from './schema.ts'
+
+interface SchemaNode {
+  readonly type?: string | readonly string[]
+  readonly description?: string
+  readonly enum?: readonly unknown[]
+  readonly anyOf?: readonly SchemaNode[]
+  readonly items?: SchemaNode
+  readonly properties?: Readonly<Record<string, SchemaNode>>
+  readonly required?: readonly string[]
+  readonly additionalProperties?: SchemaNode | false
+  readonly minimum?: number
+}
+
+/** kdr ignores a key or an item without a value. */
+const allowEmpty = (node: SchemaNode): SchemaNode => ({
+  ...node,
+  ...(node.type && { type: [node.type, 'null'].flat() }),
+  ...(node.enum && { enum: [...node.enum, null] }),
+  ...(node.anyOf && { anyOf: [...node.anyOf, { type: 'null' }] }),
+})
+
+/** Templates, and the merge key for a parser that does not resolve it. */
+const IGNORED_KEYS = { '^(?:x-|<<$)': {} }
+
+/** Adds the descriptions, and what kdr takes out of a file before the validator sees it. */
+const complete = (node: SchemaNode, path: readonly string[]): SchemaNode => {
+  const { anyOf, items, properties, required = [], additionalProperties: rest, minimum, ...others } = node
+  const toProperty = ([key, value]: [string, SchemaNode]) => {
+    const inner = complete(value, [...path, key])
+    const description = value.description ?? findKeyDescription([...path, key])
+    return [key, { description, ...(required.includes(key) ? inner : allowEmpty(inner)) }]
+  }
+  return {
+    ...others,
+    // The minimum of a duration is in milliseconds.
+    ...(minimum !== undefined && node.type !== 'string' && { minimum }),
+    ...(anyOf && { anyOf: anyOf.map((each) => complete(each, path)) }),
+    ...(items && { items: allowEmpty(complete(items, path)) }),
+    ...(properties && {
+      properties: Object.fromEntries(Object.entries(properties).map(toProperty)),
+      ...(required.length > 0 && { required }),
+      patternProperties: IGNORED_KEYS,
+      additionalProperties: false,
+    }),
+    ...(!properties && rest && { additionalProperties: allowEmpty(complete(rest, path)) }),
+  }
+}
+
+/** Draft 7, which all editors know. */
+export const buildConfigJsonSchema = (): object => {
+  const derived = toJsonSchema(configFileSchema, {
+    target: 'draft-07',
+    typeMode: 'output',
+    errorMode: 'ignore',
+    // kdr applies its patterns after it has trimmed or split a text.
+    ignoreActions: ['regex'],
+  })
+  const { $schema, ...root } = derived
+  return { $schema, title: 'kdr.yaml', ...allowEmpty(complete(root as SchemaNode, [])) }
+}
+
+export const renderConfigJsonSchema = (): string => `${JSON.stringify(buildConfigJsonSchema(), null, 2)}\n`

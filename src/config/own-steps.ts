@@ -1,0 +1,162 @@
+// The team's own steps for one cluster, with defaults and absolute paths. Secrets are read only when a step is
+// prepared, so that a missing one stops no other command.
+import { createHash } from 'node:crypto'
+import { isPlainObject, omitUndefined } from '../collections.ts'
+import { usageError } from '../errors.ts'
+import { toCanonicalJson } from '../model/checksum.ts'
+import { shellQuote } from '../model/escaping.ts'
+import { type OwnCall, type OwnRequest, type OwnStep, RUN_ANCHOR } from '../model/own-steps.ts'
+import { minutes } from '../units.ts'
+import { type ConfigRequest, getConfigBaseDir, type LoadedConfig } from './load.ts'
+import { getOwnStepId, type OwnStepSection } from './own-step-schema.ts'
+import { createReferenceResolver, type ReferenceResolver, resolveConfigPath } from './references.ts'
+import type { SecretReference } from './schema.ts'
+
+const DEFAULT_TIMEOUT_MS = { call: minutes(1), manual: minutes(15) }
+
+export interface ConfiguredStep extends OwnStep {
+  /** Where the file has it: `clusters.prod.steps.2`. */
+  readonly path: string
+  /** The section that it stands in; null: it is for every cluster and pair. */
+  readonly owner: 'clusters' | 'pairs' | null
+  /** As the file names them; null: all. */
+  readonly scenarios: readonly string[] | null
+  /** It also runs on labs. */
+  readonly labs: boolean
+}
+
+type StepReferences = ReturnType<ReferenceResolver>
+type RequestSection = NonNullable<OwnStepSection['http']>
+
+const readValues = (
+  values: Readonly<Record<string, string | SecretReference>>,
+  read: (name: string, reference: SecretReference) => string,
+): Record<string, string> =>
+  Object.fromEntries(
+    Object.entries(values).map(([name, value]) => [name, typeof value === 'string' ? value : read(name, value)]),
+  )
+
+const isReference = (value: unknown): value is SecretReference =>
+  isPlainObject(value) && Object.keys(value).length === 1 && typeof (value['env'] ?? value['file']) === 'string'
+
+const readBodySecrets = (value: unknown, references: StepReferences): unknown => {
+  if (isReference(value)) return references.secret('body', value)
+  if (Array.isArray(value)) return value.map((item) => readBodySecrets(item, references))
+  if (!isPlainObject(value)) return value
+  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, readBodySecrets(item, references)]))
+}
+
+/** Parts of a URL that look like the key of a webhook. A server may repeat them in its answer. */
+const findUrlTokens = (url: string): readonly string[] =>
+  (url.replace(/^\w+:\/\/[^/?]*/, '').match(/[\w~%-]{20,}/g) ?? []).filter((part) => /\d|[A-Z]/.test(part))
+
+const prepareRequest = (
+  { url, method = 'POST', headers = {}, token, auth, body, ...trust }: RequestSection,
+  references: (key?: string) => StepReferences,
+  { registerSecrets }: ConfigRequest,
+): OwnRequest => {
+  const read = (key: string, reference: SecretReference): string => {
+    const secret = references().secret(key, reference).trim()
+    // `Bearer abc`: the answer may have the token alone.
+    registerSecrets(secret.split(' ').slice(-1))
+    return secret
+  }
+  const address = typeof url === 'string' ? url : read('url', url)
+  if (!/^https?:\/\//i.test(address) || !URL.canParse(address))
+    throw usageError('its url refers to a value that is no URL', 'set it to https://host/path', 'bad-reference')
+  const { pathname, search } = new URL(address)
+  const rest = `${pathname}${search}`
+  if (typeof url !== 'string' && rest.length > 8) registerSecrets([rest, ...findUrlTokens(address)])
+  const user = auth && references('.auth').user(auth)
+  const basic = user && `Basic ${Buffer.from(`${user.username}:${user.password}`).toString('base64')}`
+  return {
+    method,
+    url: address,
+    headers: {
+      ...omitUndefined({ authorization: token === undefined ? basic : `Bearer ${read('token', token)}` }),
+      ...readValues(headers, (name, reference) => read(`headers.${name}`, reference)),
+    },
+    body: readBodySecrets(body, references()),
+    ca: references().pem(trust).ca,
+  }
+}
+
+const describeUrl = (url: RequestSection['url']): string => {
+  if (typeof url !== 'string') return `the URL in ${'env' in url ? `$${url.env}` : url.file}`
+  return url.replace(/\?.*/, '?…')
+}
+
+const resolveCall = (
+  { command = [], env = {}, http }: OwnStepSection,
+  path: string,
+  config: LoadedConfig,
+  request: ConfigRequest,
+): OwnCall => {
+  const cwd = getConfigBaseDir(config, request.cwd)
+  const resolver = createReferenceResolver(cwd, request)
+  if (http !== undefined) {
+    if (typeof http.url === 'string') request.registerSecrets(findUrlTokens(http.url))
+    return {
+      sentence: `send ${http.method ?? 'POST'} to ${describeUrl(http.url)}`,
+      commands: [],
+      prepare: () => prepareRequest(http, (key = '') => resolver(`${path}.http${key}`), request),
+    }
+  }
+  const [program = '', ...args] = command
+  const line = command.map(shellQuote).join(' ')
+  const absolute = [program.includes('/') ? resolveConfigPath(program, cwd, config.home) : program, ...args]
+  return {
+    sentence: `run ${line}`,
+    commands: [`(cd ${shellQuote(cwd)} && ${absolute.map(shellQuote).join(' ')})`],
+    prepare: () => ({ command: absolute, cwd, env: readValues(env, resolver(`${path}.env`).secret) }),
+  }
+}
+
+const resolveOwnStep = (
+  section: OwnStepSection,
+  path: string,
+  config: LoadedConfig,
+  request: ConfigRequest,
+): Omit<ConfiguredStep, 'owner'> => {
+  const { title, effect, manual, before, after, when = 'success', scenarios = null, labs = false } = section
+  return {
+    id: getOwnStepId(section),
+    title,
+    why: section.why ?? 'A step of your own, from the configuration.',
+    effect,
+    position: before === undefined ? 'after' : 'before',
+    anchor: before ?? after ?? RUN_ANCHOR,
+    when,
+    // A message that does not arrive must not hold up a recovery. After the run, there is none to hold up.
+    optional: section.optional ?? (effect === 'notify' && manual === undefined && after !== RUN_ANCHOR),
+    timeout: section.timeout ?? DEFAULT_TIMEOUT_MS[manual === undefined ? 'call' : 'manual'],
+    digest: createHash('sha256').update(toCanonicalJson(section)).digest('hex').slice(0, 8),
+    action: manual === undefined ? resolveCall(section, path, config, request) : { instruction: manual },
+    path,
+    scenarios,
+    labs,
+  }
+}
+
+/**
+ * The general steps, then those of the cluster or pair with this name; with null, only the general ones. An id that is
+ * taken gets its section in front: `clusters.silence`.
+ */
+export const resolveOwnSteps = (
+  config: LoadedConfig,
+  name: string | null,
+  request: ConfigRequest,
+): readonly ConfiguredStep[] => {
+  const { settings } = config
+  const steps = ([null, 'clusters', 'pairs'] as const).flatMap((owner) => {
+    const sections = owner === null ? settings.steps : settings[owner]?.[name ?? '']?.steps
+    const path = owner === null ? 'steps' : `${owner}.${name}.steps`
+    return (sections ?? []).map((section, at) => ({
+      ...resolveOwnStep(section, `${path}.${at}`, config, request),
+      owner,
+    }))
+  })
+  return steps.map((step, at) =>
+    steps.slice(0, at).some(({ id }) => id === step.id) ? { ...step, id: `${step.owner}.${step.id}` } : step,
+  )
+}

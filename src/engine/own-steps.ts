@@ -1,0 +1,187 @@
+// Puts a team's own steps into any runbook: before or after the run, a phase or a step. own-step-runner.ts runs them.
+import { compact, pick } from '../collections.ts'
+import { usageError } from '../errors.ts'
+import {
+  isAfterRun,
+  OWN_STEP_PREFIX,
+  type OwnStep,
+  type OwnStepAnswer,
+  type OwnStepOutline,
+  RUN_ANCHOR,
+} from '../model/own-steps.ts'
+import { minutes, seconds } from '../units.ts'
+import type { JournalLine } from './journal.ts'
+import { act, getOwnStep, isHarmlessEffect, phase, type RunbookPart, type RunbookPhase, type Step } from './step.ts'
+
+/** The own steps of one run. */
+export interface OwnStepSet {
+  readonly steps: readonly OwnStep[]
+  /** `--step ID=ANSWER` */
+  readonly answers: ReadonlyMap<string, OwnStepAnswer>
+  /** Whether a verified run has left out a part of its work, as a restore of an incomplete backup does. */
+  readonly isIncomplete?: (lines: readonly JournalLine[]) => boolean
+}
+
+export const NO_OWN_STEPS: OwnStepSet = { steps: [], answers: new Map() }
+
+const ENDING_NOTES = {
+  success: 'only after a verified recovery',
+  failure: 'only if the run fails or is stopped',
+  always: 'also if the run fails or is stopped',
+} as const
+
+export const describeOwnConditions = (own: OwnStep): readonly string[] =>
+  compact([isAfterRun(own) && ENDING_NOTES[own.when], own.withheld !== undefined && `withheld ${own.withheld}`])
+
+export const describeOwnAction = ({ action }: OwnStep): string =>
+  'instruction' in action ? `by hand: ${action.instruction.replaceAll(/\s*\n\s*/g, ' ')}` : action.sentence
+
+/** The step as pages, plans and gates know it. Only the engine's runner for own steps can do it. */
+export const toRunbookStep = (own: OwnStep, answer?: OwnStepAnswer): Step => {
+  const { title, why, timeout, action } = own
+  const step = act<null>({
+    id: `${OWN_STEP_PREFIX}${own.id}`,
+    title,
+    why,
+    effect: 'notify',
+    guards: [],
+    budget: { expected: Math.min(timeout, 'instruction' in action ? minutes(1) : seconds(2)), deadline: timeout },
+    ...(own.optional && { optional: true }),
+    resolve: async () =>
+      answer === 'done' || answer === 'skip' ? { nothing: `--step ${own.id}=${answer}` } : { target: null },
+    preview: () => ({
+      sentence: 'instruction' in action ? `by hand: ${title}` : `${title}: ${action.sentence}`,
+      changes: [...('instruction' in action ? action.instruction.split(/\n+/) : []), ...describeOwnConditions(own)],
+      commands: 'instruction' in action ? [] : action.commands,
+    }),
+    expect: (now) => now,
+    done: () => ({ state: 'unknown', detail: 'no survey shows what a step of your own has done' }),
+    act: (): Promise<void> => Promise.reject(new Error(`${own.id} needs the runner of own steps`)),
+  })
+  return { ...step, effect: own.effect, own } as Step
+}
+
+const STEP_ANCHOR_PREFIX = 'step:'
+
+/** The anchor that names this step. A phase with the same id comes first. */
+export const toStepAnchor = (id: string, parts: readonly RunbookPart[]): string =>
+  parts.some((part) => part.kind === 'phase' && part.id === id) ? `${STEP_ANCHOR_PREFIX}${id}` : id
+
+/** Whether `anchor` names this phase or step of the runbook `parts`. */
+export const isAnchorOf = (
+  anchor: string,
+  { kind, id }: Pick<RunbookPart, 'kind' | 'id'>,
+  parts: readonly RunbookPart[],
+): boolean =>
+  kind === 'step'
+    ? anchor === toStepAnchor(id, parts) || anchor === `${STEP_ANCHOR_PREFIX}${id}`
+    : kind === 'phase' && anchor === id
+
+const isOwn = (part: RunbookPart): boolean => getOwnStep(part) !== undefined
+
+/**
+ * The first decision of a runbook finds out whether there is anything to recover, so no own step comes before it. Steps
+ * before the run wait for the other checks of the first phase, too, but come before any question and any other own step.
+ */
+const placeOpeningSteps = (parts: readonly RunbookPart[], opening: readonly Step[]): readonly RunbookPart[] => {
+  const [first, ...others] = parts
+  const isPhase = first?.kind === 'phase'
+  const all = isPhase ? first.parts : parts
+  const decided = all.findIndex((part) => part.kind === 'step' && part.onDecided !== undefined) + 1
+  const checks = all.slice(0, decided).filter((part) => !isOwn(part))
+  const rest = [...all.slice(0, decided).filter(isOwn), ...all.slice(decided)]
+  const at = rest.findIndex((part) => part.kind !== 'step' || isOwn(part) || !isHarmlessEffect(part.effect))
+  if (isPhase && at < 0)
+    return [
+      first,
+      ...(opening.length === 0 ? [] : [phase('before-run', 'Your steps before the run', ...opening)]),
+      ...others,
+    ]
+  const placed = [...checks, ...rest.toSpliced(at < 0 ? rest.length : at, 0, ...opening)]
+  return isPhase ? [{ ...first, parts: placed }, ...others] : placed
+}
+
+/** The runbook with its own steps, except those after the run: they do not depend on the walk reaching them. */
+export const weaveOwnSteps = (
+  all: readonly RunbookPart[],
+  { steps, answers } = NO_OWN_STEPS,
+): readonly RunbookPart[] => {
+  if (steps.length === 0) return all
+  const select = (position: OwnStep['position'], matches: (anchor: string) => boolean) =>
+    steps
+      .filter((own) => own.position === position && matches(own.anchor))
+      .map((own) => toRunbookStep(own, answers.get(own.id)))
+  const inside = <T extends { readonly parts: readonly RunbookPart[] }>(group: T): T => ({
+    ...group,
+    parts: weave(group.parts),
+  })
+  const weave = (parts: readonly RunbookPart[]): readonly RunbookPart[] =>
+    parts.flatMap((part): readonly RunbookPart[] => {
+      if (part.kind === 'choose') return [{ ...part, branches: part.branches.map(inside) }]
+      if (part.kind === 'forEach') {
+        const items: typeof part.items = (now) => part.items(now).map(inside)
+        // The engine takes a survey only for a function that has a parameter.
+        Object.defineProperty(items, 'length', { value: part.items.length })
+        return [{ ...part, items, sample: () => weave(part.sample()) }]
+      }
+      const matches = (anchor: string) => isAnchorOf(anchor, part, all)
+      const [before, after] = [select('before', matches), select('after', matches)]
+      if (part.kind === 'step') return [...before, part, ...after]
+      return [{ ...part, parts: [...before, ...weave(part.parts), ...after] }]
+    })
+  return placeOpeningSteps(
+    weave(all),
+    select('before', (anchor) => anchor === RUN_ANCHOR),
+  )
+}
+
+export const buildClosingPhase = (steps: readonly Step[]): RunbookPhase =>
+  phase('after-run', 'Your steps after the run', ...steps)
+
+/** For pages and rehearsals: the runbook with all its own steps. */
+export const withOwnSteps = (parts: readonly RunbookPart[], set = NO_OWN_STEPS): readonly RunbookPart[] => {
+  const closing = set.steps.filter(isAfterRun).map((own) => toRunbookStep(own, set.answers.get(own.id)))
+  return [...weaveOwnSteps(parts, set), ...(closing.length === 0 ? [] : [buildClosingPhase(closing)])]
+}
+
+/** For the first line of the journal; undefined: the run has no own steps. */
+export const outlineOwnSteps = ({ steps } = NO_OWN_STEPS): readonly OwnStepOutline[] | undefined => {
+  const outlines = steps
+    .filter(({ withheld }) => withheld === undefined)
+    .map((own) => pick(own, ['id', 'title', 'effect', 'position', 'anchor', 'when', 'optional', 'digest']))
+  return outlines.length === 0 ? undefined : outlines
+}
+
+const toManualStep = (outline: OwnStepOutline): OwnStep => ({
+  ...outline,
+  why: 'The run began with this step.',
+  timeout: minutes(15),
+  action: { instruction: 'The run began with this step, but this configuration does not have it. Do it by hand.' },
+})
+
+/**
+ * A resumed run has the steps that it began with, as today's configuration defines them: a broken one may have been
+ * repaired. One that this configuration lacks becomes a manual step. `notes` name the differences.
+ */
+export const reconcileOwnSteps = (began: readonly OwnStepOutline[], today = NO_OWN_STEPS) => {
+  const added = today.steps.filter(({ id, withheld }) => withheld === undefined && !began.some((own) => own.id === id))
+  const notes = added.map(({ id }) => `your step ${id} is newer than this run, which does not take it up`)
+  const steps = began.map((outline) => {
+    const own = today.steps.find(({ id }) => id === outline.id)
+    if (own === undefined) notes.push(`this configuration lacks your step ${outline.id}: it counts as a manual step`)
+    else if (own.digest !== outline.digest) notes.push(`your step ${own.id} has changed since the run began`)
+    return own ?? toManualStep(outline)
+  })
+  return { ownSteps: { ...today, steps }, notes }
+}
+
+/** Throws a usage error if `--step` names a step that the run does not have. */
+export const requireAnsweredSteps = ({ steps, answers } = NO_OWN_STEPS): void => {
+  const ids = steps.map(({ id }) => id)
+  const stray = [...answers.keys()].find((id) => !ids.includes(id))
+  if (stray === undefined) return
+  throw usageError(
+    `--step ${stray}: this run has no such step of your own`,
+    ids.length === 0 ? 'remove --step: the run has none' : `its steps: ${ids.join(', ')}`,
+  )
+}

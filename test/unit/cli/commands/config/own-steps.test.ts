@@ -1,0 +1,161 @@
+// Own steps from the text of a configuration to real programs and a real HTTP server, and in the commands that show them.
+import { once } from 'node:events'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { createServer, type IncomingHttpHeaders } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { readProcessStart } from '../../../../../src/adapters/system/actor.ts'
+import { openOwnStepExecutor } from '../../../../../src/adapters/system/own-steps.ts'
+import { loadConfig } from '../../../../../src/config/load.ts'
+import { resolveOwnSteps } from '../../../../../src/config/own-steps.ts'
+import { createRedactor } from '../../../../../src/engine/redact.ts'
+import { OWN_STEP_FACTS, type OwnCall, type OwnStepFacts } from '../../../../../src/model/own-steps.ts'
+import { findClosedAddress } from '../../../../helpers/closed-address.ts'
+import { createKdrRunner } from '../../../../helpers/kdr.ts'
+
+const kdr = createKdrRunner()
+const file = join(kdr.home, 'kdr.yaml')
+const ODD = 'a "b" $(touch hit); `c`\n&d'
+const FACTS = {
+  ...Object.fromEntries(OWN_STEP_FACTS.map((name) => [name, ''])),
+  cluster: 'prod',
+  detail: ODD,
+} as OwnStepFacts
+
+const requests: { method?: string | undefined; headers: IncomingHttpHeaders; body: string }[] = []
+const server = createServer(async (request, response) => {
+  const { method, headers, url = '' } = request
+  requests.push({ method, headers, body: Buffer.concat(await request.toArray()).toString() })
+  if (url === '/cut') request.socket.destroy()
+  else response.writeHead(Number(url.slice(1, 4)) || 200).end(`${url} ${headers.authorization?.split(' ')[1]}`)
+})
+let origin = ''
+beforeAll(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+})
+afterAll(() => {
+  server.close()
+  kdr.remove()
+})
+
+const read = (action: string, env: Record<string, string> = {}) => {
+  writeFileSync(file, `steps:\n  - title: Try it\n    before: run\n    effect: notify\n    ${action}\n`)
+  const secrets: string[] = []
+  const request = { file, env, cwd: '/', registerSecrets: (more: readonly string[]) => void secrets.push(...more) }
+  return { steps: resolveOwnSteps(loadConfig(request), null, request), secrets }
+}
+
+const execute = async (action: string, env: Record<string, string> = {}, signal = new AbortController().signal) => {
+  const { steps, secrets } = read(action, env)
+  const executor = openOwnStepExecutor({ PATH: process.env['PATH'] })
+  const { prepare } = steps.map(({ action }) => action)[0] as OwnCall
+  const call = prepare()
+  executor.check(call)
+  const result = await executor.execute(call, FACTS, { signal, onStart: () => {} })
+  return { ...result, shown: createRedactor(secrets)(result.output) }
+}
+
+describe('a command', () => {
+  it('gets facts by environment and input, its arguments as they are, and the folder of the file', async () => {
+    writeFileSync(join(kdr.home, 'say'), '#!/bin/sh\ncat > input\nprintf "%s|" "$KDR_DETAIL" "$KEY" "$@"', {
+      mode: 0o755,
+    })
+    const result = await execute("command: [./say, '', $KDR_CLUSTER, ' x']\n    env: { KEY: { env: K } }", {
+      K: 'hunter2',
+    })
+    expect(result).toMatchObject({ state: 'done', output: `${ODD}|hunter2||$KDR_CLUSTER| x|` })
+    expect(result.shown).not.toContain('hunter2')
+    expect(JSON.parse(readFileSync(join(kdr.home, 'input'), 'utf8'))).toEqual({ schema: 'kdr/step/1', ...FACTS })
+    expect(existsSync(join(kdr.home, 'hit'))).toBe(false)
+  })
+
+  it('fails by its exit code, and before it starts if the program is missing', async () => {
+    expect(await execute("command: [sh, -c, 'echo no >&2; exit 3']")).toMatchObject({ state: 'failed', output: 'no\n' })
+    await expect(execute('command: say')).rejects.toThrow('is not in the PATH')
+  })
+
+  it('ends at its limit with all that it has started, even if that ignores SIGTERM', async () => {
+    const limit = new AbortController()
+    const pid = join(kdr.home, 'pid')
+    const running = execute(
+      `command: [sh, -c, '(trap "" TERM; sh -c ''echo $$ > pid; exec sleep 99'') & wait']`,
+      {},
+      limit.signal,
+    )
+    await expect.poll(() => existsSync(pid) && readFileSync(pid, 'utf8'), { timeout: 20_000 }).toMatch(/\d\n/)
+    limit.abort()
+    expect(await running).toMatchObject({ state: 'timeout' })
+    await expect.poll(() => readProcessStart(Number(readFileSync(pid, 'utf8'))), { timeout: 20_000 }).toBeNull()
+  })
+})
+
+describe('a request', () => {
+  it('has its headers, its secrets and a body with the facts', async () => {
+    const body = "{ text: '{{cluster}}: {{detail}}', x-empty: null, key: { env: K } }"
+    const http = `http: { url: { env: U }, method: put, token: { env: T }, headers: { x-team: a }, body: ${body} }`
+    const { state, shown } = await execute(http, { U: `${origin}/hooks/abc`, T: 'hunter2', K: 'swordfish' })
+    expect([state, shown]).toEqual(['done', '‹redacted› ‹redacted›'])
+    expect(requests.at(-1)).toMatchObject({
+      method: 'PUT',
+      headers: { authorization: 'Bearer hunter2', 'x-team': 'a', 'content-type': 'application/json' },
+      body: JSON.stringify({ text: `prod: ${ODD}`, 'x-empty': null, key: 'swordfish' }),
+    })
+    await execute(`http: { url: '${origin}', body: '{"text": "{{detail}}"}' }`)
+    expect(JSON.parse(requests.at(-1)?.body ?? '')).toEqual({ text: ODD })
+  })
+
+  it('has failed only if it cannot have worked', async () => {
+    const urls = [
+      `${origin}/302`,
+      `${origin}/500`,
+      `http://${await findClosedAddress()}`,
+      `${origin}/504`,
+      `${origin}/cut`,
+    ]
+    const states = []
+    for (const url of urls) states.push((await execute(`http: { url: '${url}' }`)).state)
+    expect(states).toEqual(['failed', 'failed', 'failed', 'unknown', 'unknown'])
+  })
+})
+
+it.each([
+  ['command: ./switch dns', 'kdr uses no shell'],
+  ['command: [sleep, 5]', 'in quotes'],
+  ["command: [echo, '{{cluster}}']", 'read $KDR_CLUSTER'],
+  ['command: [a]\n    manual: b', 'only one of them'],
+  ['command: [a]\n    after: run', 'before or after'],
+  ['command: [a]\n    when: always', 'after: run'],
+  ["manual: 'on {{clustr}}'", 'did you mean cluster'],
+  ['http: { url: "http://a", body: { text: {{cluster}} } }', 'put the text in quotes'],
+  ['http: { url: "http://a", headers: { X-Api-Key: abcd } }', 'has a secret in the header'],
+  ['manual: a\n  - { title: Try it, after: run, effect: read, manual: b }', 'an id of its own'],
+])('the configuration rejects %s', (action, message) => expect(() => read(action)).toThrow(message))
+
+describe('commands', () => {
+  const configure = (place: string) =>
+    writeFileSync(file, `steps:\n  - { title: Drain it, effect: change, command: [./drain], ${place} }\n`)
+
+  it('config check suggests an id, and warns of a missing program', async () => {
+    configure('before: start-brokr')
+    expect(await kdr(['config', 'check'], { COLUMNS: '300' })).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('did you mean start-broker?'),
+    })
+    configure('before: start-broker, scenarios: [multi-broker, restore]')
+    expect((await kdr(['config', 'check'])).err).toContain('steps.0.before: restore-backup has no phase')
+    configure('before: start-broker')
+    expect(await kdr(['config', 'check'])).toMatchObject({ code: 0, err: expect.stringContaining('would fail') })
+  })
+
+  it('config steps and show have the step in its place', async () => {
+    configure('before: start-broker')
+    expect((await kdr(['config', 'steps', 'multi-broker'])).out).toMatch(
+      /\+ drain-it +Drain it \(repeated\)\n +start-broker /,
+    )
+    expect((await kdr(['show', 'single-broker', '--offline'])).out).toMatch(
+      /\*\*Drain it\*\* \(change: asks y\/N[^*]*\.\/drain/,
+    )
+  })
+})

@@ -16,7 +16,7 @@ import {
 } from '../model/schema-registry.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import { minutes, plural } from '../units.ts'
-import { type RuleResult, ruleExcluded, ruleMatches, ruleUnknown } from './diagnosis/rules.ts'
+import { doesBrokerAnswer, type RuleResult, ruleExcluded, ruleMatches, ruleUnknown } from './diagnosis/rules.ts'
 import {
   type CheckOutcome,
   failCheck,
@@ -121,6 +121,12 @@ export const findDependencyProblem = (now: Survey): RegistryDependencyProblem | 
   if (view === null) return unreadableProblem('the registry could not be read')
   if (view.standalone === true) return null
   return checkSchemasTopic(now, view.topic) ?? checkGroupCoordinator(now, view.group)
+}
+
+/** Without a quorum, kdr cannot read the partitions, but brokers that answer may still serve them. */
+export const findProvenDependencyProblem = (now: Survey): RegistryDependencyProblem | null => {
+  const problem = findDependencyProblem(now)
+  return problem?.lacksData === true && doesBrokerAnswer(now) ? null : problem
 }
 
 /**

@@ -192,10 +192,11 @@ export const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean
   return row.leader < 0 || (minIsr.known && row.isr.length < minIsr.value)
 }
 
-/** No broker shows the partitions, or clients cannot write to one of them. */
+/** No broker answers, or clients cannot write to one of them. */
 export const isKafkaUnusable = (survey: Survey): boolean => {
   const { partitions } = survey
-  return !partitions.known || listPartitionRows(survey).some((row) => refusesWrites(partitions.value, row))
+  if (!partitions.known) return !doesBrokerAnswer(survey)
+  return listPartitionRows(survey).some((row) => refusesWrites(partitions.value, row))
 }
 
 /** False only if every volume of the node is proven lost or empty. */

@@ -1,7 +1,7 @@
 // Runbook page 5: the Schema Registry fails, or schemas are lost.
 import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_REGISTRY_RUNNING, KEEP_SCHEMAS_TOPIC } from '../../judgement/diagnosis/warnings.ts'
-import { diagnoseRegistry, findDependencyProblem } from '../../judgement/schema-registry.ts'
+import { diagnoseRegistry, findProvenDependencyProblem } from '../../judgement/schema-registry.ts'
 import { projectRegistryLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -11,7 +11,7 @@ const registryFailureRule: DiagnosisRule = {
   verdict: 'schema-registry',
   doNot: [KEEP_REGISTRY_RUNNING, KEEP_SCHEMAS_TOPIC],
   lacksKafka: (survey) => {
-    const problem = findDependencyProblem(survey)
+    const problem = findProvenDependencyProblem(survey)
     return problem !== null && problem.instead === undefined
   },
   evaluate: ({ survey }) => diagnoseRegistry(survey),

@@ -110,6 +110,16 @@ it.each<[Fault, string]>([
   expect(next.slice(0, 2)).toEqual(['recover', scenario])
 })
 
+it('resumes an interrupted run while the replicas catch up', async () => {
+  const simulation = await openBroken()
+  simulation.state.hooks.catchUpDelay = () => hours(1)
+  const run = await interruptRun(simulation)
+  expect(await readDiagnosisView(simulation)).toMatchObject({
+    diagnosis: { verdict: 'at-risk' },
+    next: ['runs', 'resume', run],
+  })
+})
+
 it('says why a run has failed, and does not advise the same failure again', async () => {
   const simulation = await openBroken()
   simulation.state.hooks.exitAfter = () => 100

@@ -149,7 +149,8 @@ const describeConsequences = (rows: readonly PartitionRow[]): string =>
     .join('')
 
 const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
-  `every broker is up, but ${plural(rows.length, 'partition refuses', 'partitions refuse')} every write with acks=all: ` +
+  `every broker is up, but ${plural(rows.length, 'partition refuses', 'partitions refuse')} ` +
+  'every write with acks=all: ' +
   `${joinTruncated(listTopicNames(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
 
 const adviseMoreReplicas = (topics: readonly string[]): string =>

@@ -16,7 +16,7 @@ const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because
 
 const DENIED_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
 
-/** Without ACLs, kdr sees too little for any rule. The first rule that it cannot decide says nothing about the cause. */
+/** Without ACLs, kdr sees too little for any rule. The first undecided rule says nothing about the cause. */
 export const explainDenial = (diagnosis: Diagnosis, { coordination, partitions }: Survey): Diagnosis => {
   const quorum = coordination.known ? coordination.value.quorum : coordination
   const reasons = [diagnosis.because, ...[quorum, partitions].map((each) => (each.known ? '' : each.why))]

@@ -122,7 +122,7 @@ export const RESTORE_METADATA_FIRST: DiagnosisWarning = {
 }
 
 export const NO_BROKER_START: DiagnosisWarning = {
-  text: 'do not restart or start any broker: it would join the empty quorum, and set its partitions aside or delete them',
+  text: 'do not restart or start any broker: it would join the empty quorum, and give up its partitions',
   holds: mayBrokersHaveData,
 }
 

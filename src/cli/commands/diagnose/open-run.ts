@@ -95,14 +95,15 @@ const isRestoring = (summary: RunSummary): boolean => {
 const repairsDiagnosis = (summary: RunSummary, { verdict, brokers, next }: Diagnosis): boolean => {
   const scenario = findScenarioOfRun(summary)
   if (verdict === 'healthy' || scenario?.rebuilds === true) return true
-  const advised = SCENARIOS.find(({ id }) => id === next[1])
-  if (scenario === undefined || advised === undefined) return false
+  if (scenario === undefined) return false
   if ('broker' in scenario.flags && brokers.length > 0) {
     const broker = findBrokerOfRun(summary.lines)
     if (broker !== undefined && !brokers.includes(Number(broker))) return false
   }
-  const isSmaller = advised.verdict !== 'schema-registry' && SCENARIOS.indexOf(advised) > SCENARIOS.indexOf(scenario)
-  return advised === scenario || isSmaller
+  // Replicas that lag have no command, and every recovery of Kafka waits for them.
+  const advised = SCENARIOS.find(({ id }) => id === (next[1] ?? (verdict === 'at-risk' ? 'partitions' : null)))
+  if (advised === undefined || advised.verdict === 'schema-registry') return advised === scenario
+  return SCENARIOS.indexOf(advised) >= SCENARIOS.indexOf(scenario)
 }
 
 /** A diagnosis with the run in it. */
@@ -144,9 +145,9 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
       ? { ...first, next: [], instead: `wait until that run has ended, or ask ${by}` }
       : { ...first, next: ['runs', 'show', id, '--follow'], instead: null }
   }
-  const open = summary !== null && isResumable(summary) ? summary : null
+  const open = summary !== null && isResumable(summary) && computeIdleTime(summary, now) <= MAX_IDLE_MS ? summary : null
   const resume = ['runs', 'resume', id]
-  const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis) && computeIdleTime(open, now) <= MAX_IDLE_MS
+  const isOnTrack = open !== null && repairsDiagnosis(open, diagnosis)
   const shouldResume = isOnTrack && canEndDifferently(open)
   if (state === 'unknown') {
     const command = shouldResume ? resume : next
@@ -157,9 +158,11 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   if (isOnTrack && isRestoring(open))
     return { ...unchanged, next: [], instead: `repair what ended that run, then: ${formatKdrCommand(resume)}` }
   if (diagnosis.verdict === 'healthy' && !hasLock) return null
+  // The diagnosis names no other recovery, or one that does not do the work of this run.
+  const isForLater = open !== null && (isRestoring(open) || (next.length === 0 && canEndDifferently(open)))
   const more = compact([
-    hasLock && `It still has the lock${next.length === 0 ? `: a recovery needs --take-over ${id}` : ''}`,
-    !hasLock && open !== null && isRestoring(open) && `When Kafka is healthy: ${formatKdrCommand(resume)}`,
+    hasLock && `It still has the lock${next.length === 0 && !isForLater ? `: a recovery needs --take-over ${id}` : ''}`,
+    isForLater && `To go on with it later: ${formatKdrCommand(resume)}`,
   ])
   return { ...unchanged, text: [unchanged.text, ...more].join('. '), takeOver }
 }

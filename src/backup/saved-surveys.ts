@@ -6,6 +6,7 @@ import { gunzipSync, gzipSync } from 'node:zlib'
 import * as v from 'valibot'
 import { compact, sumBy, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
+import { isMirrorStateTopic } from '../model/pair/mirror.ts'
 import { formatPartition, isProbeTopic } from '../model/partitions.ts'
 import {
   isSavedSurveyComplete,
@@ -275,7 +276,9 @@ export const listThinnedSurveyFiles = async (
 
 /** The parts of the cluster that the backup lacks: they may have lost records. */
 const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest): readonly string[] => {
-  const topics = left_out.filter(({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !isProbeTopic(topic))
+  const topics = left_out.filter(
+    ({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !isProbeTopic(topic) && !isMirrorStateTopic(topic),
+  )
   const [first] = topics
   return compact([
     first !== undefined && `the backup left out ${plural(topics.length, 'topic')}, ${first.topic} first`,

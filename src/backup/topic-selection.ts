@@ -2,6 +2,7 @@
 // topics: a restore of them would bring back groups and producers of the old cluster.
 import { KdrError } from '../errors.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
+import { isMirrorStateTopic } from '../model/pair/mirror.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
 import type { TopicMetadata } from '../ports/kafka-backup.ts'
@@ -27,6 +28,8 @@ export const isChangelogTopic = (topic: string): boolean => topic.endsWith('-cha
 /** A complete name, without wildcards. */
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
 
+const MIRROR_STATE_REASON = 'state of MirrorMaker, which would start with an old configuration and wrong offsets'
+
 /** Returns a function that says why a topic is left out; null if the backup keeps it. */
 const createExclusionCheck = (globs: readonly string[]): ((name: string) => string | null) => {
   const patterns = globs.map(topicGlobToRegExp)
@@ -34,6 +37,7 @@ const createExclusionCheck = (globs: readonly string[]): ((name: string) => stri
     if (KAFKA_STATE_TOPICS.has(name)) return 'bookkeeping of Kafka itself, which must never be replayed'
     // A drill names its own ledger topic, to restore it.
     if (isProbeTopic(name) && !globs.includes(name)) return 'a canary of kdr'
+    if (isMirrorStateTopic(name) && !globs.includes(name)) return MIRROR_STATE_REASON
     return patterns.length === 0 || patterns.some((pattern) => pattern.test(name)) ? null : 'no pattern matches it'
   }
 }
@@ -122,7 +126,9 @@ export const selectTopicsToRestore = (
   const chosen = topics.filter(({ name }) => isRequested(name))
   // A drill names its own ledger topic, to restore it.
   const isInternal = ({ name }: TopicBackup) =>
-    KAFKA_STATE_TOPICS.has(name) || STRIMZI_OPERATOR_TOPICS.has(name) || (isProbeTopic(name) && !globs.includes(name))
+    KAFKA_STATE_TOPICS.has(name) ||
+    STRIMZI_OPERATOR_TOPICS.has(name) ||
+    ((isProbeTopic(name) || isMirrorStateTopic(name)) && !globs.includes(name))
   const existing = new Set(topics.map(({ name }) => name))
   const isUnmatched = (glob: string): boolean => {
     const pattern = topicGlobToRegExp(glob)
@@ -134,7 +140,9 @@ export const selectTopicsToRestore = (
       .map((source) => ({ source, name: toTargetName(options, source.name) })),
     notRestored: chosen.filter(isInternal).map(({ name }) => ({
       what: `topic ${name}`,
-      why: 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator',
+      why: isMirrorStateTopic(name)
+        ? `${MIRROR_STATE_REASON}; name the topic to restore it`
+        : 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator',
     })),
     unmatchedGlobs: globs.filter(isUnmatched),
   }

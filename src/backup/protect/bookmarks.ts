@@ -75,11 +75,16 @@ const carryOver = (row: PartitionBookmarks, before: AnchoredPartition | undefine
 }
 
 /** Returns the function for one round. It throws if it has saved nothing. `write` is that of the target. */
-export const createBookmarkSaver = (link: MirrorLink, write: BookmarkWritePorts, keep: Millis) => {
-  const { source, route, clock } = link
+export const createBookmarkSaver = (
+  linked: MirrorLink | (() => MirrorLink),
+  write: BookmarkWritePorts,
+  keep: Millis,
+) => {
   let last = new PartitionMap<AnchoredPartition>()
   let series: { readonly id: string; readonly began: Instant; readonly rounds: number } | null = null
   return async (signal: AbortSignal): Promise<SavedBookmarks> => {
+    const link = typeof linked === 'function' ? linked() : linked
+    const { source, route, clock } = link
     const { at, partitions, logs } = await readSourcePositions(link, signal)
     const isOver = series === null || at - series.began >= SERIES_LENGTH_MS
     const now = new PartitionMap(partitions.map((row) => [row, carryOver(row, last.get(row), isOver)]))

@@ -1,6 +1,7 @@
 // Tells whether a cluster has lost the data of its last backup, and when a restore has brought it back. In between,
 // kdr protect writes nothing: a backup of the empty or half restored cluster would become `latest`. All of it is pure.
 import { STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
+import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { plural } from '../../units.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
@@ -19,12 +20,14 @@ type PartitionEnd = Pick<PartitionReadPlan, 'topic' | 'topicId'> & {
   readonly problem?: string | null
 }
 
+const isRestoredTopic = (topic: string): boolean => !STRIMZI_OPERATOR_TOPICS.has(topic) && !isMirrorStateTopic(topic)
+
 /** From the partitions of a manifest, or from the plans of a backup. */
 export const measureCluster = (clusterId: string | null, partitions: Iterable<PartitionEnd>): ClusterExtent => {
   const topics = new Map<string, { readonly id: string | null; readonly end: number | null }>()
   for (const { topic, topicId, end, problem = null } of partitions) {
     const before = topics.has(topic) ? (topics.get(topic)?.end ?? null) : 0
-    if (!STRIMZI_OPERATOR_TOPICS.has(topic))
+    if (isRestoredTopic(topic))
       topics.set(topic, { id: topicId, end: before === null || problem !== null ? null : before + Number(end) })
   }
   return { clusterId, topics }
@@ -65,7 +68,7 @@ export const computeRestoredEnds = (chain: readonly ArchiveManifest[]): Readonly
       const records = before.records + Math.max(0, row.records - (Number(row.end) - Number(findNextStart(row))))
       const holes = records < Number(row.end) - before.first
       stored.set(key, { ...before, records })
-      if (records > 0 && !STRIMZI_OPERATOR_TOPICS.has(row.topic))
+      if (records > 0 && isRestoredTopic(row.topic))
         ends.set(row.topic, (ends.get(row.topic) ?? 0) + (holes ? records : Number(row.end)))
     }
   }

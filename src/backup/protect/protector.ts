@@ -3,6 +3,7 @@
 import { setMaxListeners } from 'node:events'
 import { errorMessage, hasCode } from '../../errors.ts'
 import type { StoreLease } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
 import { poll } from '../../ports/retry.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { cleanUpKilledBackups } from '../create/create-backup.ts'
@@ -42,7 +43,7 @@ const withOwnSignal = async <T>(parent: AbortSignal, work: (own: AbortController
 }
 
 /** Whether the task has worked. Throws only the signal's reason. */
-const attemptTask = async (
+export const attemptTask = async (
   status: ProtectStatus,
   task: ProtectTask,
   work: (signal: AbortSignal) => Promise<unknown>,
@@ -57,6 +58,23 @@ const attemptTask = async (
     status.setProblem(task, errorMessage(error))
     return false
   }
+}
+
+/** Counts from one beginning to the next. Ends only with the signal's reason. */
+export const repeatEvery = (
+  clock: Clock,
+  interval: Millis,
+  work: () => Promise<unknown>,
+  signal: AbortSignal,
+  isDue = () => true,
+) => {
+  const pass = async (): Promise<Millis> => {
+    if (!isDue()) return Math.min(interval, seconds(1))
+    const began = clock.monotonic()
+    await work()
+    return interval - (clock.monotonic() - began)
+  }
+  return poll(clock, pass, { until: () => false, every: (_, pause) => Math.max(0, pause), signal })
 }
 
 /** A standby also measures the restorable moment, as the store shows it. Throws `store-unfit`. */
@@ -123,26 +141,18 @@ const protectUnderLease = async (
     if (hasStore) await attemptTask(status, 'backup', (own) => rounds.backUp(own), signal)
     hasPlanned = hasStore && rounds.seesClusterData
   }
-  /** Counts from one beginning to the next. */
-  const repeat = (interval: Millis, work: () => Promise<unknown>, isDue = () => true) => {
-    const pass = async (): Promise<Millis> => {
-      if (!isDue()) return Math.min(interval, seconds(1))
-      const began = ports.clock.monotonic()
-      await work()
-      return interval - (ports.clock.monotonic() - began)
-    }
-    return poll(ports.clock, pass, { until: () => false, every: (_, pause) => Math.max(0, pause), signal })
-  }
   // While the cluster is away or has lost its data, a recovery may read the store. Then kdr leaves it exactly as it is.
   const lane = (task: ProtectTask, interval: Millis, work: (own: AbortSignal) => Promise<unknown>) =>
-    repeat(
+    repeatEvery(
+      ports.clock,
       interval,
       () => attemptTask(status, task, work, signal),
+      signal,
       () => hasPlanned,
     )
   const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
   await Promise.allSettled([
-    repeat(schedule.every, runRound),
+    repeatEvery(ports.clock, schedule.every, runRound, signal),
     lane('survey', schedule.survey, async (own) => writeSavedSurvey(ports.store, await setup.takeSurvey(own), own)),
     lane('verify', upkeepInterval, (own) => verifier.verify(rounds.clusterId, own)),
     lane('merge', upkeepInterval, (own) => upkeep.merge(rounds.clusterId, own)),

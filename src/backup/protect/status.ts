@@ -1,5 +1,6 @@
 // What kdr protect works with, what it reports, and whether the cluster counts as protected.
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
 import type { SavedSurvey } from '../../model/saved-survey.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { days, formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
@@ -61,7 +62,15 @@ export interface RestorableMoment {
 }
 
 export const PROTECT_TASKS = ['store', 'backup', 'survey', 'verify', 'merge', 'delete'] as const
-export type ProtectTask = (typeof PROTECT_TASKS)[number]
+export type ProtectTask = (typeof PROTECT_TASKS)[number] | `bookmarks of ${string}`
+
+export interface PairProtection {
+  readonly settings: PairSettings
+  /** The time of the newest mirrored heartbeat; null: not known. */
+  heartbeat: Instant | null
+  /** The last round of bookmarks; null: this process has saved none. */
+  saved: { readonly at: Instant; readonly positions: number; readonly unanchored: number } | null
+}
 
 /** `standby`: another kdr protect has the store. `paused`: the cluster has lost its data. */
 export const PROTECT_STATES = ['starting', 'standby', 'active', 'paused'] as const
@@ -85,6 +94,7 @@ export class ProtectStatus {
   verifiedAt: Instant | null = null
   /** The full backup that kdr is writing. */
   runningFull: string | null = null
+  readonly pairs: PairProtection[] = []
   readonly counts = { backups: 0, merges: 0, deletedObjects: 0 }
   readonly problems = new Map<ProtectTask, TaskProblem>()
   readonly report: (event: ProtectEvent) => void

@@ -109,3 +109,15 @@ export const openPair = async (
     close,
   }
 }
+
+/** Opens the pair of a cluster for reading, and closes it after `use`; null: the cluster belongs to no pair. */
+export const withPairOfCluster = async <T>(
+  invocation: Invocation,
+  cluster: string,
+  use: (pair: PairPorts) => Promise<T>,
+): Promise<T | null> => {
+  const settings = await findPairOfCluster(invocation, cluster)
+  if (settings === null) return null
+  const pair = await openPair(invocation, settings, 'read')
+  return use(pair.ports).finally(() => pair.close())
+}

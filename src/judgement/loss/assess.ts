@@ -2,6 +2,7 @@
 // the lost records were written.
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import {
   iterateSavedPartitions,
@@ -89,8 +90,8 @@ const assessGroups = (
   return [...outside, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
 }
 
-/** Topics that kdr creates to test brokers and then deletes. */
-const CANARY_TOPIC_PREFIX = '__kdr_canary_'
+/** Topics that kdr creates to test brokers, and those in which it keeps the state of a pair. */
+const OWN_TOPIC_PATTERN = /^__kdr_(?:canary_|bookmarks_|pair$)/
 /** Topics that MirrorMaker 2 creates in the cluster that it fills. */
 const MIRROR_TOPIC_PATTERN = /^(?:.+\.)?heartbeats$|^mm2-.+\.internal$|\.checkpoints\.internal$/
 
@@ -190,7 +191,7 @@ const indexByName = (rows: Iterable<SavedPartition>) =>
   new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
 
 const isDataPartition = ({ topic: { name } }: SavedPartition): boolean =>
-  !KAFKA_STATE_TOPICS.has(name) && !name.startsWith(CANARY_TOPIC_PREFIX)
+  !KAFKA_STATE_TOPICS.has(name) && !OWN_TOPIC_PATTERN.test(name) && !isMirrorStateTopic(name)
 
 /** A rebuilt cluster also has a new id. But it keeps its name, and kdr has restored its topics. */
 const mayBeMirror = ({ against: { kind, survey }, now, restored }: AssessmentInput): boolean => {

@@ -7,6 +7,7 @@ import type { NodePrecautions } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
+import type { PairFacts } from '../../survey/mirror/pair-state.ts'
 import { days, hours, type Instant, type Millis } from '../../units.ts'
 
 /** The worst first. */
@@ -77,6 +78,8 @@ export interface ReadinessFacts {
   readonly drills: readonly DrillFacts[]
   /** Why kdr cannot see the drills of other machines; omitted: it can. */
   readonly drillsUnseen?: string
+  /** Omitted: the cluster belongs to no pair. */
+  readonly pair?: PairFacts
   readonly limits: ReadinessLimits
 }
 

@@ -14,6 +14,7 @@ import {
   unknownReadiness,
 } from './check.ts'
 import { CLUSTER_READINESS_CHECKS, TOPIC_READINESS_CHECKS } from './cluster.ts'
+import { PAIR_READINESS_CHECKS } from './pair.ts'
 import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 
 // What a recovery would rely on, and whether it was tested recently: backups, their verification, and drills.
@@ -127,6 +128,7 @@ const READINESS_CHECKS: readonly ReadinessCheck[] = [
   ...CLUSTER_READINESS_CHECKS,
   ...TOPIC_READINESS_CHECKS,
   ...PLATFORM_READINESS_CHECKS,
+  ...PAIR_READINESS_CHECKS,
   { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
   { id: 'protect', title: 'kdr protect', severity: 'medium', evaluate: checkProtection },
   { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },

@@ -51,6 +51,8 @@ export interface MirrorSettings extends MirrorRoute {
   readonly connectors: readonly string[]
   /** false: a dedicated MirrorMaker runs this direction only for its heartbeats. */
   readonly enabled: boolean
+  /** Every source connector is stored as paused or stopped. */
+  readonly isPaused: boolean
   /** One for each source connector. */
   readonly topics: readonly MirrorNameFilter[]
   /** One for each connector that writes checkpoints. */
@@ -75,7 +77,8 @@ export interface MirrorConnectorConfig {
   readonly name: string
   readonly config: Readonly<Record<string, string>>
   /** The configuration of one of its tasks, if it is known. */
-  readonly task?: Readonly<Record<string, string>>
+  readonly task?: Readonly<Record<string, string>> | undefined
+  readonly isPaused?: boolean
 }
 
 const splitList = (list: string): string[] => list.split(',').flatMap((item) => item.trim() || [])
@@ -154,6 +157,7 @@ export const toMirrorSettings = (
     separator: first['replication.policy.separator'] ?? '.',
     connectors: sources.map(({ name }) => name),
     enabled: configs.some((config) => isOn(config['enabled'])),
+    isPaused: sources.every(({ isPaused }) => isPaused === true),
     topics: configs.map((config) => toNameFilter(config, 'topics')),
     groups: checkpoints
       .filter((config) => isOn(config['emit.checkpoints.enabled']))

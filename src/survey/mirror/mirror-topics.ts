@@ -145,24 +145,51 @@ export const readSourceOffsets = (
   return read().catch(onKdrError(signal, ({ message }) => unknown(message, 'Fetch')))
 }
 
-/** They have passwords: only `toMirrorSettings` may see them. */
+/** The connectors in one topic of stored configurations. They have passwords, so they stay in this file. */
 const readStoredConnectors = async (
   side: MirrorSide,
-  topics: readonly TopicMetadata[],
+  topic: TopicMetadata,
   signal: AbortSignal,
 ): Promise<MirrorConnectorConfig[]> => {
-  const stored = decodeEach(await readLatestByKey(side, topics, signal), ({ key, value }) => {
-    const properties = parseJsonObject(value)?.['properties']
-    if (!isPlainObject(properties)) return null
-    const texts = Object.entries(properties).filter((entry): entry is [string, string] => typeof entry[1] === 'string')
-    return { key: key.toString(), config: Object.fromEntries(texts) }
+  const records = topic.partitions.length === 1 ? await readLatestByKey(side, [topic], signal) : []
+  const stored = new Map(decodeEach(records, ({ key, value }) => [key.toString(), parseJsonObject(value)] as const))
+  const getConfig = (key: string) => {
+    const properties = stored.get(key)?.['properties']
+    if (!isPlainObject(properties)) return undefined
+    return Object.fromEntries(Object.entries(properties).map(([name, value]) => [name, String(value ?? '')]))
+  }
+  return [...stored.keys()].flatMap((key) => {
+    const [name, config] = [key.slice('connector-'.length), getConfig(key)]
+    if (!key.startsWith('connector-') || config === undefined) return []
+    const isPaused = (stored.get(`target-state-${name}`)?.['state'] ?? 'STARTED') !== 'STARTED'
+    return { name, config, task: getConfig(`task-${name}-0`), isPaused }
   })
-  return stored.flatMap(({ key, config }) => {
-    if (!key.startsWith('connector-')) return []
-    const name = key.slice('connector-'.length)
-    const task = stored.find((other) => other.key === `task-${name}-0`)?.config
-    return [task === undefined ? { name, config } : { name, config, task }]
+}
+
+/** The aliases that a cluster's topics show, and the topics of a Connect worker that runs only MirrorMaker. */
+export const discoverMirror = async (side: MirrorSide, topics: readonly TopicMetadata[], signal: AbortSignal) => {
+  const names = topics.map(({ name }) => name)
+  const aliases = names.flatMap((name) => {
+    const found = /^mm2-[a-z-]+\.(.+)\.internal$|^(.+?)[._-]+checkpoints[._-]+internal$/.exec(name)
+    return found?.[1] ?? found?.[2] ?? []
   })
+  for (const name of names) {
+    const [, source, separator] = /^(.+?)([._-]+)heartbeats$/.exec(name) ?? []
+    if (source === undefined || separator === undefined || aliases.includes(source)) continue
+    const route = { source, target: '', policy: 'default', separator } as const
+    if ((await readMirroredHeartbeat(side, route, signal)).known) aliases.push(source)
+  }
+  const workerTopics = new Set<string>()
+  for (const topic of selectStorageTopics(topics, 'config', '')) {
+    const connectors = await readStoredConnectors(side, topic, signal).catch(onKdrError(signal, () => []))
+    const mirrors = connectors.filter(({ config }) => config['connector.class']?.includes('Mirror'))
+    aliases.push(...mirrors.flatMap(({ config }) => compact([config['source.cluster.alias']])))
+    if (mirrors.length === 0 || mirrors.length < connectors.length) continue
+    const stem = topic.name.replace(/configs?(?:[._-](?:topic|storage))*$/i, '')
+    for (const name of names)
+      if (name.startsWith(stem) && /^(?:config|offset|status)/i.test(name.slice(stem.length))) workerTopics.add(name)
+  }
+  return { aliases, workerTopics }
 }
 
 type MirrorRouteQuery = Pick<MirrorRoute, 'source' | 'target'> & {
@@ -188,8 +215,8 @@ export const readMirrorRoute = async (
   const { topics } = await side.backup.topics(null, signal)
   let why = `kdr has found no stored configuration of a mirror from ${source} to ${target}`
   const connectors: MirrorConnectorConfig[] = []
-  for (const topic of selectStorageTopics(topics, 'config', source).filter(({ partitions }) => partitions.length === 1))
-    await readStoredConnectors(side, [topic], signal).then(
+  for (const topic of selectStorageTopics(topics, 'config', source))
+    await readStoredConnectors(side, topic, signal).then(
       (stored) => connectors.push(...stored),
       onKdrError(signal, ({ message }) => (why = message)),
     )

@@ -6,6 +6,7 @@ import { gzipSync } from 'node:zlib'
 import { pruneSavedSurveys, writeSavedSurvey } from '../../../backup/saved-surveys.ts'
 import { type ExitName, KdrError, onCode } from '../../../errors.ts'
 import {
+  concludeAssessment,
   hasLostNothing,
   type LossAssessment,
   listBaselineDoubts,
@@ -16,17 +17,19 @@ import type { RestoredPartitionReport } from '../../../judgement/loss/partition.
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
-import type { KafkaReader } from '../../../ports/kafka.ts'
+import type { ReadPorts } from '../../../ports/world.ts'
+import { assessCopies } from '../../../steps/checks/assess-copy.ts'
 import { formatBytes, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
-import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
+import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { listRunSummaries } from '../../run/history.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
-import { openLocalState, openWorld } from '../../wiring/world.ts'
+import { withClusterName } from '../../wiring/cluster-names.ts'
+import { openLocalState, openWorld, withWorld } from '../../wiring/world.ts'
 import {
   type ChosenBaseline,
   findAssessBaseline,
@@ -53,6 +56,7 @@ export const spec = defineCommand({
     'kdr assess --cluster prod',
     'kdr assess --against 2026-11-23T02:59:00Z   # the newest from before then',
     'kdr assess --against full_backup_20261123_031500',
+    'kdr assess --cluster west --against cluster:east   # what a mirror lacks',
     'kdr assess --output csv > lost.csv',
   ],
   formats: ['text', 'json', 'csv'],
@@ -62,7 +66,7 @@ type AssessInvocation = InvocationOf<typeof spec>
 
 interface AssessRequest {
   readonly invocation: AssessInvocation
-  readonly kafka: KafkaReader
+  readonly ports: ReadPorts
   readonly now: SavedSurvey
   readonly restored: readonly RestoredPartitionReport[]
   /** Oldest first. */
@@ -77,15 +81,23 @@ interface AssessResult {
 }
 
 const assessAgainst = async (
-  { invocation, kafka, now, restored, onProgress }: AssessRequest,
+  { invocation, ports, now, restored, onProgress }: AssessRequest,
   against: ChosenBaseline,
 ): Promise<AssessResult> => {
   onProgress(`comparing ${now.columns.highWatermark.length} partitions with ${against.name}`)
   const { assessLosses } = await import('../../../steps/checks/assess-loss.ts')
-  return {
-    assessment: await assessLosses(kafka, { against, now, restored }, invocation.interruption.signal),
-    because: against.because,
-  }
+  const { signal } = invocation.interruption
+  const assessment = await assessLosses(ports.kafka, { against, now, restored }, signal)
+  const isItself = against.name === now.cluster && against.survey.clusterId === now.clusterId
+  if (against.kind !== 'cluster' || isItself) return { assessment, because: against.because }
+  const partitions = await withWorld(withClusterName(invocation, against.name), 'read', (other) =>
+    assessCopies(
+      { source: other.ports, target: ports, clock: ports.clock },
+      (read, total) => onProgress(`comparing records: ${formatThousands(read)} of about ${formatThousands(total)}`),
+      signal,
+    ),
+  )
+  return { assessment: concludeAssessment({ ...assessment, partitions, changed: 0 }), because: against.because }
 }
 
 /**
@@ -254,7 +266,7 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
     const past = { restored: listRestoredTopics(runs), recoveries: listRecordedRecoveries(runs, world.name) }
     const { assessment, because } = await compareWithBaselines({
       invocation,
-      kafka: world.ports.kafka,
+      ports: world.ports,
       now,
       ...past,
       onProgress: (text) => busy.update(text),

@@ -17,7 +17,7 @@ import {
 } from '../../../backup/saved-surveys.ts'
 import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../backup/survey-history.ts'
 import { isPlainObject } from '../../../collections.ts'
-import { EXIT_CODES, KdrError } from '../../../errors.ts'
+import { EXIT_CODES, KdrError, onKdrError } from '../../../errors.ts'
 import type { PastRecovery } from '../../../judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -25,13 +25,16 @@ import { SAVED_SURVEY_FILE, type SavedSurvey } from '../../../model/saved-survey
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { hasVerifiedRecovery } from '../../../report/journal-summary.ts'
 import { findRestoresInEvents } from '../../../steps/checks/assess-loss.ts'
+import { glanceAtPair } from '../../../survey/mirror/pair-state.ts'
 import { hours, type Instant, parseInstant } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
+import { formatUtcTime } from '../../output/text.ts'
 import type { RunSummary } from '../../run/history.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, findBackupStore, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
+import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalFileReader, withWorld } from '../../wiring/world.ts'
 
 /** Runs that begin within this time belong to one recovery. */
@@ -266,10 +269,24 @@ const findBaselineBefore = async (
 const OTHER_CLUSTER_PREFIX = 'cluster:'
 const MAX_GAPS_SHOWN = 3
 
-const surveyOtherCluster = (invocation: Invocation, name: string): Promise<SavedSurvey> =>
-  withWorld(withClusterName(invocation, name), 'read', (world) =>
-    captureSavedSurvey(world, invocation.interruption.signal),
-  )
+/** Without the other cluster no record can be compared. The mirror's heartbeats still show since when they are lost. */
+const surveyOtherCluster = (invocation: Invocation, name: string, own: string): Promise<SavedSurvey> =>
+  withWorld(withClusterName(invocation, name), 'read', (world) => {
+    const { signal } = invocation.interruption
+    return captureSavedSurvey(world, signal).catch(
+      onKdrError(signal, async (error) => {
+        const seen = await withPairOfCluster(invocation, own, (pair) => glanceAtPair(pair, world.surveyTimeout, signal))
+        if (seen?.source !== name || !seen.lag.known) throw error
+        const since = formatUtcTime(seen.at - seen.lag.value)
+        const message = `${error.message}; by its heartbeats, the mirror has copied the records up to ${since}`
+        throw new KdrError(message, {
+          code: error.code,
+          exit: error.exit,
+          hint: `kdr failover ${seen.pair.name} --dry-run`,
+        })
+      }),
+    )
+  })
 
 const readSurveyFile = async (path: string): Promise<SavedSurvey> =>
   decodeSavedSurvey(await (await openLocalFileReader()).bytes(path), path)
@@ -316,7 +333,7 @@ const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQue
   if (!given.startsWith(OTHER_CLUSTER_PREFIX))
     return { ...(await readNamedBaseline(invocation, given, query)), because: null }
   const name = given.slice(OTHER_CLUSTER_PREFIX.length)
-  return { kind: 'cluster', name, survey: await surveyOtherCluster(invocation, name), because: null }
+  return { kind: 'cluster', name, survey: await surveyOtherCluster(invocation, name, query.now.cluster), because: null }
 }
 
 /** Adds the missing topics to the explanation: without them, the comparison cannot prove that nothing was lost. */

@@ -3,11 +3,21 @@
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { judgeProtection, PROTECT_STATES, PROTECT_TASKS, type ProtectStatus } from '../../../backup/protect/status.ts'
+import { judgeBookmarks } from '../../../backup/protect/pair.ts'
+import {
+  judgeProtection,
+  type PairProtection,
+  PROTECT_STATES,
+  PROTECT_TASKS,
+  type ProtectStatus,
+} from '../../../backup/protect/status.ts'
+import { compact } from '../../../collections.ts'
 import type { ListenAddress } from '../../../config/value-schemas.ts'
 import { errorMessage, hasCode, usageError } from '../../../errors.ts'
+import { known } from '../../../model/known.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { firstTimeOnly, retry } from '../../../ports/retry.ts'
+import { measureMirrorLag } from '../../../survey/mirror/pair-state.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
 import { formatPrometheusText } from '../readiness/metrics.ts'
 
@@ -15,20 +25,63 @@ interface ProtectServerSetup {
   readonly cluster: string
   readonly status: ProtectStatus
   readonly clock: Clock
-  readonly maxAge: Millis
+  /** null: there is no store, and kdr saves only bookmarks. */
+  readonly maxAge: Millis | null
   readonly mayDelete: boolean
   redact(text: string): string
 }
 
-const formatMetrics = ({ cluster, status, clock, maxAge, mayDelete }: ProtectServerSetup): string => {
-  const health = judgeProtection(status, clock.now(), maxAge)
+const judgeHealth = ({ status, clock, maxAge }: ProtectServerSetup) =>
+  maxAge === null ? judgeBookmarks(status, clock.now()) : judgeProtection(status, clock.now(), maxAge)
+
+const formatMetrics = (setup: ProtectServerSetup): string => {
+  const { cluster, status, clock, maxAge, mayDelete } = setup
+  const health = judgeHealth(setup)
   const sample = (value: number | boolean, labels = {}) => ({ labels: { cluster, ...labels }, value: Number(value) })
   const metric = (name: string, help: string, ...samples: ReturnType<typeof sample>[]) => ({
     name: `kdr_protect_${name}`,
     help,
     samples,
   })
-  const lines = formatPrometheusText([
+  const ofPairs = (getValue: (pair: PairProtection) => number | undefined) =>
+    status.pairs.flatMap((pair) =>
+      compact([getValue(pair)]).map((value) => sample(value, { pair: pair.settings.name })),
+    )
+  const hasFailedBookmarks = [...status.problems.keys()].some((task) => task.startsWith('bookmarks'))
+  const failing = metric(
+    'failing',
+    '1 if the last attempt of this task has failed, else 0.',
+    ...(maxAge === null ? [] : PROTECT_TASKS).map((task) => sample(status.problems.has(task), { task })),
+    ...(status.pairs.length === 0 ? [] : [sample(hasFailedBookmarks, { task: 'bookmarks' })]),
+  )
+  const always = [
+    metric('healthy', '1 if /healthz answers 200, else 0.', sample(health.status === 'healthy')),
+    failing,
+    metric(
+      'mirror_lag_seconds',
+      'Age of the newest heartbeat that the mirror has copied; left out if none is known.',
+      ...ofPairs(({ heartbeat }) => {
+        const lag = heartbeat === null ? null : measureMirrorLag(known(heartbeat, 'Fetch'), clock.now())
+        return lag?.known ? lag.value / 1000 : undefined
+      }),
+    ),
+    metric(
+      'bookmarks_age_seconds',
+      'Age of the last bookmarks that this process has saved.',
+      ...ofPairs(({ saved }) => (saved === null ? undefined : (clock.now() - saved.at) / 1000)),
+    ),
+    metric(
+      'bookmarks',
+      'Positions of consumer groups in mirrored partitions.',
+      ...ofPairs(({ saved }) => saved?.positions),
+    ),
+    metric(
+      'bookmarks_without_records',
+      'Those of them whose records kdr has not read yet.',
+      ...ofPairs(({ saved }) => saved?.unanchored),
+    ),
+  ]
+  const ofStore = [
     metric(
       'restorable_age_seconds',
       'Age of the last moment that a restore brings back whole; +Inf if none is known.',
@@ -39,16 +92,10 @@ const formatMetrics = ({ cluster, status, clock, maxAge, mayDelete }: ProtectSer
       'That moment; 0 if none is known.',
       sample(health.age === null ? 0 : (status.moment?.at ?? 0) / 1000),
     ),
-    metric('healthy', '1 if /healthz answers 200, else 0.', sample(health.status === 'healthy')),
     metric(
       'state',
       '1 for the state of this process, else 0.',
       ...PROTECT_STATES.map((state) => sample(state === status.state, { state })),
-    ),
-    metric(
-      'failing',
-      '1 if the last attempt of this task has failed, else 0.',
-      ...PROTECT_TASKS.map((task) => sample(status.problems.has(task), { task })),
     ),
     metric(
       'inconsistent',
@@ -64,15 +111,13 @@ const formatMetrics = ({ cluster, status, clock, maxAge, mayDelete }: ProtectSer
     metric('backups_total', 'Backups that this process has closed.', sample(status.counts.backups)),
     metric('merges_total', 'Merged archives that this process has written.', sample(status.counts.merges)),
     metric('deleted_objects_total', 'Objects that this process has deleted.', sample(status.counts.deletedObjects)),
-  ])
-  return `${lines.join('\n')}\n`
+  ]
+  return `${formatPrometheusText(maxAge === null ? always : [...ofStore, ...always]).join('\n')}\n`
 }
 
-const answerHealth = (
-  { cluster, status, clock, maxAge, redact }: ProtectServerSetup,
-  response: ServerResponse,
-): void => {
-  const health = judgeProtection(status, clock.now(), maxAge)
+const answerHealth = (setup: ProtectServerSetup, response: ServerResponse): void => {
+  const { cluster, status, redact } = setup
+  const health = judgeHealth(setup)
   const moment = health.age === null ? null : status.moment
   const document = {
     schema: 'kdr/protect-health/1',
@@ -84,6 +129,10 @@ const answerHealth = (
     restorableAt: moment && formatInstant(moment.at),
     ageSeconds: health.age === null ? null : health.age / 1000,
     inconsistent: status.inconsistent.map(({ what }) => what),
+    pairs: status.pairs.map(({ settings, saved }) => ({
+      name: settings.name,
+      bookmarkedAt: saved && formatInstant(saved.at),
+    })),
   }
   response
     .writeHead(health.status === 'healthy' ? 200 : 503, { 'content-type': 'application/json' })

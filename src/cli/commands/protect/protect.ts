@@ -1,10 +1,12 @@
-// kdr protect: one long-running process that backs a cluster up every few seconds, and looks after the store. It
-// changes nothing in the cluster. It never asks: without the grant on its command line, it deletes nothing.
+// kdr protect: one long-running process that backs a cluster up every few seconds, and looks after the store. For a
+// pair it also saves bookmarks on the standby, and changes nothing else in a cluster. It never asks: without the grant
+// on its command line, it deletes nothing.
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InvalidArgumentError } from 'commander'
 import { requireCompressionSupport } from '../../../backup/format/compression.ts'
+import { runPairProtectors } from '../../../backup/protect/pair.ts'
 import { runProtector } from '../../../backup/protect/protector.ts'
 import {
   completeProtectSchedule,
@@ -17,14 +19,23 @@ import { omitUndefined } from '../../../collections.ts'
 import { DEFAULT_PROTECT_ADDRESS } from '../../../config/backup.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-schemas.ts'
-import { type ExitName, errorMessage } from '../../../errors.ts'
+import { type ExitName, errorMessage, onCode, usageError } from '../../../errors.ts'
+import type { PairSettings } from '../../../model/pair/pair.ts'
+import type { Clock } from '../../../ports/clock.ts'
 import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, createTimeoutParser, parseEffectsFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import type { Terminal } from '../../terminal.ts'
-import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
-import { formatClusterCommand } from '../../wiring/cluster-names.ts'
+import {
+  type ChosenStore,
+  chooseBackupStore,
+  findBackupStore,
+  loadDecryptionKeys,
+  withStore,
+} from '../../wiring/backup-store.ts'
+import { formatClusterCommand, parseClusterFlags } from '../../wiring/cluster-names.ts'
+import { listPairs, openPair, type PairWorld, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { buildCreateOptions, createSchemaExporter, toBackupResultJson } from '../backup/create/setup.ts'
@@ -66,6 +77,7 @@ export const spec = defineCommand({
     'kdr protect --store /var/kafka-backups',
     'kdr protect --store /var/kafka-backups --keep-days 30 --allow delete --confirm /var/kafka-backups',
     'kdr protect --cluster prod --every 30s --listen 0.0.0.0:9465 --output ndjson',
+    'kdr protect --cluster east      # of a pair, without a store: only bookmarks',
     'kdr readiness install protect | kubectl apply -f -',
   ],
   formats: ['text', 'ndjson'],
@@ -132,6 +144,55 @@ const logStart = (status: ProtectStatus, { cluster, deletions, schedule, ports }
     )
 }
 
+const STORE_ONLY_OPTIONS = ['every', 'keepDays', 'keepFull', 'allow', 'confirm'] as const
+
+/** Opens each pair when its first round needs it: a standby that is away must not keep backups from starting. */
+const protectPairs = async (
+  invocation: ProtectInvocation,
+  pairs: readonly PairSettings[],
+  status: ProtectStatus,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> => {
+  const opened: PairWorld[] = []
+  const toProtected = (settings: PairSettings) => ({
+    settings,
+    open: async () => {
+      const world = await openPair(invocation, settings, 'write')
+      opened.push(world)
+      return world
+    },
+  })
+  await runPairProtectors(pairs.map(toProtected), status, clock, signal)
+  await Promise.allSettled(opened.map((world) => world.close()))
+}
+
+const listPairsOfCluster = async (invocation: ProtectInvocation, cluster: string) =>
+  (await listPairs(invocation)).filter(({ primary, standby }) => [primary.cluster, standby.cluster].includes(cluster))
+
+/** For a pair without a store. Throws `no-store` if there is no pair either. */
+const protectWithoutStore = async (invocation: ProtectInvocation): Promise<void> => {
+  const { terminal, interruption, options, globals, env } = invocation
+  const named = await listPairsOfCluster(invocation, globals.cluster ?? '')
+  const only = named.length > 0 ? null : await selectPair(invocation).catch(onCode(null, 'no-pair'))
+  const pairs = only === null ? named : [only]
+  if (pairs[0] === undefined || parseClusterFlags(invocation) !== null) return void chooseBackupStore(invocation)
+  if (STORE_ONLY_OPTIONS.some((name) => options[name] !== undefined))
+    throw usageError(
+      'these flags are about backups, and there is no backup store',
+      'name one with --store; how often kdr saves bookmarks is bookmarks.every of the pair',
+    )
+  const { clock } = await openLocalState(env)
+  const status = new ProtectStatus(clock, createEventPrinter(terminal, ''))
+  status.state = 'active'
+  const cluster = named.length > 0 ? (globals.cluster ?? '') : pairs[0].primary.cluster
+  const served = { cluster, status, clock, maxAge: null, mayDelete: false, redact: terminal.redact }
+  await serveProtectStatus(served, options.listen ?? DEFAULT_PROTECT_ADDRESS, interruption.signal)
+  status.log('warning', 'there is no backup store: kdr saves only bookmarks; --store adds backups')
+  await protectPairs(invocation, pairs, status, clock, interruption.signal)
+  status.log('info', 'stopped')
+}
+
 const protectWorld = async (
   invocation: ProtectInvocation,
   chosen: ChosenStore,
@@ -160,6 +221,15 @@ const protectWorld = async (
     interruption.signal,
   )
   createFolderOnce(invocation, chosen.where, status)
+  const ended = new AbortController()
+  const pairs = await listPairsOfCluster(invocation, world.name)
+  const bookmarking = protectPairs(
+    invocation,
+    pairs,
+    status,
+    clock,
+    AbortSignal.any([interruption.signal, ended.signal]),
+  )
   await withStore(chosen, async (store) => {
     const storeFlags = flags.store === undefined ? [] : ['--store', chosen.where]
     const setup: ProtectSetup = {
@@ -174,6 +244,9 @@ const protectWorld = async (
     }
     logStart(status, setup)
     await runProtector(setup, status, interruption.signal)
+  }).finally(() => {
+    ended.abort()
+    return bookmarking
   })
   const { moment } = status
   status.log(
@@ -185,7 +258,8 @@ const protectWorld = async (
 /** A signal is the normal end: exit 0. */
 export const run = async (invocation: ProtectInvocation): Promise<ExitName> => {
   const { env } = invocation
-  const chosen = chooseBackupStore(invocation)
+  const chosen = findBackupStore(invocation)
+  if (chosen === null) return protectWithoutStore(invocation).then(() => 'ok')
   const deletions = await openProtectDeletions(
     invocation,
     await openLocalState(env),

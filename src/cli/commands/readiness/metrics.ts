@@ -89,7 +89,8 @@ const sumLagByTopic = ({ group, partitions }: GroupProgress) => {
 }
 
 export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: MetricsInput): readonly GaugeMetric[] => {
-  const { survey, backups, drills, drillsUnseen } = facts
+  const { survey, backups, drills, drillsUnseen, pair } = facts
+  const ofPair = { pair: pair?.pair.name ?? '' }
   const one = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
     value === null || value === undefined ? [] : [{ labels: { cluster, ...labels }, value }]
   const brokers = valueOr(survey.brokers, [])
@@ -170,6 +171,16 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
         drillsUnseen === undefined
           ? drills.flatMap(({ scenario, last }) => one(toUnixSeconds(last ?? 0), { scenario }))
           : [],
+    },
+    {
+      name: 'kdr_mirror_lag_seconds',
+      help: 'Age of the newest heartbeat that the mirror has copied; left out if none is known.',
+      samples: pair?.lag.known ? one(pair.lag.value / 1000, ofPair) : [],
+    },
+    {
+      name: 'kdr_bookmarks_age_seconds',
+      help: 'Age of the last bookmarks on the standby; left out if there are none.',
+      samples: pair?.bookmarks.known ? one(Math.max(0, pair.at - pair.bookmarks.value.at) / 1000, ofPair) : [],
     },
     {
       name: 'kdr_readiness_check',

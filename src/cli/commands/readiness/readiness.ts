@@ -29,6 +29,7 @@ import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
 import { readGroupProgress } from '../../../survey/contents.ts'
+import { readPairFacts } from '../../../survey/mirror/pair-state.ts'
 import { formatInstant, type Instant, parseInstant, plural, toInstantOrNull } from '../../../units.ts'
 import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -37,6 +38,7 @@ import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } fr
 import { hasRunRecovered, readRunSummary } from '../../run/history.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { formatClusterCommand } from '../../wiring/cluster-names.ts'
+import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
@@ -164,12 +166,13 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
   const ids = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
   const { precautions } = ports.platform
   const { servers } = ports.kafka
-  const [taken, configs, facts, backups, drills] = await Promise.all([
+  const [taken, configs, facts, backups, drills, pair] = await Promise.all([
     precautions === undefined ? null : readWithTimeout('platform', precautions),
     readWithTimeout('DescribeConfigs', (until) => ports.kafka.configs('broker', ids, READINESS_BROKER_CONFIGS, until)),
     servers === undefined ? null : readWithTimeout('ApiVersions', servers),
     readBackupFacts(invocation, survey.clusterId),
     readDrillFacts(invocation),
+    withPairOfCluster(invocation, world.name, (opened) => readPairFacts(opened, world.surveyTimeout, signal)),
   ])
   return {
     survey,
@@ -182,6 +185,7 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
     loginUntil: getClientCertExpiry(world),
     backups,
     ...drills,
+    ...(pair !== null && { pair }),
     limits: buildReadinessLimits({ settings }),
   }
 }

@@ -3,6 +3,8 @@
 // Strimzi also uses, and kafka_exporter, which Strimzi also deploys.
 import { pick } from '../../../../collections.ts'
 import type { ReadinessLimits } from '../../../../judgement/readiness/check.ts'
+import type { PairSettings } from '../../../../model/pair/pair.ts'
+import { getBookmarkAgeLimit, getMirrorLagLimit } from '../../../../survey/mirror/pair-state.ts'
 
 interface AlertDefinition {
   readonly name: string
@@ -35,6 +37,8 @@ export interface AlertScope {
   readonly limits: ReadinessLimits
   /** Whether kdr reaches the backups where it measures. */
   readonly seesBackups: boolean
+  /** null: the cluster belongs to no pair. */
+  readonly pair: PairSettings | null
 }
 
 /** A text in PromQL: the escapes are those of JSON, except for half of a surrogate pair. */
@@ -256,6 +260,55 @@ const buildProtectAlerts = ({ cluster }: AlertScope): readonly AlertDefinition[]
   ]
 }
 
+/** kdr readiness and kdr protect both measure these, for either cluster of the pair. No value fires too. */
+const buildPairAlerts = ({ pair }: AlertScope): readonly AlertDefinition[] => {
+  if (pair === null) return []
+  const selector = formatSelector({ pair: pair.name })
+  const toFigure = (name: string) => `min(kdr_${name}_seconds${selector} or kdr_protect_${name}_seconds${selector})`
+  const [lag, age] = [toFigure('mirror_lag'), toFigure('bookmarks_age')]
+  return [
+    {
+      name: 'KafkaMirrorBehind',
+      severity: 'critical',
+      alert: `${lag} > ${toWholeSeconds(getMirrorLagLimit(pair))} or absent(${lag})`,
+      for: '2m',
+      summary: buildAgeSummary(
+        'The lag of the mirror is not known: no heartbeat is seen on the standby',
+        'The standby is {{ $value | humanizeDuration }} behind',
+      ),
+      next: 'kdr readiness',
+      panel: { title: 'Lag of the mirror', figure: lag, legend: 'lag', unit: 's' },
+    },
+    {
+      name: 'KafkaBookmarksOld',
+      severity: 'warning',
+      alert: `${age} > ${toWholeSeconds(getBookmarkAgeLimit(pair))} or absent(${age})`,
+      for: '10m',
+      summary: buildAgeSummary(
+        'The standby has no bookmarks',
+        'The bookmarks on the standby are {{ $value | humanizeDuration }} old',
+      ),
+      next: 'start kdr protect, or read its log',
+      panel: { title: 'Age of the bookmarks', figure: age, legend: 'age', unit: 's' },
+    },
+  ]
+}
+
+const buildStandbyAlerts = ({ pair, cluster }: AlertScope): readonly AlertDefinition[] => {
+  const selector = `cluster=${quotePromQl(cluster)},check=~"mirror-.*",result="fail",severity!="low"`
+  const failed = `max by (check) (kdr_readiness_check{${selector}})`
+  const alert = {
+    name: 'KafkaStandbyUnready',
+    severity: 'warning',
+    alert: `${failed} > 0`,
+    for: '15m',
+    summary: 'The check {{ $labels.check }} of the standby fails',
+    next: 'kdr readiness',
+    panel: { title: 'Failing checks of the standby', figure: failed, legend: '{{check}}', unit: 'short' },
+  } as const
+  return pair === null ? [] : [alert]
+}
+
 const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
   const queries = buildKafkaQueries(scope)
   const { brokers, offline, behind, lag } = queries
@@ -307,6 +360,8 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
     },
     ...buildStorageAlerts(scope),
     ...buildProtectAlerts(scope),
+    ...buildPairAlerts(scope),
+    ...buildStandbyAlerts(scope),
     ...buildSelfAlerts(scope, queries),
   ]
 }

@@ -19,6 +19,7 @@ import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { printWrapped, splitLines } from '../../../output/text.ts'
 import { chooseBackupStore, findBackupStore } from '../../../wiring/backup-store.ts'
 import { type ChosenCluster, loadCommandConfig } from '../../../wiring/cluster-names.ts'
+import { findPairOfCluster } from '../../../wiring/pair.ts'
 import { openLocalState, resolveChosenCluster } from '../../../wiring/world.ts'
 import { buildReadinessLimits } from '../readiness.ts'
 import { type AlertScope, buildAlertGroups, buildGrafanaDashboard, METRICS_SOURCES, needsKdrMetrics } from './alerts.ts'
@@ -124,7 +125,7 @@ const isFolderStore = (invocation: Invocation): boolean =>
 const chooseScheduler = ({ options }: InstallInvocation, namespace: string | null): string =>
   options.for ?? (namespace === null ? 'cron' : 'kubernetes')
 
-const buildAlertScope = (invocation: InstallInvocation, chosen: ChosenCluster): AlertScope => {
+const buildAlertScope = async (invocation: InstallInvocation, chosen: ChosenCluster): Promise<AlertScope> => {
   const namespace = getKubernetesLocation(chosen.settings.platform)?.namespace ?? null
   const inPods = chooseScheduler(invocation, namespace) === 'kubernetes'
   return {
@@ -136,6 +137,7 @@ const buildAlertScope = (invocation: InstallInvocation, chosen: ChosenCluster): 
     namespace,
     limits: buildReadinessLimits(chosen),
     seesBackups: !inPods || !isFolderStore(invocation),
+    pair: await findPairOfCluster(invocation, chosen.name),
   }
 }
 
@@ -243,7 +245,7 @@ const printSchedule = async (
   const scheduleOnly = part === 'schedule'
   if (part === 'protect') requireProtectScheduler(invocation)
   const { lab: named, workers, prometheusOperator: hasOperator = false } = invocation.options
-  const scope = buildAlertScope(invocation, chosen)
+  const scope = await buildAlertScope(invocation, chosen)
   const lab = named === undefined ? null : await resolveDisposableLab(invocation, named)
   const { where, settings } = chooseBackupStore(invocation)
   const scheduler = chooseScheduler(invocation, scope.namespace)
@@ -284,7 +286,7 @@ export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
   if (args[0] !== undefined && part === undefined)
     throw usageError(`there is no part ${args[0]}`, `the parts are ${INSTALL_PARTS.join(', ')}`)
   const chosen = await resolveChosenCluster(invocation)
-  const scope = buildAlertScope(invocation, chosen)
+  const scope = await buildAlertScope(invocation, chosen)
   const printYaml = (documents: readonly unknown[]): void => terminal.out(...splitLines(formatYamlDocuments(documents)))
   if (part === 'alerts')
     printYaml([invocation.options.prometheusOperator ? buildPrometheusRule(scope) : buildAlertGroups(scope)])

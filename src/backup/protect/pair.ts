@@ -1,0 +1,89 @@
+// The task of kdr protect for a pair: it follows the active side, saves its bookmarks on the other one, and measures
+// the mirror's lag. It needs no store and no lease: two processes can save bookmarks side by side.
+import { KdrError } from '../../errors.ts'
+import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
+import { valueOr } from '../../model/known.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { PairPorts, PairSideWriter } from '../../ports/pair.ts'
+import { readMirroredHeartbeat } from '../../survey/mirror/mirror-topics.ts'
+import { getBookmarkAgeLimit, readActiveSide, readMirrorLink } from '../../survey/mirror/pair-state.ts'
+import { formatDuration, type Instant, minutes, plural, seconds } from '../../units.ts'
+import { createBookmarkSaver } from './bookmarks.ts'
+import { attemptTask, repeatEvery } from './protector.ts'
+import type { PairProtection, ProtectHealth, ProtectStatus } from './status.ts'
+
+export interface ProtectedPair {
+  readonly settings: PairSettings
+  /** Called again until it has worked. */
+  open(): Promise<{ readonly ports: PairPorts; readonly write: Readonly<Record<string, PairSideWriter>> | null }>
+}
+
+const SIDE_TIMEOUT_MS = seconds(15)
+const ROUND_TIMEOUT_MS = minutes(2)
+/** How often kdr reads the mirror's configuration. */
+const LINK_REFRESH_MS = minutes(1)
+
+const noBookmarksError = (why: string) => new KdrError(why, { code: 'no-bookmarks' })
+
+const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: ProtectStatus, clock: Clock) => {
+  let opened: Awaited<ReturnType<ProtectedPair['open']>> | undefined
+  let current: { link: Awaited<ReturnType<typeof readMirrorLink>>; readAt: Instant } | undefined
+  let saver: { readonly source: string; readonly save: ReturnType<typeof createBookmarkSaver> } | undefined
+  return async (own: AbortSignal): Promise<void> => {
+    const signal = clock.deadline(ROUND_TIMEOUT_MS, own)
+    opened ??= await pair.open()
+    const { record, direction, unread } = await readActiveSide(opened.ports, SIDE_TIMEOUT_MS, signal)
+    const { source, target } = direction
+    if (record?.movingTo != null) throw noBookmarksError(`paused while run ${record.run} moves the clients`)
+    if (record?.unplanned === true)
+      throw noBookmarksError(`paused since the failover to ${source.cluster}: there is no mirror until kdr failback`)
+    if (current?.link.route.source !== source.alias || clock.now() - current.readAt >= LINK_REFRESH_MS)
+      current = { link: await readMirrorLink(pair.settings, direction, signal), readAt: clock.now() }
+    const { link } = current
+    seen.heartbeat = valueOr(await readMirroredHeartbeat(link.target, link.route, signal), null)
+    // The side that does not answer may have the record of a later move.
+    if (unread[0] !== undefined) throw noBookmarksError(unread[0])
+    if (saver?.source !== source.alias) {
+      const { every, keep } = pair.settings.bookmarks
+      const write = opened.write?.[target.alias] as PairSideWriter
+      saver = { source: source.alias, save: createBookmarkSaver(() => current?.link ?? link, write, keep) }
+      status.log('info', `saving bookmarks of ${source.cluster} on ${target.cluster} every ${formatDuration(every)}`)
+    }
+    const { at, positions, unanchored, problem } = await saver.save(signal)
+    seen.saved = { at, positions, unanchored }
+    if (problem !== null) throw noBookmarksError(`${plural(unanchored, 'position')} without records: ${problem}`)
+  }
+}
+
+/** Resolves once the signal is aborted. */
+export const runPairProtectors = async (
+  pairs: readonly ProtectedPair[],
+  status: ProtectStatus,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<void> => {
+  const protect = (pair: ProtectedPair) => {
+    const seen: PairProtection = { settings: pair.settings, heartbeat: null, saved: null }
+    status.pairs.push(seen)
+    const round = createPairRound(pair, seen, status, clock)
+    const task = `bookmarks of ${pair.settings.name}` as const
+    return repeatEvery(clock, pair.settings.bookmarks.every, () => attemptTask(status, task, round, signal), signal)
+  }
+  await Promise.allSettled(pairs.map(protect))
+}
+
+/** The health of a kdr protect without a store: every pair has fresh bookmarks. */
+export const judgeBookmarks = ({ pairs, problems }: ProtectStatus, now: Instant): ProtectHealth => {
+  const faults = pairs.flatMap(({ settings, saved }) => {
+    const problem = problems.get(`bookmarks of ${settings.name}`)?.text
+    const isFresh = saved !== null && now - saved.at <= getBookmarkAgeLimit(settings)
+    if (isFresh && (problem === undefined || saved.unanchored === 0)) return []
+    const state = saved === null ? 'no bookmarks yet' : `bookmarks that are ${formatDuration(now - saved.at)} old`
+    return `${settings.name} has ${state}${problem === undefined ? '' : `; ${problem}`}`
+  })
+  const evidence = toEvidence(faults.length === 0 ? pairs.length : 0, 'pair')
+  return evidence === null
+    ? { status: 'unhealthy', age: null, why: faults.join('; ') || 'kdr protect is starting' }
+    : { status: claimGoodNews('healthy', evidence), age: null, why: 'the bookmarks are fresh' }
+}

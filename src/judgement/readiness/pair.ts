@@ -1,0 +1,175 @@
+// The readiness of a pair: how far the mirror is behind, what the standby would lack in a failover, and settings of the
+// mirror that do harm. They are about the active direction, on whichever of the two clusters kdr is asked.
+import { compact } from '../../collections.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { isTopicMirrored } from '../../model/pair/mirror.ts'
+import { getBookmarkAgeLimit, getMirrorLagLimit, type PairFacts } from '../../survey/mirror/pair-state.ts'
+import { formatDuration, plural } from '../../units.ts'
+import {
+  failReadiness,
+  passReadiness,
+  type ReadinessAnswer,
+  type ReadinessCheck,
+  type ReadinessFacts,
+  type ReadinessSeverity,
+  unknownReadiness,
+} from './check.ts'
+
+const MAX_NAMES_SHOWN = 8
+
+const listSome = (names: readonly string[]): string =>
+  names.slice(0, MAX_NAMES_SHOWN).join(', ') +
+  (names.length > MAX_NAMES_SHOWN ? ` and ${names.length - MAX_NAMES_SHOWN} more` : '')
+
+const HEARTBEATS_FIX = 'run a MirrorHeartbeatConnector that writes to the source, and let the mirror copy its topic'
+const MIRROR_LOG_FIX = "read the mirror's log and restart its failed tasks; their state can be RUNNING all the same"
+
+const checkLag = ({ pair, source, target, record, lag, mirror, topics }: PairFacts): ReadinessAnswer => {
+  if (record?.movingTo != null)
+    return failReadiness(`run ${record.run} has not finished moving the clients`, 'resume it', [
+      `kdr runs resume ${record.run}`,
+    ])
+  if (record?.unplanned === true)
+    return failReadiness(`since the failover to ${source}, no mirror copies its records`, `when ${target} is back`, [
+      `kdr failback ${pair.name}`,
+    ])
+  if (!lag.known)
+    return unknownReadiness(
+      mirror.known ? `the lag is not known: ${lag.why}` : lag.why,
+      mirror.known ? HEARTBEATS_FIX : undefined,
+    )
+  const text = `the last heartbeat that has crossed from ${source} to ${target} is ${formatDuration(lag.value)} old`
+  const limit = getMirrorLagLimit(pair)
+  if (lag.value > limit) {
+    const severity = lag.value > pair.objectives.rpo ? 'critical' : 'high'
+    return failReadiness(`${text}: a failover would lose the records since`, MIRROR_LOG_FIX, [], severity)
+  }
+  if (!topics.known) return unknownReadiness(topics.why)
+  const { stalled } = topics.value
+  if (stalled.length === 0) return passReadiness(toEvidence(1, 'heartbeat'), text)
+  const lacking = `${target} lacks records older than ${formatDuration(limit)} of ${listSome(stalled)}`
+  return failReadiness(`heartbeats cross, but ${lacking}`, MIRROR_LOG_FIX)
+}
+
+const checkTopics = ({ topics, target }: PairFacts): ReadinessAnswer => {
+  if (!topics.known) return unknownReadiness(topics.why)
+  const { examined, missing } = topics.value
+  if (missing.length === 0) return passReadiness(toEvidence(examined, 'topic'), `${target} has a copy of every topic`)
+  return failReadiness(
+    `${target} gets no complete copy of ${plural(missing.length, 'topic')}: ${listSome(missing)}`,
+    'check topics and topics.exclude of the mirror, and its permissions; it finds new topics only every 10 min',
+  )
+}
+
+const checkGroups = ({ groups, target }: PairFacts, { kdr }: ReadinessFacts): ReadinessAnswer => {
+  if (!groups.known) return unknownReadiness(groups.why)
+  const { examined, missing } = groups.value
+  if (missing.length === 0)
+    return passReadiness(toEvidence(examined, 'consumer group'), 'every group has a bookmark or a checkpoint')
+  return failReadiness(
+    `${target} has no position of ${plural(missing.length, 'consumer group')}: ${listSome(missing)}`,
+    'keep kdr protect running: it saves the positions of all groups',
+    [kdr('protect')],
+  )
+}
+
+const checkAccess = ({ access, target }: PairFacts, { backups, kdr }: ReadinessFacts): ReadinessAnswer => {
+  if (!access.known) return unknownReadiness(access.why)
+  const { examined, acls, principals, quotas, users } = access.value
+  const missing = compact([
+    acls > 0 && `${plural(acls, 'ACL')} of ${listSome(principals)}`,
+    quotas > 0 && plural(quotas, 'quota'),
+    users.length > 0 && `the SCRAM ${users.length === 1 ? 'user' : 'users'} ${listSome(users)}`,
+  ])
+  if (missing.length === 0)
+    return passReadiness(toEvidence(examined, 'permission'), `${target} has every ACL, quota and SCRAM user`)
+  const text = `${target} lacks ${missing.join(', ')}`
+  if (users.length > 0) return failReadiness(text, `create the users on ${target}: no backup has their passwords`)
+  if (backups.known && backups.value.last !== null)
+    return failReadiness(`${text}; a failover takes them from the last backup`, `create them on ${target}`, [], 'low')
+  return failReadiness(text, `create them on ${target}, or make backups: a failover takes them from the last one`, [
+    kdr('backup', 'create'),
+  ])
+}
+
+const SETTINGS_FIX = 'let kdr read the topic with its configuration: mm2-configs.SOURCE.internal, or that of Connect'
+
+const checkAbortedRecords = ({ mirror, topics, target }: PairFacts): ReadinessAnswer => {
+  if (!mirror.known) return unknownReadiness(mirror.why)
+  const { route, settings } = mirror.value
+  const severity = topics.known && !topics.value.hasTransactions ? 'low' : undefined
+  if (settings === null) return unknownReadiness("kdr cannot read the mirror's configuration", SETTINGS_FIX, severity)
+  if (settings.readsCommitted) return passReadiness(toEvidence(1, 'mirror'), 'the mirror reads only committed records')
+  return failReadiness(
+    `the mirror copies the records of aborted transactions, and consumers on ${target} take them for committed ones`,
+    `set ${route.source}.consumer.isolation.level=read_committed; on Connect, source.consumer.isolation.level`,
+    [],
+    severity,
+  )
+}
+
+const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairFacts): ReadinessAnswer => {
+  if (!mirror.known) return unknownReadiness(mirror.why)
+  if (mirror.value.route.policy !== 'identity') return null
+  if (!topics.known) return unknownReadiness(topics.why)
+  if (!opposite.known) return unknownReadiness(opposite.why)
+  const { settings, heartbeat } = opposite.value
+  const back = `a mirror from ${target} to ${source}`
+  const fix = 'stop that mirror, or give the two directions different topics'
+  if (settings === null && heartbeat !== null && at - heartbeat <= getMirrorLagLimit(pair))
+    return unknownReadiness(`${back} runs, and kdr cannot read which topics it copies`, SETTINGS_FIX)
+  const { copied } = topics.value
+  const both = settings?.isPaused === false ? copied.filter((topic) => isTopicMirrored(settings, settings, topic)) : []
+  if (both.length === 0) return passReadiness(toEvidence(copied.length, 'topic'), 'no topic is copied back')
+  return failReadiness(`${back} is enabled too: while both run, records of ${listSome(both)} multiply without end`, fix)
+}
+
+const checkSyncsTopic = ({ mirror, opposite }: PairFacts): ReadinessAnswer => {
+  const [forward, back] = [mirror.known && mirror.value.settings, opposite.known && opposite.value.settings]
+  if (!forward || !back) return null
+  if (forward.syncsOnTarget === back.syncsOnTarget)
+    return passReadiness(toEvidence(2, 'mirror'), 'each direction has its own topic of offset syncs')
+  return failReadiness(
+    'both directions write their offset syncs to one topic, so translated offsets are wrong and groups skip records',
+    'give both the same offset-syncs.topic.location',
+  )
+}
+
+const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts, { kdr }: ReadinessFacts): ReadinessAnswer => {
+  if (!mirror.known) return unknownReadiness(mirror.why)
+  const age = bookmarks.known ? Math.max(0, at - bookmarks.value.at) : Number.POSITIVE_INFINITY
+  const text = bookmarks.known ? `the last bookmarks are ${formatDuration(age)} old` : bookmarks.why
+  if (age <= getBookmarkAgeLimit(pair)) return passReadiness(toEvidence(1, 'round of bookmarks'), text)
+  const cost = mirror.value.settings?.isOld === true ? 'whole topics' : 'many records'
+  return failReadiness(`${text}: after a failover, groups read ${cost} again`, 'keep kdr protect running', [
+    kdr('protect'),
+  ])
+}
+
+const defineCheck = (
+  id: string,
+  title: string,
+  severity: ReadinessSeverity,
+  check: (pair: PairFacts, facts: ReadinessFacts) => ReadinessAnswer,
+): ReadinessCheck => ({
+  id,
+  title,
+  severity,
+  evaluate: (facts) => {
+    const { pair } = facts
+    // During a move and after a failover, there is no mirror to judge: the first check says so.
+    const hasMirror = pair?.record == null || (pair.record.movingTo === null && !pair.record.unplanned)
+    return pair === undefined || (!hasMirror && check !== checkLag) ? null : check(pair, facts)
+  },
+})
+
+export const PAIR_READINESS_CHECKS: readonly ReadinessCheck[] = [
+  defineCheck('mirror-lag', 'Lag of the mirror', 'critical', checkLag),
+  defineCheck('mirror-loop', 'Mirror in both directions', 'critical', checkLoop),
+  defineCheck('mirror-topics', 'Topics on the standby', 'high', checkTopics),
+  defineCheck('mirror-groups', 'Consumer groups on the standby', 'high', checkGroups),
+  defineCheck('mirror-permissions', 'Permissions on the standby', 'high', checkAccess),
+  defineCheck('mirror-aborted', 'Aborted records on the standby', 'high', checkAbortedRecords),
+  defineCheck('mirror-syncs', "The mirror's offset syncs", 'high', checkSyncsTopic),
+  defineCheck('bookmarks', 'Bookmarks', 'medium', checkBookmarks),
+]

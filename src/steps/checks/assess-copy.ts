@@ -1,0 +1,149 @@
+// Finds the records of another cluster that this one lacks, for kdr assess --against cluster:NAME. It reads all records
+// of both, because offsets say nothing across clusters. It needs no configuration: a topic is compared with those that
+// a mirror may have made of it, and a wrong guess can only show a loss.
+import { sumBy, unique } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import type { PartitionAssessment } from '../../judgement/loss/partition.ts'
+import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
+import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { describeExistingLogs, findMissingRecords, type MissingRecords } from '../../survey/mirror/compare.ts'
+import { discoverMirror } from '../../survey/mirror/mirror-topics.ts'
+import {
+  describeMirrorLogs,
+  findOffsetSince,
+  listTopicPartitions,
+  type MirrorLink,
+  type MirrorLog,
+  requireMirrorLog,
+} from '../../survey/mirror/records.ts'
+import { plural, seconds } from '../../units.ts'
+
+/** `source` is the cluster of --against. */
+type ComparedClusters = Pick<MirrorLink, 'source' | 'target' | 'clock'>
+
+/** The time that a mirror gets for the records that were on their way. */
+const IN_FLIGHT_MS = seconds(2)
+
+/** The names that a copy or the original of this topic may have on the other cluster, the most likely first. */
+const listCounterparts = (topic: string, aliases: readonly string[], others: readonly string[]): readonly string[] => {
+  const findPrefix = (long: string, short: string) =>
+    long.endsWith(short) ? /^(.+?)[._-]+$/.exec(long.slice(0, long.length - short.length))?.[1] : undefined
+  const related = others.flatMap((name) => {
+    const prefix = findPrefix(name, topic) ?? findPrefix(topic, name)
+    return prefix === undefined ? [] : { name, isAlias: aliases.includes(prefix) }
+  })
+  const likely = [
+    ...related.filter(({ isAlias }) => isAlias).map(({ name }) => name),
+    ...others.filter((name) => name === topic),
+  ]
+  return (likely.length > 0 ? likely : related.map(({ name }) => name)).slice(0, 3)
+}
+
+type CopyFinding = Pick<PartitionAssessment, 'state' | 'lost' | 'sure' | 'because' | 'span'>
+
+const unknownFinding = (because: string): CopyFinding => ({
+  state: 'not-comparable',
+  lost: null,
+  sure: false,
+  because,
+  span: null,
+})
+
+const judgeCopy = (log: MirrorLog, copy: string | null, missing: MissingRecords, hasExpired: boolean): CopyFinding => {
+  const { read, records, stoppedAt, isSure } = missing
+  const lost = records.length + (stoppedAt === null ? 0 : Number(log.end - stoppedAt))
+  if (lost === 0) {
+    const evidence = toEvidence(Math.max(1, read), 'record')
+    const state = hasExpired || evidence === null ? 'expired' : claimGoodNews('intact', evidence)
+    const because = read === 0 ? 'there are no records to compare' : `${copy} has all ${plural(read, 'record')}`
+    const note = hasExpired ? '; retention has removed older ones' : ''
+    return {
+      state: log.compacted && !hasExpired ? 'compacted' : state,
+      lost,
+      sure: true,
+      because: because + note,
+      span: null,
+    }
+  }
+  if (!isSure) return unknownFinding(`${copy} differs too much to count the missing records`)
+  const times = records.map(({ timestamp }) => timestamp).sort((a, b) => a - b)
+  const count = `${stoppedAt === null ? '' : 'up to '}${plural(lost, 'record')}`
+  return {
+    state: copy === null ? 'missing' : 'truncated',
+    lost,
+    sure: stoppedAt === null,
+    because: `${copy === null ? 'there is no copy of' : `${copy} lacks`} ${count}, from offset ${records[0]?.offset} on`,
+    span: stoppedAt === null ? { from: times[0] ?? 0, to: times.at(-1) ?? 0 } : null,
+  }
+}
+
+const compareWithCopy = async (
+  clusters: ComparedClusters,
+  whole: MirrorLog,
+  copy: MirrorLog | null,
+  onRead: (records: number) => void,
+  signal: AbortSignal,
+): Promise<CopyFinding> => {
+  // Records that the retention of the copy has removed are no loss.
+  const keptSince = copy?.retention != null && copy.start > 0n ? clusters.clock.now() - copy.retention : 0
+  const log = { ...whole, start: await findOffsetSince(clusters.source, whole, keptSince, signal) }
+  const other = copy ?? { ...log, start: 0n, end: 0n }
+  const find = (ignoreTime: boolean) => findMissingRecords(clusters, log, other, { ignoreTime, onRead }, signal)
+  const first = await find(false)
+  const mayDifferInTime = copy !== null && (copy.appendTime || log.appendTime)
+  const missing = first.records.length > 0 && mayDifferInTime ? await find(true) : first
+  return judgeCopy(log, copy?.topic ?? null, missing, log.start > whole.start)
+}
+
+/** A row for each partition of the source, without the topics of Kafka, kdr and MirrorMaker. */
+export const assessCopies = async (
+  clusters: ComparedClusters,
+  onProgress: (read: number, total: number) => void,
+  signal: AbortSignal,
+): Promise<readonly PartitionAssessment[]> => {
+  const { source, target, clock } = clusters
+  const [here, there] = await Promise.all([source.backup.topics(null, signal), target.backup.topics(null, signal)])
+  const found = await Promise.all([
+    discoverMirror(source, here.topics, signal),
+    discoverMirror(target, there.topics, signal),
+  ])
+  const aliases = unique(found.flatMap((side) => side.aliases))
+  const isOwn = (name: string) =>
+    name.startsWith('__') || found[0].workerTopics.has(name) || (aliases.length > 0 && isMirrorOwnTopic(name, aliases))
+  const topics = here.topics.filter(({ name }) => !isOwn(name))
+  const names = there.topics.map(({ name }) => name)
+  const counterparts = new Map(topics.map(({ name }) => [name, listCounterparts(name, aliases, names)]))
+  const listCopies = ({ topic, partition }: TopicPartition) =>
+    (counterparts.get(topic) ?? []).map((name) => ({ topic: name, partition }))
+  const partitions = listTopicPartitions(topics)
+  const logs = await describeMirrorLogs(source, partitions, signal)
+  await clock.sleep(IN_FLIGHT_MS, signal)
+  const copies = await describeExistingLogs(target, partitions.flatMap(listCopies), signal)
+  const countOffsets = (log: ReturnType<typeof logs.get>) => (log?.known ? Number(log.value.end - log.value.start) : 0)
+  const total = sumBy(logs.values(), countOffsets)
+  let read = 0
+  const onRead = (records: number) => {
+    read += records
+    onProgress(Math.min(read, total), total)
+  }
+  const assess = async (at: TopicPartition): Promise<CopyFinding> => {
+    const log = requireMirrorLog(logs, at)
+    const existing = listCopies(at).filter((copy) => copies.get(copy) !== undefined)
+    if (existing.length === 0 && !there.complete.known)
+      return unknownFinding('no copy is visible, and kdr may not describe all topics')
+    const findings: CopyFinding[] = []
+    for (const copy of existing.length === 0 ? [null] : existing)
+      if (findings.at(-1)?.lost !== 0)
+        findings.push(await compareWithCopy(clusters, log, copy && requireMirrorLog(copies, copy), onRead, signal))
+    const [best] = findings.sort((a, b) => (a.lost ?? 0.5) - (b.lost ?? 0.5))
+    if (best === undefined || (best.lost === 0 && log.end < log.highWatermark))
+      return unknownFinding(`an open transaction hides the records from offset ${log.end} on`)
+    return best
+  }
+  return mapConcurrently(partitions, 4, async (at) => {
+    const finding = await assess(at).catch(onKdrError(signal, ({ message }) => unknownFinding(message)))
+    return { ...at, offsets: countOffsets(logs.get(at)), cut: null, ...finding }
+  })
+}

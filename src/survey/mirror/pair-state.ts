@@ -1,0 +1,262 @@
+// What protect, readiness and diagnose read of a pair: its active direction, the mirror's lag, and what the other
+// cluster would lack in a failover.
+import { compact, unique } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { isMirrorOwnTopic, isTopicMirrored, type MirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
+import type { PairRecord, PairSettings } from '../../model/pair/pair.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { mapConcurrently, raceAbort } from '../../ports/async.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { getMirrorDirection, type MirrorDirection, type PairPorts } from '../../ports/pair.ts'
+import { poll } from '../../ports/retry.ts'
+import { formatDuration, type Instant, type Millis, seconds } from '../../units.ts'
+import { pickNewestRecord, readPairRecord } from '../pair/record.ts'
+import { CLOCK_SLACK_MS } from './anchors.ts'
+import { type BookmarkHistory, readBookmarks } from './bookmarks.ts'
+import { describeExistingLogs, hasLastRecord } from './compare.ts'
+import { discoverMirror, readCheckpoints, readMirroredHeartbeat, readMirrorRoute } from './mirror-topics.ts'
+import {
+  describeMirrorLogs,
+  findOffsetSince,
+  listTopicPartitions,
+  MIRROR_READ_CONCURRENCY,
+  type MirrorLink,
+  requireMirrorLog,
+} from './records.ts'
+
+/** Throws only the signal's reason. */
+const readWithin = <T>(
+  clock: Clock,
+  timeout: Millis,
+  cluster: string,
+  signal: AbortSignal,
+  read: (deadline: AbortSignal) => Promise<T>,
+): Promise<Known<T>> => {
+  const deadline = clock.deadline(timeout, signal)
+  const explain = (error: unknown) =>
+    deadline.aborted ? `${cluster} did not answer within ${formatDuration(timeout)}` : errorMessage(error)
+  return raceAbort(read(deadline), deadline).then(
+    (value) => known(value, cluster),
+    unlessAborted(signal, (error) => unknown<T>(explain(error), cluster)),
+  )
+}
+
+/** The record of the active side, from the sides that answer in time. */
+export const readActiveSide = async (pair: PairPorts, timeout: Millis, signal: AbortSignal) => {
+  const { primary, standby } = pair
+  const read = (side: typeof primary, other: typeof primary) =>
+    readWithin(side.ports.clock, timeout, side.cluster, signal, (deadline) => readPairRecord(side, other, deadline))
+  const answers = await Promise.all([read(primary, standby), read(standby, primary)])
+  const record = pickNewestRecord(answers.map((answer) => valueOr(answer, null)))
+  const unread = answers.flatMap((answer) => (answer.known ? [] : [`${answer.by}: ${answer.why}`]))
+  return { record, direction: getMirrorDirection(pair, record?.active ?? primary.alias), unread }
+}
+
+/** Throws if the target does not answer. */
+export const readMirrorLink = async (
+  { policy }: PairSettings,
+  { source, target }: MirrorDirection,
+  signal: AbortSignal,
+): Promise<MirrorLink> => {
+  const query = { source: source.alias, target: target.alias, policy }
+  const { route, settings } = await readMirrorRoute(target.ports, query, signal)
+  const { clock } = target.ports
+  return { source: source.ports, target: target.ports, route, settings: valueOr(settings, null), clock }
+}
+
+/** The age of the newest mirrored heartbeat. */
+export const measureMirrorLag = (heartbeat: Known<Instant>, now: Instant): Known<Millis> =>
+  heartbeat.known && heartbeat.value > now + CLOCK_SLACK_MS
+    ? unknown("the last heartbeat is from the future: the mirror's clock or this one is wrong", heartbeat.by)
+    : mapKnown(heartbeat, (at) => Math.max(0, now - at))
+
+/** The active direction of a pair, as its target shows it. */
+export interface MirrorGlance {
+  readonly pair: PairSettings
+  /** The names of the clusters. */
+  readonly source: string
+  readonly target: string
+  readonly record: PairRecord | null
+  readonly at: Instant
+  readonly lag: Known<Millis>
+  readonly bookmarks: Known<BookmarkHistory>
+}
+
+const flattenKnown = <T>(outer: Known<Known<T>>): Known<T> => (outer.known ? outer.value : outer)
+
+const glanceAtDirection = async (pair: PairPorts, direction: MirrorDirection, timeout: Millis, signal: AbortSignal) => {
+  const { clock } = direction.target.ports
+  const within = <T>(read: (deadline: AbortSignal) => Promise<T>) =>
+    readWithin(clock, timeout, direction.target.cluster, signal, read)
+  const link = await within((deadline) => readMirrorLink(pair.settings, direction, deadline))
+  if (!link.known) return { link, at: clock.now(), lag: link, bookmarks: link }
+  const { target, route } = link.value
+  const [lag, bookmarks] = await Promise.all([
+    within(async (deadline) => measureMirrorLag(await readMirroredHeartbeat(target, route, deadline), clock.now())),
+    within((deadline) => readBookmarks(target, route, deadline)),
+  ])
+  return { link, at: clock.now(), lag: flattenKnown(lag), bookmarks: flattenKnown(bookmarks) }
+}
+
+/** A side that does not answer costs `timeout` once. Throws only the signal's reason. */
+export const glanceAtPair = async (
+  pair: PairPorts,
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<MirrorGlance & { readonly link: Known<MirrorLink> }> => {
+  const usual = getMirrorDirection(pair, pair.primary.alias)
+  const [{ record, direction }, forward] = await Promise.all([
+    readActiveSide(pair, timeout, signal),
+    glanceAtDirection(pair, usual, timeout, signal),
+  ])
+  const seen = direction.source === usual.source ? forward : await glanceAtDirection(pair, direction, timeout, signal)
+  return { pair: pair.settings, source: direction.source.cluster, target: direction.target.cluster, record, ...seen }
+}
+
+/** A mirror that works is not further behind, whatever loss the pair's objective allows. */
+export const getMirrorLagLimit = ({ objectives }: PairSettings): Millis => Math.min(objectives.rpo, seconds(30))
+
+export const getBookmarkAgeLimit = ({ bookmarks }: PairSettings): Millis => Math.max(seconds(30), 3 * bookmarks.every)
+
+/** The most partitions whose records kdr compares, spread over all. */
+const MAX_SAMPLED_PARTITIONS = 500
+
+/** Heartbeats show only the task that copies them. So: the partitions whose copy lacks a record older than `limit`. */
+const findStalledPartitions = async (
+  link: MirrorLink,
+  partitions: readonly TopicPartition[],
+  limit: Millis,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const { source, target, route, settings, clock } = link
+  const step = Math.ceil(partitions.length / MAX_SAMPLED_PARTITIONS)
+  let behind = settings?.transforms === true ? [] : partitions.filter((_, at) => at % step === 0)
+  const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
+  const logs = await describeMirrorLogs(source, behind, signal)
+  const before = clock.now() - limit
+  const compare = async () => {
+    const copies = await describeExistingLogs(target, behind.map(toCopy), signal)
+    const stalled = await mapConcurrently(behind, MIRROR_READ_CONCURRENCY, async (at) => {
+      const [log, copy] = [requireMirrorLog(logs, at), requireMirrorLog(copies, toCopy(at))]
+      // Compaction and retention remove copied records, and the brokers' own timestamps hide them.
+      const isHidden = copy.appendTime || (copy.start > 0n && copy.start === copy.end)
+      const end = await findOffsetSince(source, log, before, signal)
+      if (isHidden || (copy.compacted && (await findOffsetSince(target, copy, before, signal)) < copy.end)) return null
+      return (await hasLastRecord(link, { ...log, end }, () => copy, false, signal)) ? null : at
+    })
+    behind = compact(stalled)
+    return behind
+  }
+  // A record with an old timestamp may be on its way.
+  const last = await poll(clock, compare, {
+    until: ({ length }) => length === 0,
+    every: seconds(2),
+    attempts: 2,
+    signal,
+  })
+  return last.map(formatPartition)
+}
+
+const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSignal) => {
+  const { source, target, route, settings } = link
+  const [here, there] = await Promise.all([source.backup.topics(null, signal), target.backup.topics(null, signal)])
+  if (!here.complete.known) throw new Error(`kdr may not see every topic: ${here.complete.why}`)
+  const { workerTopics } = await discoverMirror(source, here.topics, signal)
+  const counts = new Map(there.topics.map(({ name, partitions }) => [name, partitions.length]))
+  const topics = here.topics.filter(
+    ({ name }) =>
+      !name.startsWith('__') && !workerTopics.has(name) && !isMirrorOwnTopic(name, [route.source, route.target]),
+  )
+  const isCopied = ({ name, partitions }: (typeof topics)[number]) =>
+    isTopicMirrored(route, settings, name) && (counts.get(toTargetTopic(route, name)) ?? 0) >= partitions.length
+  const copied = topics.filter(isCopied)
+  return {
+    examined: topics.length,
+    copied: copied.map(({ name }) => name),
+    missing: topics.filter((topic) => !isCopied(topic)).map(({ name }) => name),
+    stalled: await findStalledPartitions(link, listTopicPartitions(copied), limit, signal),
+    hasTransactions: here.topics.some(({ name }) => name === '__transaction_state'),
+  }
+}
+
+/** The groups that have neither a bookmark nor a checkpoint. */
+const readGroupGaps = async (link: MirrorLink, bookmarks: Known<BookmarkHistory>, signal: AbortSignal) => {
+  const { source, target, route, settings } = link
+  const [all, checkpoints] = await Promise.all([
+    source.backup.groupOffsets(null, signal),
+    settings?.isOld === true ? [] : readCheckpoints(target, route, signal),
+  ])
+  const bookmarked = valueOr(bookmarks, null)?.partitions.flatMap(({ groups }) => groups) ?? []
+  const placed = new Set([...bookmarked, ...checkpoints].map(({ group }) => group))
+  const groups = all
+    .filter(({ offsets }) => offsets.some(({ topic }) => !topic.startsWith('__')))
+    .map(({ group }) => group)
+    .filter((group) => !group.startsWith('console-consumer-'))
+  return { examined: groups.length, missing: groups.filter((group) => !placed.has(group)) }
+}
+
+/** The names of the principals and users that would lack something. */
+const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: MirrorLink, signal: AbortSignal) => {
+  const read = ({ ports: { backup } }: typeof source) =>
+    Promise.all([backup.acls(signal), backup.quotas(signal), backup.scramUsers(signal)])
+  const [[acls, quotas, users], [theirAcls, theirQuotas, theirUsers]] = await Promise.all([read(source), read(target)])
+  const compare = <T>(
+    here: Known<readonly T[]>,
+    there: Known<readonly T[]>,
+    toKeys: (item: T) => readonly string[],
+  ) => {
+    if (!here.known) throw new Error(`${source.cluster}: ${here.why}`)
+    if (!there.known) throw new Error(`${target.cluster}: ${there.why}`)
+    const keys = new Set(there.value.flatMap(toKeys))
+    return here.value.filter((item) => !toKeys(item).every((key) => keys.has(key)))
+  }
+  // Under the default policy, MirrorMaker gives the readers of a topic their ACLs for its copy.
+  const hasCopy = (acl: AclBinding) =>
+    acl.operation !== 'WRITE' &&
+    valueOr(theirAcls, []).some(
+      (other) => toAclKey(other) === toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }),
+    )
+  const missing = compare(acls, theirAcls, (acl) => [toAclKey(acl)]).filter(
+    (acl) => route.policy === 'identity' || !hasCopy(acl),
+  )
+  return {
+    examined: valueOr(acls, []).length + valueOr(quotas, []).length + valueOr(users, []).length,
+    acls: missing.length,
+    principals: unique(missing.map(({ principal }) => principal)),
+    quotas: compare(quotas, theirQuotas, toQuotaKeys).length,
+    users: compare(users, theirUsers, ({ user }) => [user]).map(({ user }) => user),
+  }
+}
+
+/** Its stored configuration is on its own target, or with that of the other direction on one Connect worker. */
+const readOppositeSettings = async ({ source, target, route }: MirrorLink, signal: AbortSignal) => {
+  const query = { source: route.target, target: route.source }
+  const found = await Promise.all([source, target].map((side) => readMirrorRoute(side, query, signal)))
+  const all = compact(found.map(({ settings }) => valueOr(settings, null)))
+  const heartbeat = await readMirroredHeartbeat(source, { ...route, ...query }, signal)
+  const settings: MirrorSettings | null = all.find(({ enabled }) => enabled) ?? null
+  return { settings, heartbeat: valueOr(heartbeat, null) }
+}
+
+/** Throws only the signal's reason. */
+export const readPairFacts = async (pair: PairPorts, timeout: Millis, signal: AbortSignal) => {
+  const { link, ...glance } = await glanceAtPair(pair, timeout, signal)
+  const direction = getMirrorDirection(pair, glance.record?.active ?? pair.primary.alias)
+  const within = async <T>(read: (link: MirrorLink, deadline: AbortSignal) => Promise<T>): Promise<Known<T>> =>
+    link.known
+      ? readWithin(link.value.clock, 4 * timeout, 'the pair', signal, (deadline) => read(link.value, deadline))
+      : link
+  const [topics, groups, access, opposite] = await Promise.all([
+    within((each, deadline) => readTopicGaps(each, getMirrorLagLimit(pair.settings), deadline)),
+    within((each, deadline) => readGroupGaps(each, glance.bookmarks, deadline)),
+    within((each, deadline) => readAccessGaps(direction, each, deadline)),
+    within(readOppositeSettings),
+  ])
+  const mirror = mapKnown(link, ({ route, settings }) => ({ route, settings }))
+  return { ...glance, mirror, topics, groups, access, opposite }
+}
+
+export type PairFacts = Awaited<ReturnType<typeof readPairFacts>>

@@ -20,7 +20,7 @@ const SERIES_LENGTH_MS = minutes(5)
 /** Each costs a fetch. Positions without an anchor are saved all the same, and an earlier anchor serves them. */
 const MAX_ANCHORS_PER_ROUND = 1000
 
-type BookmarkWritePorts = Pick<WritePorts, 'kafka' | 'restore'>
+export type BookmarkWritePorts = Pick<WritePorts, 'kafka' | 'restore'>
 
 const createBookmarksTopic = async (
   { target, route }: MirrorLink,

@@ -5,18 +5,18 @@ import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { valueOr } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { PairPorts, PairSideWriter } from '../../ports/pair.ts'
+import type { PairPorts } from '../../ports/pair.ts'
 import { readMirroredHeartbeat } from '../../survey/mirror/mirror-topics.ts'
 import { getBookmarkAgeLimit, readActiveSide, readMirrorLink } from '../../survey/mirror/pair-state.ts'
 import { formatDuration, type Instant, minutes, plural, seconds } from '../../units.ts'
-import { createBookmarkSaver } from './bookmarks.ts'
+import { type BookmarkWritePorts, createBookmarkSaver } from './bookmarks.ts'
 import { attemptTask, repeatEvery } from './protector.ts'
 import type { PairProtection, ProtectHealth, ProtectStatus } from './status.ts'
 
 export interface ProtectedPair {
   readonly settings: PairSettings
   /** Called again until it has worked. */
-  open(): Promise<{ readonly ports: PairPorts; readonly write: Readonly<Record<string, PairSideWriter>> | null }>
+  open(): Promise<{ readonly ports: PairPorts; readonly write: Readonly<Record<string, BookmarkWritePorts>> | null }>
 }
 
 const SIDE_TIMEOUT_MS = seconds(15)
@@ -46,7 +46,7 @@ const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: Prot
     if (unread[0] !== undefined) throw noBookmarksError(unread[0])
     if (saver?.source !== source.alias) {
       const { every, keep } = pair.settings.bookmarks
-      const write = opened.write?.[target.alias] as PairSideWriter
+      const write = opened.write?.[target.alias] as BookmarkWritePorts
       saver = { source: source.alias, save: createBookmarkSaver(() => current?.link ?? link, write, keep) }
       status.log('info', `saving bookmarks of ${source.cluster} on ${target.cluster} every ${formatDuration(every)}`)
     }

@@ -11,7 +11,7 @@ import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
-import { buildPodConfig, formatYamlDocuments, type PodConfig, readClusterSections } from './pod-config.ts'
+import { buildPodConfig, formatYamlDocuments, type PodConfig, readClusterSections, readPodPairs } from './pod-config.ts'
 import { listPodLoginWarnings } from './pod-login.ts'
 import { buildJobPodMetadata, choosePodPolicy, POD_POLICY_FLAGS, type PodPolicy } from './pod-policy.ts'
 
@@ -191,6 +191,7 @@ export const buildKdrPodSettings = (
   store: ChosenStore,
   account: string,
   seen: NamespacePolicy | null,
+  { withPairs = false } = {},
 ): KdrPodSettings => {
   const location = getKubernetesLocation(chosen.settings.platform)
   if (location === null)
@@ -201,7 +202,15 @@ export const buildKdrPodSettings = (
   // The volume with the backups is in another namespace than the drills.
   const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
   const backup = { ...general, ...cluster.backup, store: reached }
+  const pairs = withPairs ? readPodPairs(invocation, chosen.name) : undefined
+  for (const other of pairs?.unreachable ?? [])
+    printWrapped(
+      invocation.terminal,
+      `warning: the pods cannot reach ${other}, so they save no bookmarks and do not watch the mirror; ` +
+        `set kafka.bootstrap of ${other} to an address that they can reach`,
+    )
   const config = buildPodConfig(name, cluster, {
+    pairs,
     platform: { kubernetes: location },
     backup,
     base,

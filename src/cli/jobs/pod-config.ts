@@ -3,6 +3,7 @@
 import { createRequire } from 'node:module'
 import { basename } from 'node:path'
 import { getConfigBaseDir, loadConfig } from '../../config/load.ts'
+import { resolvePairSettings } from '../../config/pairs.ts'
 import { resolveConfigPath } from '../../config/references.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Invocation } from '../invocation.ts'
@@ -70,13 +71,47 @@ interface PodConfigSources {
   readonly home: string | null
   /** Those that a client.properties reads. */
   readonly variables?: readonly string[] | undefined
+  readonly pairs?: PodPairs | undefined
+}
+
+/** The pairs of a cluster, and how pods reach the brokers of their other clusters. */
+interface PodPairs {
+  readonly pairs: ConfigSection
+  readonly clusters: ConfigSection
+  /** The other clusters without `kafka.bootstrap`: a pod has no kubeconfig for them, so their pairs are left out. */
+  readonly unreachable: readonly string[]
+}
+
+export const readPodPairs = (invocation: Invocation, cluster: string): PodPairs => {
+  const { pairs, clusters } = loadConfig(buildConfigRequest(invocation)).settings
+  const own = Object.entries(pairs ?? {}).flatMap(([name, pair]) => {
+    const names = Object.values(pair.clusters)
+    const other = names.find((each) => each !== cluster) ?? ''
+    return names.includes(cluster) ? { name, pair, other, kafka: clusters?.[other]?.kafka } : []
+  })
+  const reached = own.filter(({ kafka }) => kafka?.bootstrap !== undefined)
+  const toText = (length: number) => `${length}ms`
+  const toPodPair = ({ name, pair }: (typeof own)[number]) => {
+    const { policy, bookmarks, objectives } = resolvePairSettings(name, pair)
+    return {
+      clusters: pair.clusters,
+      mirror: { manual: true, ...(policy !== null && { policy }) },
+      bookmarks: { every: toText(bookmarks.every), keep: toText(bookmarks.keep) },
+      objectives: { rpo: toText(objectives.rpo) },
+    }
+  }
+  return {
+    pairs: Object.fromEntries(reached.map((each) => [each.name, toPodPair(each)])),
+    clusters: Object.fromEntries(reached.map(({ other, kafka }) => [other, { kafka }])),
+    unreachable: own.filter((each) => !reached.includes(each)).map(({ other }) => other),
+  }
 }
 
 /** `base` and `home` resolve the relative paths in `cluster`. */
 export const buildPodConfig = (
   name: string,
   cluster: ConfigSection,
-  { platform, backup, base, home, variables: ofClient }: PodConfigSources,
+  { platform, backup, base, home, variables: ofClient, pairs }: PodConfigSources,
 ): PodConfig => {
   const files = new Map<string, string>()
   const variables = new Set(ofClient)
@@ -99,8 +134,12 @@ export const buildPodConfig = (
   const own = Object.fromEntries(
     POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copy(sections[key], key)]])),
   )
+  const others = copy(pairs?.clusters ?? {}, '') as ConfigSection
   return {
-    settings: { clusters: { [name]: { platform, ...own } } },
+    settings: {
+      clusters: { [name]: { platform, ...own }, ...others },
+      ...(Object.keys(others).length > 0 && { pairs: pairs?.pairs }),
+    },
     variables: [...variables],
     options: [
       // A shell ignores the empty quotes. Without them, kdr would hide what follows a name such as kafka-password.

@@ -79,7 +79,7 @@ export interface ReadinessFacts {
   /** Why kdr cannot see the drills of other machines; omitted: it can. */
   readonly drillsUnseen?: string
   /** Omitted: the cluster belongs to no pair. */
-  readonly pair?: PairFacts
+  readonly pair?: Known<PairFacts>
   readonly limits: ReadinessLimits
 }
 

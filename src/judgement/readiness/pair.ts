@@ -156,7 +156,8 @@ const defineCheck = (
   title,
   severity,
   evaluate: (facts) => {
-    const { pair } = facts
+    if (facts.pair?.known === false) return check === checkLag ? unknownReadiness(facts.pair.why) : null
+    const pair = facts.pair?.value
     // During a move and after a failover, there is no mirror to judge: the first check says so.
     const hasMirror = pair?.record == null || (pair.record.movingTo === null && !pair.record.unplanned)
     return pair === undefined || (!hasMirror && check !== checkLag) ? null : check(pair, facts)

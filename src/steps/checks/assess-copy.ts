@@ -25,6 +25,7 @@ type ComparedClusters = Pick<MirrorLink, 'source' | 'target' | 'clock'>
 
 /** The time that a mirror gets for the records that were on their way. */
 const IN_FLIGHT_MS = seconds(2)
+const PROGRESS_INTERVAL_MS = seconds(5)
 
 /** The names that a copy or the original of this topic may have on the other cluster, the most likely first. */
 const listCounterparts = (topic: string, aliases: readonly string[], others: readonly string[]): readonly string[] => {
@@ -123,9 +124,11 @@ export const assessCopies = async (
   const copies = await describeExistingLogs(target, partitions.flatMap(listCopies), signal)
   const countOffsets = (log: ReturnType<typeof logs.get>) => (log?.known ? Number(log.value.end - log.value.start) : 0)
   const total = sumBy(logs.values(), countOffsets)
-  let read = 0
+  let [read, reportedAt] = [0, clock.monotonic()]
   const onRead = (records: number) => {
     read += records
+    if (clock.monotonic() - reportedAt < PROGRESS_INTERVAL_MS) return
+    reportedAt = clock.monotonic()
     onProgress(Math.min(read, total), total)
   }
   const assess = async (at: TopicPartition): Promise<CopyFinding> => {

@@ -43,7 +43,7 @@ const LOOKBACK_RECORDS = { quick: 2048, thorough: 100_000 }
 const toFingerprint = ({ timestamp, hash }: Pick<RecordMark, 'timestamp' | 'hash'>): string => `${timestamp} ${hash}`
 
 interface AnchorOptions {
-  /** Count the equal records of the same millisecond also if the last ones differ. */
+  /** Count all earlier records that equal the last ones, also if those differ from each other. */
   readonly thorough?: boolean
   readonly withReplayed?: boolean
 }
@@ -58,13 +58,15 @@ export const readAnchor = async (
 ): Promise<LogAnchor | null> => {
   const select = (records: readonly DecodedRecord[]) =>
     withReplayed ? records : records.filter((record) => !isReplayedRecord(record))
-  const isEnough = (read: readonly DecodedRecord[]): boolean => {
+  const isEnough = async (read: readonly DecodedRecord[]): Promise<boolean> => {
     const selected = select(read)
     if (selected.length >= LOOKBACK_RECORDS[thorough ? 'thorough' : 'quick']) return true
+    const [first] = read
     const last = selected.slice(-MARKS_PER_ANCHOR)
-    if (last.length < MARKS_PER_ANCHOR) return false
-    if (last.every(({ timestamp }) => timestamp > (read[0]?.timestamp ?? 0))) return true
-    return !thorough && new Set(last.map(hashKeyAndValue)).size === last.length
+    if (first === undefined || last.length < MARKS_PER_ANCHOR) return false
+    const earliest = Math.min(...last.map(({ timestamp }) => Number(timestamp)))
+    if (!thorough) return first.timestamp < earliest || new Set(last.map(hashKeyAndValue)).size === last.length
+    return first.timestamp < earliest && first.offset <= (await findOffsetSince(side, log, earliest, signal))
   }
   const records = select(await readRecordsBefore(side, log, offset, isEnough, signal))
   const firstMarked = records.length - MARKS_PER_ANCHOR

@@ -146,11 +146,15 @@ export const readRecordsBefore = async (
   side: MirrorSide,
   log: MirrorLog,
   end: bigint,
-  isEnough: (records: readonly DecodedRecord[]) => boolean,
+  isEnough: (records: readonly DecodedRecord[]) => boolean | Promise<boolean>,
   signal: AbortSignal,
 ): Promise<readonly DecodedRecord[]> => {
   let records: DecodedRecord[] = []
-  for (let to = end, span = 32n; to > log.start && !isEnough(records); span = span < 16_384n ? span * 8n : span) {
+  for (
+    let to = end, span = 32n;
+    to > log.start && !(await isEnough(records));
+    span = span < 16_384n ? span * 8n : span
+  ) {
     const from = clampOffset(to - span, log)
     const lists: DecodedRecord[][] = []
     for await (const list of readCommitted(side, log, from, to, signal)) lists.push(list)

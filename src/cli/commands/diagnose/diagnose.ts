@@ -1,6 +1,6 @@
 // kdr diagnose: surveys the cluster, and says what is broken, which command repairs it and what not to do, as text or
 // as JSON (docs/json.md). Repeats with --watch.
-import { compact } from '../../../collections.ts'
+import { compact, pick } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { valueOr } from '../../../model/known.ts'
@@ -14,6 +14,7 @@ import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { addClusterArgs } from '../../wiring/cluster-names.ts'
+import { findPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { formatDiagnosis, formatVerdict } from './screen.ts'
@@ -41,22 +42,28 @@ export const spec = defineCommand({
 })
 
 /** A text that changes only with the verdict and the run, so that --watch prints only changes. */
-const computeDiagnosisKey = ({ diagnosis: { verdict, brokers, incidents }, openRun }: DiagnosisView): string =>
+const computeDiagnosisKey = ({ diagnosis: { verdict, brokers, incidents }, openRun, mirror }: DiagnosisView): string =>
   JSON.stringify([
     verdict,
     brokers,
     incidents.map((incident) => [incident.layer, incident.verdict, incident.brokers]),
     openRun?.id,
     openRun?.state,
+    mirror?.state,
   ])
 
-const formatDiagnosisLogLine = ({ diagnosis, survey, run, command }: DiagnosisView): string => {
-  const parts = compact([diagnosis.because, run, command !== null && `next: ${command}`])
+const formatDiagnosisLogLine = ({ diagnosis, survey, run, command, mirror }: DiagnosisView): string => {
+  const parts = compact([
+    diagnosis.because,
+    mirror && `mirror: ${mirror.text}`,
+    run,
+    command !== null && `next: ${command}`,
+  ])
   return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis, survey)}: ${parts.join('; ')}`
 }
 
 const toDiagnosisJson = (view: DiagnosisView): unknown => {
-  const { cluster, survey, diagnosis, impact, openRun, doNot, next, instead } = view
+  const { cluster, survey, diagnosis, impact, openRun, doNot, next, instead, mirror } = view
   const { verdict, brokers, because, evidence, compound, incidents, notSeen } = diagnosis
   return {
     schema: 'kdr/diagnosis/1',
@@ -80,6 +87,11 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
       by: openRun.by,
       hasLock: openRun.hasLock,
     },
+    mirror: mirror && {
+      ...pick(mirror, ['pair', 'source', 'target', 'state', 'text']),
+      lagSeconds: mirror.lag === null ? null : mirror.lag / 1000,
+    },
+    choices: (mirror?.choices ?? []).map(({ command, rto, loss }) => ({ command, rtoTargetSeconds: rto / 1000, loss })),
     doNot,
     next,
     instead,
@@ -128,11 +140,27 @@ const diagnoseWithStore = async (
 /** A platform that has answered the survey answers this at once. One that has not must not delay the diagnosis. */
 const LOCK_TIMEOUT_MS: Millis = seconds(1)
 
+/** Reads the cluster's pair, beside the survey. The returned function judges it; null: there is no pair. */
+const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal: AbortSignal) => {
+  const pair = await findPairOfCluster(invocation, world.name)
+  if (pair === null) return null
+  const { diagnoseMirror, findLastBackupTime, glanceAtPairOf, isClusterDown } = await import('./mirror.ts')
+  const { clock } = world.ports
+  const glance = (await glanceAtPairOf(invocation, world.name, clock, signal)) ?? 'the pair is gone'
+  return async (survey: Survey, diagnosis: Diagnosis) => {
+    const backedUpAt = isClusterDown(diagnosis, survey)
+      ? await findLastBackupTime(invocation, survey, clock, signal)
+      : null
+    return diagnoseMirror(pair, glance, { cluster: world.name, diagnosis, survey }, backedUpAt)
+  }
+}
+
 const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
-  const [survey, { store }, { findOpenRun, adviseWithRun }] = await Promise.all([
+  const [survey, { store }, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
     world.observe(DIAGNOSIS_ASPECTS, null, signal),
     openLocalState(invocation.env),
     import('./open-run.ts'),
+    startMirrorDiagnosis(world, invocation, signal),
   ])
   const { clock } = world.ports
   const [general, lock] = await Promise.all([
@@ -154,7 +182,8 @@ const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortS
     flags: world.flags,
     hasPlatform,
   }
-  return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()))
+  const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
+  return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)
 }
 
 const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName =>

@@ -4,8 +4,10 @@ import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
+import { formatDuration } from '../../../units.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
 import { countScreenRows } from '../../output/watch.ts'
+import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { DiagnosisView } from './view.ts'
 
 /** A terminal of 24 rows also shows the prompt, and the head line of --watch. */
@@ -79,14 +81,16 @@ const summarizeCaveats = ({ diagnosis: { notSeen }, survey }: DiagnosisView): Sc
 }
 
 const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean): readonly ScreenEntry[] => {
-  const { diagnosis, survey, run } = view
+  const { diagnosis, survey, run, mirror } = view
+  const isMirrorImpact = mirror !== null && diagnosis.verdict === 'healthy' && !verbose
   const caveats = diagnosis.verdict === 'healthy' && !verbose ? summarizeCaveats(view) : null
   return compact<ScreenEntry>([
     ['Cluster:', formatClusterLabel(view, verbose ? Number.POSITIVE_INFINITY : width)],
     ['Verdict:', formatVerdict(diagnosis, survey)],
     ['', diagnosis.because],
-    caveats ?? ['Impact:', formatImpact(view)],
+    caveats ?? (!isMirrorImpact && ['Impact:', formatImpact(view)]),
     ...listOtherFailures(view),
+    mirror !== null && ['Mirror:', mirror.text],
     run !== null && ['Run:', run],
   ])
 }
@@ -127,6 +131,16 @@ const fitAdvice = (advice: string, rows: number, width: number, { busy }: TextSt
     : [...fitTexts([text], rows - 2, width, busy).flat(), command]
 }
 
+/** The recoveries and the failover, with time and loss. `Next:` stays a recovery: kdr never advises a loss. */
+const formatChoices = ({ mirror }: DiagnosisView, style: TextStyle, width: number): readonly string[] =>
+  (mirror?.choices ?? []).flatMap(({ command, rto, loss }, at) => {
+    const isFailover = command[0] === 'failover'
+    const what = isFailover ? `failover to ${mirror?.target}` : command[1]
+    const lines = wrapText(`${what}: target ${formatDuration(rto)}; ${loss}`, width, '', '  ')
+    const own = isFailover ? [`  ${style.bold(formatKdrCommand(command))}`] : []
+    return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...own])
+  })
+
 /** A repair that needs several lines stands above `Next:`, which stays the last line. It gets `rows` at most. */
 const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows: number): readonly string[] => {
   const { command, instead, diagnosis } = view
@@ -150,16 +164,17 @@ export const formatDiagnosis = (
   const width = columns - LABEL_COLUMNS
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
+  const choices = formatChoices(view, style, width)
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
   if (verbose) {
     const formatWhole = (entry: ScreenEntry) => format(entry, wrapText(entry[1], width))
     const warnings = listWarningEntries(view).flatMap(formatWhole)
-    const ending = formatEnding(view, style, width, Number.POSITIVE_INFINITY)
+    const ending = [...choices, ...formatEnding(view, style, width, Number.POSITIVE_INFINITY)]
     return [...entries.flatMap(formatWhole), ...formatEvidence(view, columns), ...warnings, ...ending]
   }
   const all = [...entries, ...listWarningEntries(view, MAX_WARNINGS)]
-  const ending = formatEnding(view, style, width, SCREEN_ROWS - all.length)
+  const ending = [...choices, ...formatEnding(view, style, width, SCREEN_ROWS - all.length - choices.length)]
   const isQuiet = verdict === 'healthy' && view.run === null
   const rows = isQuiet ? all.length : SCREEN_ROWS - sumBy(ending, (line) => countScreenRows(line, columns))
   const texts = all.map(([, text]) => text)

@@ -89,7 +89,8 @@ const sumLagByTopic = ({ group, partitions }: GroupProgress) => {
 }
 
 export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: MetricsInput): readonly GaugeMetric[] => {
-  const { survey, backups, drills, drillsUnseen, pair } = facts
+  const { survey, backups, drills, drillsUnseen } = facts
+  const pair = facts.pair?.known ? facts.pair.value : null
   const ofPair = { pair: pair?.pair.name ?? '' }
   const one = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
     value === null || value === undefined ? [] : [{ labels: { cluster, ...labels }, value }]

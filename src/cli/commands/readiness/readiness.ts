@@ -172,7 +172,9 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
     servers === undefined ? null : readWithTimeout('ApiVersions', servers),
     readBackupFacts(invocation, survey.clusterId),
     readDrillFacts(invocation),
-    withPairOfCluster(invocation, world.name, (opened) => readPairFacts(opened, world.surveyTimeout, signal)),
+    readOrUnknown(signal, 'configuration', () =>
+      withPairOfCluster(invocation, world.name, (opened) => readPairFacts(opened, world.surveyTimeout, signal)),
+    ),
   ])
   return {
     survey,
@@ -185,7 +187,7 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
     loginUntil: getClientCertExpiry(world),
     backups,
     ...drills,
-    ...(pair !== null && { pair }),
+    ...(pair.known ? pair.value && { pair: known(pair.value, pair.by) } : { pair }),
     limits: buildReadinessLimits({ settings }),
   }
 }

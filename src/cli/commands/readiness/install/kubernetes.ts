@@ -303,7 +303,7 @@ export const buildKubernetesSchedule = async (
 ) => {
   const store = chooseBackupStore(invocation)
   const seen = await tryReadPolicy(invocation, chosen.settings)
-  const pods = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT, seen)
+  const pods = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT, seen, { withPairs: true })
   const own = {
     ...pods,
     prefix,

@@ -1,0 +1,128 @@
+// What kdr diagnose says about a cluster of a pair: what the mirror does, and, if the active cluster is down, the
+// failover beside the recoveries, each with its time and its loss. The operator chooses.
+import { listRestorableBackups, scanBackupStore } from '../../../backup/read/catalog.ts'
+import { compact, unique } from '../../../collections.ts'
+import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { valueOr } from '../../../model/known.ts'
+import type { PairSettings } from '../../../model/pair/pair.ts'
+import type { Diagnosis, Survey } from '../../../model/survey.ts'
+import { raceAbort } from '../../../ports/async.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { SCENARIOS } from '../../../scenarios/index.ts'
+import { getMirrorLagLimit, glanceAtPair, type MirrorGlance } from '../../../survey/mirror/pair-state.ts'
+import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../../units.ts'
+import type { Invocation } from '../../invocation.ts'
+import { formatUtcTime } from '../../output/text.ts'
+import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { withPairOfCluster } from '../../wiring/pair.ts'
+import type { MirrorDiagnosis, RecoveryChoice } from './view.ts'
+
+/** For each answer of a cluster, and for all of it. The survey of the cluster itself runs meanwhile. */
+const SIDE_TIMEOUT_MS = seconds(3)
+const PAIR_TIMEOUT_MS = seconds(7)
+const STORE_TIMEOUT_MS = seconds(1)
+
+/** A string: why kdr could not look. */
+export const glanceAtPairOf = (
+  invocation: Invocation,
+  cluster: string,
+  clock: Clock,
+  signal: AbortSignal,
+): Promise<MirrorGlance | string | null> =>
+  raceAbort(
+    withPairOfCluster(invocation, cluster, (pair) => glanceAtPair(pair, SIDE_TIMEOUT_MS, signal)),
+    clock.deadline(PAIR_TIMEOUT_MS, signal),
+  ).catch(unlessAborted(signal, errorMessage))
+
+/** The newest complete backup; null: kdr cannot tell in time, or the store has backups of several clusters. */
+export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock: Clock, signal: AbortSignal) => {
+  const deadline = clock.deadline(STORE_TIMEOUT_MS, signal)
+  const read = async (): Promise<Instant | null> => {
+    const chosen = findBackupStore(invocation)
+    if (chosen === null) return null
+    const listing = await withStore(chosen, (store) => scanBackupStore(store, deadline))
+    const ids = unique(compact(listing.backups.map((backup) => backup.cluster_id)))
+    const id = ids.length === 1 ? ids[0] : valueOr(survey.clusterId, undefined)
+    const last = listRestorableBackups(listing, id ?? '').at(-1)
+    return last === undefined ? null : parseInstant(last.date)
+  }
+  return raceAbort(read(), deadline).catch(unlessAborted(signal, () => null))
+}
+
+/** Whether the cluster serves so little that a failover is a way out. */
+export const isClusterDown = ({ verdict }: Diagnosis, { partitions }: Survey): boolean =>
+  ['complete-loss', 'multi-broker', 'zookeeper'].includes(verdict) || (verdict !== 'healthy' && !partitions.known)
+
+const judgeMirror = ({ pair, source, target, record, lag }: MirrorGlance): Pick<MirrorDiagnosis, 'state' | 'text'> => {
+  if (record?.movingTo != null)
+    return { state: 'moving', text: `run ${record.run} has not finished moving the clients` }
+  if (record?.unplanned === true)
+    return { state: 'failed-over', text: `none since the failover from ${target} to ${source}` }
+  if (!lag.known) return { state: 'unknown', text: `lag not known: ${lag.why}` }
+  const age = formatDuration(lag.value)
+  return lag.value > getMirrorLagLimit(pair)
+    ? { state: 'behind', text: `${age} without a new heartbeat from ${source} on ${target}` }
+    : { state: 'copying', text: `last heartbeat from ${source} on ${target}: ${age} old` }
+}
+
+const describeFailoverLoss = ({ at, lag, bookmarks, source }: MirrorGlance): string => {
+  if (!lag.known) return 'loss not known'
+  const copiedUntil = at - lag.value
+  // Bookmarks are saved only while the source answers.
+  const longer: Millis = bookmarks.known ? bookmarks.value.at - copiedUntil : 0
+  const least = longer > seconds(5) ? `; ${source} worked for at least ${formatDuration(longer)} longer` : ''
+  return `loses the records after ${formatUtcTime(copiedUntil)}${least}`
+}
+
+const listChoices = (glance: MirrorGlance, { next }: Diagnosis, backedUpAt: Instant | null): RecoveryChoice[] => {
+  const backup = backedUpAt === null ? 'the last backup' : `the backup of ${formatUtcTime(backedUpAt)}`
+  const recoveries = SCENARIOS.filter(({ id }) => id === 'complete-loss' || (next[0] === 'recover' && id === next[1]))
+  return [
+    ...recoveries.toReversed().map(({ id, objectives }) => ({
+      command: ['recover', id, '--cluster', glance.source],
+      rto: objectives.rto,
+      loss: id === 'complete-loss' ? `loses the records after ${backup}` : 'keeps the records on the disks',
+    })),
+    { command: ['failover', glance.pair.name], rto: glance.pair.objectives.rto, loss: describeFailoverLoss(glance) },
+  ]
+}
+
+const adviseOnMirror = (
+  state: MirrorDiagnosis['state'],
+  { pair, source, target, record }: MirrorGlance,
+  cluster: string,
+): string | null =>
+  ({
+    copying: null,
+    unknown: null,
+    moving: `finish the move: kdr runs resume ${record?.run}`,
+    'failed-over': `when ${target} works again: kdr failback ${pair.name}`,
+    behind: cluster === source ? "read the mirror's log" : `diagnose ${source}; if it works, read the mirror's log`,
+  })[state]
+
+/** `glance` as a string: why kdr could not look. `backedUpAt` matters only if the cluster is down. */
+export const diagnoseMirror = (
+  pair: PairSettings,
+  glance: MirrorGlance | string,
+  { cluster, diagnosis, survey }: { readonly cluster: string; readonly diagnosis: Diagnosis; readonly survey: Survey },
+  backedUpAt: Instant | null,
+): MirrorDiagnosis => {
+  const unseen = { known: false, why: String(glance), by: 'kdr' } as const
+  const sides = { source: pair.primary.cluster, target: pair.standby.cluster }
+  const seen: MirrorGlance =
+    typeof glance === 'string'
+      ? { pair, ...sides, record: null, at: survey.takenAt, lag: unseen, bookmarks: unseen }
+      : glance
+  const { state, text } = judgeMirror(seen)
+  const canFailOver = seen.source === cluster && state !== 'failed-over' && state !== 'moving'
+  return {
+    pair: pair.name,
+    source: seen.source,
+    target: seen.target,
+    state,
+    text,
+    lag: valueOr(seen.lag, null),
+    advice: adviseOnMirror(state, seen, cluster),
+    choices: canFailOver && isClusterDown(diagnosis, survey) ? listChoices(seen, diagnosis, backedUpAt) : [],
+  }
+}

@@ -1,0 +1,360 @@
+// A group's position on the standby: exact where the records allow it, and never past a record that it has not read.
+import fc from 'fast-check'
+import { describe, expect, it } from 'vitest'
+import { createBookmarkSaver } from '../../../../src/backup/protect/bookmarks.ts'
+import { toMirrorSettings } from '../../../../src/model/pair/mirror.ts'
+import { readBookmarks, takeBookmarks } from '../../../../src/survey/mirror/bookmarks.ts'
+import { findStranded, findUndrained } from '../../../../src/survey/mirror/compare.ts'
+import { findGroupPositions, summarizeGroupPositions } from '../../../../src/survey/mirror/positions.ts'
+import { days, minutes } from '../../../../src/units.ts'
+import {
+  type LogEntry,
+  listPlainRecords,
+  MEMORY_EPOCH,
+  openMemoryPair,
+  toCheckpointEntry,
+} from '../../../helpers/mirror-logs.ts'
+
+const { signal } = new AbortController()
+const RUNS = Number(process.env['KDR_SEEDS'] ?? 60)
+
+const buildSettings = (task: Record<string, string>) => {
+  const config = {
+    'connector.class': 'MirrorSourceConnector',
+    'source.cluster.alias': 'a',
+    'target.cluster.alias': 'b',
+  }
+  return toMirrorSettings([{ name: 'source', config, task }], 'a', 'b')
+}
+const [NEW_MIRROR, OLD_MIRROR] = [buildSettings({ 'task.index': '0' }), buildSettings({})]
+
+const openPair = (policy?: 'default') => {
+  const pair = openMemoryPair(policy)
+  const { a, b, link, time } = pair
+  const saver = createBookmarkSaver(link, b.write, days(2))
+  return {
+    ...pair,
+    /** The group commits, and kdr protect has its next round. */
+    save: (offset: number, group = 'g') => {
+      a.commit(group, 't', offset)
+      time.now += 5000
+      return saver(signal)
+    },
+    checkpoint: (upstream: number, offset: number, at = time.now) =>
+      b.log('a.checkpoints.internal').append(toCheckpointEntry('g', 't', upstream, offset, at)),
+    place: (settings = NEW_MIRROR) => findGroupPositions({ ...link, settings }, {}, signal),
+  }
+}
+
+const openCopiedPair = (count: number, copied = count) => {
+  const pair = openPair()
+  pair.a.log('t').append(...listPlainRecords(0, count))
+  pair.b.log('t').append(...listPlainRecords(0, copied))
+  return { ...pair, first: async (settings = NEW_MIRROR) => (await pair.place(settings)).positions[0] }
+}
+
+const story = fc.record({
+  // Each step: a record, its key, the milliseconds since the one before, and what follows it.
+  steps: fc.array(
+    fc.record({
+      key: fc.nat(11),
+      pause: fc.constantFrom(0, 0, 0, 1, 7),
+      shuffle: fc.nat(40),
+      follows: fc.constantFrom(null, null, null, null, 'commit-marker', 'aborted'),
+    }),
+    { minLength: 1, maxLength: 120, size: 'max' },
+  ),
+  equal: fc.boolean(),
+  shuffled: fc.boolean(),
+  compacted: fc.boolean(),
+  appendTime: fc.constantFrom(false, false, false, true),
+  copiesAborted: fc.boolean(),
+  // All in hundredths of the log.
+  runs: fc.array(fc.tuple(fc.nat(100), fc.nat(100)), { maxLength: 2 }),
+  copied: fc.oneof(fc.constant(100), fc.nat(100)),
+  cleaned: fc.nat(100),
+  expired: fc.oneof(fc.constant(0), fc.nat(60)),
+  commits: fc.array(fc.nat(100), { minLength: 1, maxLength: 4 }),
+})
+type MirrorStory = typeof story extends fc.Arbitrary<infer Story> ? Story : never
+
+const playStory = (given: MirrorStory) => {
+  const pair = openPair()
+  const [log, copy] = [pair.a.log('t'), pair.b.log('t')]
+  let time = MEMORY_EPOCH
+  for (const [id, { key, pause, shuffle, follows }] of given.steps.entries()) {
+    time += pause
+    const timestamp = time - (given.shuffled ? shuffle : 0)
+    log.append({ id, timestamp, key: `${given.equal ? key % 3 : key}`, value: given.equal ? 'same' : `${id}` })
+    const extra = { timestamp: time, key: `aborted-${id}`, value: null }
+    if (follows === 'aborted') log.append({ ...extra, kind: 'aborted' }, { ...extra, kind: 'abort-marker' })
+    else if (follows !== null) log.append({ ...extra, kind: follows })
+  }
+  const toOffset = (share: number) => Math.round((share * log.entries.length) / 100)
+  const mirror = (from: number, to: number) => {
+    for (const { kind, ...entry } of log.entries.slice(from, to) as LogEntry[])
+      if (kind === undefined || (kind === 'aborted' && given.copiesAborted))
+        copy.append(given.appendTime ? { ...entry, timestamp: time + copy.entries.length } : entry)
+  }
+  // The mirror is killed, and goes on from an offset that it had stored earlier.
+  let reached = toOffset(given.copied)
+  mirror(0, reached)
+  for (const [back, forth] of given.runs) {
+    const from = Math.floor((reached * back) / 100)
+    reached = from + Math.round(((log.entries.length - from) * forth) / 100)
+    mirror(from, reached)
+  }
+  if (given.appendTime) copy.configs.set('message.timestamp.type', 'LogAppendTime')
+  if (given.compacted) for (const each of [log, copy]) each.configs.set('cleanup.policy', 'compact')
+  if (given.compacted) copy.compact(Math.round((given.cleaned * copy.entries.length) / 100))
+  copy.start = Math.floor((given.expired * copy.entries.length) / 100)
+  return { ...pair, log, copy, toOffset }
+}
+
+describe('whatever the mirror has done to the log', () => {
+  it('a group skips no record, and reads no more again than the forecast', async () => {
+    const property = fc.asyncProperty(story, fc.boolean(), async (given, isPlanned) => {
+      // Where a copy is gone and timestamps are out of order, nothing tells a later equal record from it.
+      const losesCopies = given.compacted || given.expired > 0
+      fc.pre(!(given.shuffled && losesCopies && (given.equal || given.runs.length > 0)))
+      const { log, copy, toOffset, save, place, link } = playStory(given)
+      for (const share of given.commits) await save(toOffset(share))
+      const { positions } = isPlanned
+        ? await findGroupPositions(link, { bookmarks: await takeBookmarks(link, signal) }, signal)
+        : await place()
+      const unread = new Set(log.read(toOffset(given.commits.at(-1) ?? 0)).map(({ id }) => id))
+      const later = copy.read(Number(positions[0]?.offset)).map(({ id }) => id)
+      expect(copy.read().filter(({ id }) => unread.has(id) && !later.includes(id))).toEqual([])
+      if (!isPlanned) expect(later.length).toBeLessThanOrEqual(positions[0]?.reread ?? -1)
+    })
+    await fc.assert(property, { numRuns: RUNS })
+  })
+
+  it('a group reads nothing again from a complete copy, also of equal and shuffled records', async () => {
+    const property = fc.asyncProperty(story, async (given) => {
+      const plain = { runs: [], copied: 100, expired: 0, compacted: false, appendTime: false, copiesAborted: false }
+      const { log, copy, toOffset, link, a } = playStory({ ...given, ...plain })
+      const offset = toOffset(given.commits[0] ?? 0)
+      a.commit('g', 't', offset)
+      const { positions } = await findGroupPositions(link, { bookmarks: await takeBookmarks(link, signal) }, signal)
+      expect(copy.read(Number(positions[0]?.offset)).map(({ id }) => id)).toEqual(log.read(offset).map(({ id }) => id))
+    })
+    await fc.assert(property, { numRuns: RUNS })
+  })
+
+  it('no record that the standby lacks is taken for copied', async () => {
+    const property = fc.asyncProperty(story, async (given) => {
+      const { log, copy, link } = playStory({ ...given, compacted: false, expired: 0 })
+      const cut = [{ topic: 't', partition: 0, offset: BigInt(copy.entries.length) }]
+      const copied = new Set(copy.read().map(({ id }) => id))
+      const lacking = log.read().filter(({ id }) => !copied.has(id))
+      // A second copy of an equal record is as good as the record.
+      fc.pre(!given.equal || given.runs.length === 0)
+      const [stranded] = await findStranded(link, { cut, sourceOffsets: [] }, signal)
+      const found = log
+        .read()
+        .filter(({ offset }) => stranded?.ranges.some(({ from, to }) => from <= offset && offset < to))
+      expect(found).toEqual(stranded?.exact ? lacking : expect.arrayContaining(lacking))
+      expect(stranded).toMatchObject({ count: found.length, sourceLostRecords: false })
+      const { behind } = await findUndrained(link, {}, signal)
+      if (!given.appendTime) expect(behind.length).toBe(Math.min(1, lacking.length))
+      else if (!given.equal && lacking.length > 0) expect(behind).toHaveLength(1)
+    })
+    await fc.assert(property, { numRuns: RUNS })
+  })
+})
+
+describe('bookmarks', () => {
+  it('place a lagging group exactly, under the name of the copy', async () => {
+    const { a, b, save, place, time } = openPair('default')
+    a.log('t').append(...listPlainRecords(0, 500))
+    b.log('a.t').append(...listPlainRecords(100, 500))
+    await save(200)
+    time.now += 3000
+    const { positions, notes } = await place()
+    expect(positions).toMatchObject([{ topic: 'a.t', offset: 100n, method: 'bookmark' }])
+    expect(summarizeGroupPositions(positions)).toEqual([
+      { group: 'g', method: 'bookmark', bookmarkAge: 3000, reread: 300, rereadIfIdle: 0 },
+    ])
+    expect(notes).toEqual([])
+  })
+
+  it('count equal records within one millisecond', async () => {
+    const { a, b, save, place } = openPair()
+    const equal = Array.from({ length: 400 }, () => ({ timestamp: MEMORY_EPOCH + 50, key: null, value: 'tick' }))
+    for (const log of [a.log('t'), b.log('t')]) log.append(...listPlainRecords(0, 20), ...equal)
+    await save(342)
+    expect((await place()).positions).toMatchObject([{ offset: 342n }])
+  })
+
+  it('put a group that was ahead of the mirror at the end, unless the topic is compacted', async () => {
+    const { save, first, b } = openCopiedPair(500, 300)
+    for (const offset of [100, 250, 400, 500]) await save(offset)
+    expect(await first()).toMatchObject({ offset: 300n, reread: 0, method: 'bookmark' })
+    b.log('t').configs.set('cleanup.policy', 'compact')
+    expect(await first()).toMatchObject({ offset: 250n, method: 'bookmark' })
+  })
+
+  it('do not take a record that was published again for the one that compaction has removed', async () => {
+    const { a, b, save, place } = openPair()
+    const records = [...listPlainRecords(0, 20), ...listPlainRecords(50, 60), ...listPlainRecords(0, 20)]
+    a.log('t').append(...records)
+    b.log('t')
+      .append(...records)
+      .compact()
+      .configs.set('cleanup.policy', 'compact')
+    await save(20)
+    expect((await place()).positions).toMatchObject([{ offset: 20n }])
+  })
+
+  it('leave out replayed records on both sides', async () => {
+    const { a, b, save, place } = openPair()
+    const [common, stranded, own] = [listPlainRecords(0, 20), listPlainRecords(20, 30), listPlainRecords(30, 50)]
+    a.log('t').append(...common, ...own, ...stranded.map((entry) => ({ ...entry, kind: 'replayed' as const })))
+    b.log('t').append(...common, ...stranded, ...own)
+    await save(50)
+    expect((await place()).positions).toMatchObject([{ offset: 50n }])
+  })
+
+  it('send a group beyond the end of its log to the start', async () => {
+    const { save, place } = openCopiedPair(100)
+    await save(80, 'other')
+    await save(5000)
+    expect((await place()).positions).toMatchObject([{ offset: 80n }, { group: 'g', offset: 0n }])
+  })
+
+  it('name the positions in topics that the standby lacks', async () => {
+    const { a, save, place } = openCopiedPair(10)
+    a.log('local').append(...listPlainRecords(0, 5))
+    a.commit('g', 'local', 3)
+    await save(5)
+    expect((await place()).missing).toEqual([{ group: 'g', topic: 'local', partition: 0 }])
+  })
+
+  it('cost one small record and no fetch while nothing moves, and take turns among many positions', async () => {
+    const { a, b, save } = openPair()
+    for (let partition = 0; partition < 1200; partition += 1) {
+      a.log('t', partition).append(...listPlainRecords(0, 1))
+      for (const group of ['g', 'h', 'i']) a.commit(group, 't', 1, partition)
+    }
+    expect(await save(1)).toMatchObject({ positions: 3600, unanchored: 600 })
+    expect(await save(1)).toMatchObject({ unanchored: 0 })
+    expect(a.fetches).toBe(1200)
+    await save(1)
+    expect(a.fetches).toBe(1200)
+    expect(b.log('__kdr_bookmarks_a').entries.at(-1)?.value?.length).toBeLessThan(120)
+  })
+
+  it('of two processes are not mixed, and records of a later version are passed over', async () => {
+    const { a, b, link, save, first, time } = openCopiedPair(100)
+    await save(10)
+    a.commit('g', 't', 90)
+    time.now += 1000
+    await createBookmarkSaver(link, b.write, days(2))(signal)
+    await save(10)
+    b.log('__kdr_bookmarks_a').append(
+      { timestamp: 1, key: null, value: '{"version":2}' },
+      { timestamp: 1, key: null, value: null },
+    )
+    expect((await first())?.offset).toBe(10n)
+  })
+
+  it('are read from the newest series on', async () => {
+    const { b, link, save, time } = openCopiedPair(400)
+    for (let offset = 1; offset <= 300; offset += 1) await save(offset)
+    const found = await readBookmarks(b.side, link.route, signal)
+    expect(found).toMatchObject({ value: { at: time.now, partitions: [{ groups: [{ offset: 300n }] }] } })
+    expect(found.known && found.value.earlier.length).toBeLessThan(130)
+  })
+})
+
+describe('checkpoints', () => {
+  it('serve without bookmarks, and kdr says so; a partition without one gets its start', async () => {
+    const { b, checkpoint, place } = openCopiedPair(100)
+    b.log('t', 1).append(...listPlainRecords(0, 7))
+    checkpoint(60, 41)
+    const { positions, notes } = await place()
+    expect(positions).toMatchObject([
+      { partition: 0, offset: 41n, method: 'checkpoint', reread: 59, rereadIfIdle: null },
+      { partition: 1, offset: 0n, method: 'log-start', reread: 7 },
+    ])
+    expect(notes).toEqual([expect.stringContaining("no bookmarks: kdr uses MirrorMaker's checkpoints")])
+  })
+
+  it('do not count if they are from before a rewind', async () => {
+    const { save, checkpoint, first } = openCopiedPair(100)
+    await save(90)
+    checkpoint(90, 90)
+    await save(10)
+    expect(await first()).toMatchObject({ offset: 10n, method: 'bookmark' })
+  })
+
+  it('show a rewind after the last bookmark', async () => {
+    const { save, checkpoint, first, time } = openCopiedPair(100)
+    for (const offset of [20, 90]) await save(offset)
+    checkpoint(30, 11, time.now + 2000)
+    expect((await first())?.offset).toBe(20n)
+  })
+
+  it('overtake bookmarks that are stale', async () => {
+    const { save, checkpoint, first, time } = openCopiedPair(100)
+    await save(20)
+    checkpoint(90, 81, time.now + minutes(30))
+    expect(await first()).toMatchObject({ offset: 81n, method: 'checkpoint' })
+    expect(await first(OLD_MIRROR)).toMatchObject({ offset: 20n, method: 'bookmark' })
+  })
+
+  it.each([
+    ['of a MirrorMaker before 3.5', 41, OLD_MIRROR, 'older than 3.5'],
+    ['beyond the end of the log', 112_185, NEW_MIRROR, 'beyond the log'],
+  ])('are not used %s', async (_, offset, settings, note) => {
+    const { checkpoint, place } = openCopiedPair(100)
+    checkpoint(60, offset)
+    const { positions, notes } = await place(settings)
+    expect(positions).toMatchObject([{ offset: 0n, method: 'log-start' }])
+    expect(notes.join()).toContain(note)
+  })
+
+  it('lead to the first copy if they point into an unfinished second one', async () => {
+    const { b, checkpoint, first } = openCopiedPair(100)
+    b.log('t').append(...listPlainRecords(30, 50))
+    checkpoint(70, 120)
+    expect((await first())?.offset).toBe(50n)
+  })
+})
+
+describe('the records that never crossed', () => {
+  const cutAt = (offset: number) => [{ topic: 't', partition: 0, offset: BigInt(offset) }]
+
+  it('are found below the cut, whatever the standby has got since, also in topics that it lacks', async () => {
+    const { a, b, link } = openCopiedPair(100, 70)
+    b.log('t').append(...listPlainRecords(500, 600))
+    a.log('new').append(...listPlainRecords(0, 4))
+    expect(await findStranded(link, { cut: cutAt(70), sourceOffsets: cutAt(39) }, signal)).toMatchObject([
+      { topic: 't', count: 30, ranges: [{ from: 70n, to: 100n }], exact: true, sourceLostRecords: false },
+      { topic: 'new', count: 4 },
+    ])
+  })
+
+  it('are all after the stored offset if retention has removed the common records', async () => {
+    const { b, link } = openCopiedPair(100, 70)
+    b.log('t').append(...listPlainRecords(500, 600)).start = 90
+    expect(await findStranded(link, { cut: cutAt(70), sourceOffsets: cutAt(59) }, signal)).toMatchObject([
+      { count: 40, exact: false },
+    ])
+  })
+
+  it('show a primary that has lost records', async () => {
+    const { link } = openCopiedPair(50, 70)
+    expect(await findStranded(link, { cut: cutAt(70), sourceOffsets: [] }, signal)).toMatchObject([
+      { count: 0, sourceLostRecords: true },
+    ])
+  })
+
+  it('are not known while a transaction is open', async () => {
+    const { a, link } = openCopiedPair(50, 40)
+    a.log('t').openSince = 40
+    await expect(findStranded(link, { cut: cutAt(40), sourceOffsets: [] }, signal)).rejects.toThrow('still open')
+    expect((await findUndrained(link, {}, signal)).behind).toMatchObject([{ why: 'a transaction is open' }])
+  })
+})

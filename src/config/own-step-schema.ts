@@ -86,7 +86,9 @@ const requestSchema = v.pipe(
   }),
 )
 
-const anchorSchema = v.optional(textSchema('run, or the id of a phase or a step (kdr config steps lists them)'))
+const nameSchema = (what: string) => v.pipe(textSchema(what), v.toLowerCase())
+
+const anchorSchema = v.optional(nameSchema('run, or the id of a phase or a step (kdr config steps lists them)'))
 
 const stepKeysSchema = strictObjectSchema({
   title: v.pipe(textSchema('a title'), v.regex(/^.*$/, 'expected a title of one line')),
@@ -96,7 +98,7 @@ const stepKeysSchema = strictObjectSchema({
   when: v.optional(choiceSchema(OWN_STEP_ENDINGS)),
   scenarios: v.optional(
     v.pipe(
-      commaListSchema(textSchema('a scenario'), 'expected a list of scenarios'),
+      commaListSchema(nameSchema('a scenario'), 'expected a list of scenarios'),
       v.minLength(1, 'expected at least one scenario; without this key, the step is for all'),
     ),
   ),

@@ -6,7 +6,6 @@ import { shellQuote } from '../model/escaping.ts'
 import {
   fillInFacts,
   isAfterRun,
-  isOwnStepKey,
   OWN_STEP_PREFIX,
   type OwnCall,
   type OwnStep,
@@ -17,15 +16,19 @@ import type { RunFolder } from '../ports/run-store.ts'
 import { formatDuration } from '../units.ts'
 import { approvalMissingError, askAtGate, buildGate } from './approval.ts'
 import type { RunContext } from './context.ts'
-import type { FailureChoice, RunResult } from './interaction.ts'
+import type { FailureChoice } from './interaction.ts'
 import { type JournalLine, readJournal } from './journal.ts'
 import { recordIntent } from './live.ts'
 import { RunHalt, StepFailure, throwIfInterrupted, toRunHalt } from './outcome.ts'
-import { buildClosingPhase, describeOwnAction, isAnchorOf, NO_OWN_STEPS, toRunbookStep } from './own-steps.ts'
+import { describeOwnAction, isAnchorOf, NO_OWN_STEPS, toRunbookStep } from './own-steps.ts'
 import type { RunbookPart, Step, WriteStep } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 
-type OwnRunEnd = Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>
+/** How the run has ended, for the steps after it. */
+export interface RunEndFacts {
+  readonly outcome: string
+  readonly why: string
+}
 
 /** `open`: it was begun, and its result is not known. */
 type OwnStepState = 'new' | 'open' | 'failed' | 'skipped' | 'done'
@@ -38,17 +41,17 @@ const STATE_BY_LINE_TYPE: Partial<Readonly<Record<JournalLine['type'], OwnStepSt
   'step.nothing': 'done',
 }
 
-const readState = (lines: readonly JournalLine[], key: string): OwnStepState => {
+export const readState = (lines: readonly JournalLine[], key: string): OwnStepState => {
   const last = lines.findLast((line) => 'key' in line && line.key === key && line.type in STATE_BY_LINE_TYPE)
   if (last?.type === 'step.failed' && last.kind === 'unknown') return 'open'
   return (last && STATE_BY_LINE_TYPE[last.type]) ?? 'new'
 }
 
-const isPending = (state: OwnStepState): boolean => state !== 'done' && state !== 'skipped'
+export const isPending = (state: OwnStepState): boolean => state !== 'done' && state !== 'skipped'
 
-const getKey = ({ id }: OwnStep, suffix = ''): string => `${OWN_STEP_PREFIX}${id}${suffix}`
+export const getKey = ({ id }: OwnStep, suffix = ''): string => `${OWN_STEP_PREFIX}${id}${suffix}`
 
-const listKeysOf = (lines: readonly JournalLine[], step: string): readonly string[] =>
+export const listKeysOf = (lines: readonly JournalLine[], step: string): readonly string[] =>
   unique(lines.flatMap((line) => ('key' in line && line.step === step ? [line.key] : [])))
 
 /** The decision that opens a run about brokers has `broker`, or a list `dead` of such values. */
@@ -71,44 +74,44 @@ interface OwnStepTurn {
 
 export class OwnStepRunner {
   readonly #context: RunContext
-  readonly #readLines: () => readonly JournalLine[]
-  readonly #steps: readonly OwnStep[]
+  readonly readLines: () => readonly JournalLine[]
+  readonly steps: readonly OwnStep[]
 
   constructor(context: RunContext, folder: RunFolder) {
     this.#context = context
-    this.#readLines = () => readJournal(folder).lines
-    this.#steps = (context.deps.ownSteps ?? NO_OWN_STEPS).steps
+    this.readLines = () => readJournal(folder).lines
+    this.steps = (context.deps.ownSteps ?? NO_OWN_STEPS).steps
   }
 
   /** Without a terminal, no one can tick off a manual step. Throws `approval-missing` before any change. */
   requireManualAnswers(): void {
     if (this.#context.deps.approver.missingFlags === undefined) return
-    const waiting = this.#steps.filter((own) => {
-      if (!('instruction' in own.action) || own.optional || own.unplaced || this.#getWithheld(own) !== undefined)
+    const waiting = this.steps.filter((own) => {
+      if (!('instruction' in own.action) || own.optional || own.unplaced || this.getWithheld(own) !== undefined)
         return false
-      const lines = this.#readLines()
+      const lines = this.readLines()
       const states = listKeysOf(lines, getKey(own)).map((key) => readState(lines, key))
-      const answer = this.#getAnswer(own)
+      const answer = this.getAnswer(own)
       return (answer === undefined || answer === 'retry') && (states.length === 0 || states.some(isPending))
     })
     if (waiting.length > 0) throw approvalMissingError(waiting.map(({ id }) => `--step ${id}=done`))
   }
 
   /** Throws `RunHalt` if the run cannot go on without the step. */
-  async run(own: OwnStep, key: string, end: { readonly outcome: string; readonly why: string } | null = null) {
+  async run(own: OwnStep, key: string, end: RunEndFacts | null = null) {
     const { journal, deps } = this.#context
     if (end === null) throwIfInterrupted(this.#context)
-    const lines = this.#readLines()
+    const lines = this.readLines()
     const state = this.#context.open.has(key) ? 'open' : readState(lines, key)
     const item = end === null ? key.slice(getKey(own).length + 1, -1).replaceAll('][', ' ') : ''
-    const given = this.#getAnswer(own)
+    const given = this.getAnswer(own)
     // `done` is about the item at which the run has stopped, not about all that follow.
     const answer = given === 'done' && item !== '' && state === 'new' && 'prepare' in own.action ? undefined : given
     if (state === 'done' || (state === 'skipped' && (answer ?? 'skip') === 'skip')) return
     const step = toRunbookStep(own) as OwnStepTurn['step']
     const at = { step: step.id, key }
     journal.show({ type: 'step.started', ...at, title: own.title, why: own.why, effect: own.effect })
-    const withheld = this.#getWithheld(own)
+    const withheld = this.getWithheld(own)
     if (withheld !== undefined) {
       journal.note(`withheld ${withheld}: ${own.title} (${describeOwnAction(own)})`)
       return journal.record({ type: 'step.nothing', ...at, why: `withheld ${withheld}` })
@@ -126,123 +129,37 @@ export class OwnStepRunner {
     this.#context.open.delete(key)
     if (choice.choice === 'skip') return journal.record({ type: 'step.skipped', ...at, reason: choice.reason })
     // What the operator has done by hand is a change of this run.
-    if (readState(this.#readLines(), key) !== 'open') this.#recordIntent(turn)
+    if (readState(this.readLines(), key) !== 'open') this.#recordIntent(turn)
     this.#settle(turn, 'done, as the operator says', 0)
   }
 
   /** After a crash, the item of a repeated step may be gone from its list, because it is repaired. */
   async runLeftovers(parts: readonly RunbookPart[]): Promise<void> {
-    for (const own of this.#steps.filter((each) => !isAfterRun(each))) {
-      const passed = this.#readLines().flatMap((line) => {
+    for (const own of this.steps.filter((each) => !isAfterRun(each))) {
+      const passed = this.readLines().flatMap((line) => {
         if (!('key' in line) || line.key === line.step) return []
         const isOwed = own.position === 'after' && isAnchorOf(own.anchor, { kind: 'step', id: line.step }, parts)
         return isOwed || line.step === getKey(own) ? [getKey(own, line.key.slice(line.step.length))] : []
       })
-      for (const key of unique(passed)) if (isPending(readState(this.#readLines(), key))) await this.run(own, key)
+      for (const key of unique(passed)) if (isPending(readState(this.readLines(), key))) await this.run(own, key)
     }
   }
 
-  /**
-   * Runs the steps after the run that fit its ending, and adds to the ending what is not done. A verified recovery stays
-   * one, but it can be resumed until its steps are done or skipped.
-   */
-  async finish<End extends OwnRunEnd>(end: End): Promise<End> {
-    if (this.#steps.length === 0) return end
-    const { deps, past } = this.#context
-    const isVerified = end.exit === 'ok' || end.exit === 'breached'
-    const isIncomplete = isVerified && deps.ownSteps?.isIncomplete?.(this.#readLines()) === true
-    const isSuccess = isVerified && !isIncomplete
-    const { undone, passedOver } = await this.#runClosingSteps(isSuccess, {
-      outcome: isIncomplete ? 'incomplete' : end.outcome,
-      why: end.why,
-    })
-    for (const own of isVerified ? this.#steps.filter(({ unplaced }) => unplaced) : [])
-      if (this.#getWithheld(own) === undefined && (this.#getAnswer(own) ?? 'retry') === 'retry')
-        undone.push(`${own.title}: this run has no phase or step ${own.anchor}`)
-    const leftOut = isVerified ? this.#listSkipped() : []
-    const why = compact([
-      end.why,
-      leftOut.length > 0 && `left out: ${leftOut.join('; ')}`,
-      undone.length > 0 && `NOT DONE: ${undone.join('; ')}`,
-      passedOver.length > 0 && `NOT RUN: ${passedOver.join('; ')}`,
-    ]).join('; ')
-    if (!isVerified || undone.length === 0) return { ...end, why }
-    const hint = `kdr runs resume ${shellQuote(past.run)}; if you do a step by hand, add --step ID=done`
-    const [only, other] = this.#steps.filter(({ title }) => undone.some((text) => text.includes(title)))
-    return { ...end, why, exit: 'stopped', hint: other === undefined ? hint.replace('ID', only?.id ?? 'ID') : hint }
-  }
-
-  async #runClosingSteps(isSuccess: boolean, end: { readonly outcome: string; readonly why: string }) {
-    const { journal } = this.#context
-    const [undone, passedOver] = [[] as string[], [] as string[]]
-    const closing = this.#steps.filter(isAfterRun)
-    const lines = this.#readLines()
-    const began = lines.findLastIndex(
-      (line) =>
-        line.type === 'step.intent' && line.effect !== 'probe' && !closing.some((own) => getKey(own) === line.step),
-    )
-    // A run that has done nothing has nothing to close.
-    if (began < 0 && !isSuccess) return { undone, passedOver }
-    // The rest of the recovery is no plan any more.
-    if (!isSuccess) this.#context.planFrom = async () => undefined
-    // Each ending after new work has steps of its own.
-    const ending = `[ending ${lines.slice(0, began).filter(({ type }) => type === 'run.finished').length + 1}]`
-    const { id, title } = buildClosingPhase([])
-    let isAnnounced = false
-    for (const own of closing) {
-      const open = listKeysOf(lines, getKey(own)).find((key) => readState(lines, key) === 'open')
-      const key = open ?? getKey(own, isSuccess ? '' : ending)
-      if (!isPending(readState(lines, own.when === 'success' ? getKey(own) : key))) continue
-      if (own.when === 'failure' && isSuccess && open === undefined) continue
-      try {
-        if ((own.when === 'success' && (!isSuccess || undone.length > 0)) || !this.#canRunAfterInterrupt(own)) {
-          if (this.#getWithheld(own) === undefined) (isSuccess ? undone : passedOver).push(own.title)
-          continue
-        }
-        if (!isAnnounced) journal.record({ type: 'phase.started', phase: id, title })
-        isAnnounced = true
-        await this.run(own, key, end)
-        this.#context.passed.add(key)
-      } catch (error) {
-        if (!(error instanceof RunHalt || error instanceof KdrError)) throw error
-        undone.push(error.message.includes(own.title) ? error.message : `${own.title}: ${error.message}`)
-      }
-    }
-    return { undone, passedOver }
-  }
-
-  /** After Ctrl-C or SIGTERM, kdr asks nothing more. It still runs the steps that are meant for such an ending. */
-  #canRunAfterInterrupt(own: OwnStep): boolean {
-    const { interrupt, approver } = this.#context.deps
-    if (!interrupt.signal.aborted) return true
+  /** Whether kdr would have to ask the operator before this step. */
+  needsAnswer(own: OwnStep): boolean {
     const gate = this.#buildGate(toRunbookStep(own) as OwnStepTurn['step'])
-    return own.when !== 'success' && (gate === null || approver.missingFlags?.([gate]).length === 0)
+    return gate !== null && this.#context.deps.approver.missingFlags?.([gate]).length !== 0
   }
 
-  #listSkipped(): readonly string[] {
-    const lines = this.#readLines()
-    const reasons = lines.flatMap((line) =>
-      line.type === 'step.skipped' && isOwnStepKey(line.key) && readState(lines, line.key) === 'skipped'
-        ? [`${this.#steps.find((own) => getKey(own) === line.step)?.title ?? line.key} (${line.reason})`]
-        : [],
-    )
-    return unique(reasons)
-  }
-
-  #getAnswer({ id }: OwnStep): OwnStepAnswer | undefined {
+  getAnswer({ id }: OwnStep): OwnStepAnswer | undefined {
     return this.#context.deps.ownSteps?.answers.get(id)
   }
 
-  #getWithheld({ withheld }: OwnStep): string | undefined {
+  getWithheld({ withheld }: OwnStep): string | undefined {
     return this.#context.deps.mode === 'drill' ? 'in a drill' : withheld
   }
 
-  #collectFacts(
-    lines: readonly JournalLine[],
-    { id }: OwnStep,
-    item: string,
-    end: { readonly outcome: string; readonly why: string } | null,
-  ): OwnStepFacts {
+  #collectFacts(lines: readonly JournalLine[], { id }: OwnStep, item: string, end: RunEndFacts | null): OwnStepFacts {
     const { deps, past } = this.#context
     const found = lines.find((line) => line.type === 'step.settled' && line.effect === 'read' && line.target !== null)
     const decision = found?.type === 'step.settled' ? found : null
@@ -283,7 +200,7 @@ export class OwnStepRunner {
 
   /** The command of an earlier attempt, if it still runs on this machine. */
   #findRunningProcess({ at }: OwnStepTurn) {
-    const acted = this.#readLines().findLast((line) => line.type === 'step.acted' && line.key === at.key)
+    const acted = this.readLines().findLast((line) => line.type === 'step.acted' && line.key === at.key)
     const process = acted?.type === 'step.acted' ? acted.process : undefined
     return process !== undefined && this.#context.deps.ownStepExecutor?.isRunning(process) === true ? process : null
   }
@@ -327,7 +244,7 @@ export class OwnStepRunner {
     const { own, step, at } = turn
     const { action } = own
     const isManual = 'instruction' in action
-    const isRepeated = isManual && this.#readLines().some((line) => line.type === 'gate.asked' && line.key === at.key)
+    const isRepeated = isManual && this.readLines().some((line) => line.type === 'gate.asked' && line.key === at.key)
     const shown = this.#buildPreview(turn)
     const warning = isRepeated ? ['kdr has shown this instruction before: check whether it is done already'] : []
     const preview = { ...shown, changes: [...shown.changes, ...warning] }

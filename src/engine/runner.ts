@@ -25,6 +25,7 @@ import {
 } from './journal-values.ts'
 import { createLiveInterpreter } from './live.ts'
 import { adviseAfterRun, RunHalt, runToEnd } from './outcome.ts'
+import { finishOwnSteps } from './own-step-ending.ts'
 import { OwnStepRunner } from './own-step-runner.ts'
 import { outlineOwnSteps, reconcileOwnSteps, requireAnsweredSteps, weaveOwnSteps } from './own-steps.ts'
 import { startPaging } from './paging.ts'
@@ -261,7 +262,7 @@ const executeRun = async (
     await own.runLeftovers(parts)
     noteOpenIntents(context)
   }).finally(stopRtoWatch)
-  const ended = await own.finish({ ...ending, hint: await adviseAfterRun(context, ending) })
+  const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
   const { outcome, examined, exit, why, hint, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ended
   const measured = { rtoSeconds, rpoRecords, rpoSeconds, lossAccepted }

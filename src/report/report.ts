@@ -1,8 +1,10 @@
 // Drafts the lessons-learned page from the journal of a run. Pure. A damaged or unfinished journal gives a page that
 // says what is missing.
+
 import { compact, unique } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
 import { getGuardName } from '../model/guards.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../units.ts'
 import {
   capitalizeSentence,
@@ -80,7 +82,9 @@ const computeAlertDelay = ({ detectedAt, startedAt }: IncidentReportDraft): numb
 const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportDraft): readonly string[] => {
   const late = computeAlertDelay(draft)
   const logs = listUnsavedLogs(lines)
-  const unknownFailures = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind === 'unknown')
+  const unknownFailures = lines
+    .filter(isLineType('step.failed'))
+    .filter(({ kind, key }) => kind === 'unknown' && !isOwnStepKey(key))
   return compact([
     late !== null && `${formatSeconds(late)} passed from the first alert until kdr was started`,
     logs.length > 0 && `These logs could not be saved: ${logs.join(', ')}`,

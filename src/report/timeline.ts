@@ -1,7 +1,9 @@
 // What a journal says about the course of a run: the cause, the timeline, the decisions, and where the time went.
+
 import type { JournalLine } from '../engine/journal.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import { getGuardName } from '../model/guards.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
 import {
   capitalizeSentence,
   describeDrillScore,
@@ -82,9 +84,9 @@ const describeIntentResult = (lines: readonly JournalLine[], intent: JournalLine
   return next.type === 'step.settled' ? formatDetailWithTime(next) : `failed: ${next.why}`
 }
 
-/** Tests that touch only what kdr made for them. */
-const isProbeOrNotify = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean =>
-  effect !== 'read' && isHarmlessEffect(effect)
+/** Tests that touch only what kdr made for them. A team's own steps are always part of the story. */
+const isProbeOrNotify = ({ effect, key }: JournalLineOf<'step.settled' | 'step.intent'>): boolean =>
+  effect !== 'read' && isHarmlessEffect(effect) && !isOwnStepKey(key)
 
 /** The line of the change itself already shows its first result. */
 const isReportedByIntent = (lines: readonly JournalLine[], line: StepResultLine): boolean => {
@@ -98,7 +100,7 @@ const describeFinding = (detail: string): string =>
 
 const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'step.settled'>): string | null => {
   if (isProbeOrNotify(line)) return null
-  if (line.effect !== 'read')
+  if (line.effect !== 'read' || isOwnStepKey(line.key))
     return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
   if (DIAGNOSTIC_STEP_IDS.includes(line.step) && findFirstResult(lines, line.step) === line)
     return describeFinding(getStepDetail(line))
@@ -185,6 +187,7 @@ const toGateDecision = (
 const FAILURE_CHOICE_LABELS: Readonly<Record<string, string>> = {
   retry: 'Try again',
   look: 'Look at the cluster again',
+  done: 'Count as done',
   skip: 'Skip',
   stop: 'Stop',
 }

@@ -153,7 +153,8 @@ export class Checklist {
     if (effect === 'read') return verbose ? this.formatPreview(event) : []
     this.#announced.add(key)
     if (effect === 'probe' && !verbose) return []
-    if (asks && !isHarmlessEffect(effect)) return verbose ? this.#formatCommands(event.preview.commands) : []
+    if (asks && (!isHarmlessEffect(effect) || isOwnStepKey(key)))
+      return verbose ? this.#formatCommands(event.preview.commands) : []
     return [...this.#formatItem(`${style.busy} ${style.bold(this.titleOf(key))}`), ...this.formatPreview(event)]
   }
 

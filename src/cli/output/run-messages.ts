@@ -255,8 +255,11 @@ export const formatRunEnding = (
   const isMeasured = started !== null && !dryRun && hasObjectives(kind)
   const next = finished.hint ?? (isMeasured ? formatUsualNext(finished, started) : null)
   const isReportNext = isMeasured && finished.hint === null && isRunFinal(finished)
+  // The team's own steps that are left out or not done get a line each, whatever the outcome.
+  const [why = '', ...ownSteps] = finished.why.split(/\. (?=Left out: |NOT DONE: )/)
   return compact([
-    formatOutcomeLine(finished, dryRun, kind),
+    formatOutcomeLine({ ...finished, why }, dryRun, kind),
+    ...ownSteps,
     isMeasured && formatTimeResult(finished, started),
     isMeasured && `Loss: ${describeLoss(finished, started)}`,
     !dryRun && !isReportNext && finished.run !== '' && `Record: kdr runs show ${shellQuote(finished.run)}`,

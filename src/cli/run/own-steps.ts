@@ -1,6 +1,7 @@
 // Chooses the team's own steps for a run, and checks their scenarios and anchors against kdr's runbooks.
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { unique } from '../../collections.ts'
+import { DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { type ConfiguredStep, resolveOwnSteps } from '../../config/own-steps.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { isAnchorOf, toStepAnchor } from '../../engine/own-steps.ts'
@@ -37,7 +38,7 @@ const LISTING_OPTIONS = {
   schemas: null,
   snapshot: null,
   thresholds: DEFAULT_HEALTH_THRESHOLDS,
-  stability: 0,
+  stability: DEFAULT_STABILITY_WAIT_MS,
 }
 
 export const listRunbookOutlines = async (): Promise<readonly RunbookOutline[]> => [

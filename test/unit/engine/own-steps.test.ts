@@ -1,5 +1,6 @@
 // A team's own steps in the engine: their places, their questions, and what happens when they or the run go wrong.
 import { describe, expect, it } from 'vitest'
+import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
@@ -158,7 +159,7 @@ describe('the question before an own step', () => {
     expect([exit, why]).toEqual(['approvalMissing', expect.stringMatching(/--allow delete .*--step call=done/)])
     expect(await house.start({ ...UNATTENDED, answers: { wipe: 'skip', call: 'done' } })).toMatchObject({
       exit: 'ok',
-      why: expect.stringContaining('left out: Do wipe'),
+      why: expect.stringContaining('Left out: Do wipe'),
     })
     expect(house.log).toEqual(['a', 'b'])
   })
@@ -207,7 +208,7 @@ describe('an own step that fails', () => {
     const house = createHouse([makeStep('post', 'before run', { optional: true })])
     house.results['post'] = state
     const { exit, why } = await house.start({ choices: [{ choice: 'stop' }] })
-    expect([exit, why]).toEqual(['ok', expect.stringContaining('left out: Do post')])
+    expect([exit, why]).toEqual(['ok', expect.stringContaining('Left out: Do post')])
   })
 
   it('stops the run, hides secrets, and runs again with a resume', async () => {
@@ -257,7 +258,7 @@ describe('steps after the run', () => {
     const house = createHouse(steps)
     expect(await house.start({ answer: () => false })).toMatchObject({
       exit: 'declined',
-      why: expect.stringMatching(/NOT RUN: Do dns$/),
+      why: expect.stringMatching(/NOT DONE: Do dns$/),
     })
     expect(house.facts.at(-1)).toMatchObject({ outcome: 'declined', item: '' })
     await house.resume({ answer: () => false })
@@ -271,9 +272,17 @@ describe('steps after the run', () => {
     house.room.hooks.before = () => interrupt.abort()
     expect(await startRun(deps)).toMatchObject({
       exit: 'stopped',
-      why: expect.stringMatching(/NOT RUN: Do dns; Do undo$/),
+      why: expect.stringMatching(/NOT DONE: Do dns; Do undo$/),
     })
     expect(house.log.join(' ')).toBe('silence a alarm end')
+  })
+
+  it('are named on a line of their own, with steps that the run did not reach', async () => {
+    const house = createHouse([...steps.slice(0, 2), makeStep('undo', 'after light')])
+    const { deps, events } = house.prepare({ answer: () => false })
+    await startRun(deps)
+    const finished = events.find((event) => event.type === 'run.finished')
+    expect(finished && formatRunEnding(finished, null)).toContain('NOT DONE: Do undo; Do dns')
   })
 
   it('do not take an incomplete restore for a success', async () => {

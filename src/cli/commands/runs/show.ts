@@ -95,7 +95,7 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'step.skipped':
       return `${line.key} skipped: ${line.reason}`
     case 'failure.answered':
-      return `${line.key} ${line.by === 'policy' ? 'without a terminal, kdr' : line.by} chose: ${line.choice}`
+      return `${line.key} ${line.by === 'policy' ? 'without a question, kdr' : line.by} chose: ${line.choice}`
     case 'evidence.kept':
       return `kept ${line.file}`
     case 'note':

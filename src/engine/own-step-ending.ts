@@ -1,0 +1,125 @@
+// The end of a run with a team's own steps: runs those that come after the run, and names every one that is not done.
+// Alerts that one step has silenced must not stay silent unnoticed.
+import { compact, unique } from '../collections.ts'
+import { KdrError } from '../errors.ts'
+import { shellQuote } from '../model/escaping.ts'
+import { isAfterRun, type OwnStep } from '../model/own-steps.ts'
+import type { RunContext } from './context.ts'
+import type { RunResult } from './interaction.ts'
+import type { JournalLine } from './journal.ts'
+import { RunHalt } from './outcome.ts'
+import { getKey, isPending, listKeysOf, type OwnStepRunner, type RunEndFacts, readState } from './own-step-runner.ts'
+import { buildClosingPhase } from './own-steps.ts'
+
+/** `why`: it was tried, or cannot be; null: the run did not get there. */
+interface UndoneStep {
+  readonly own: OwnStep
+  readonly why: string | null
+}
+
+/** The line of the last work that the run has begun, apart from the steps after it; -1: it has done nothing. */
+const findLastWork = (lines: readonly JournalLine[], steps: readonly OwnStep[]): number => {
+  const closing = steps.filter(isAfterRun).map((own) => getKey(own))
+  return lines.findLastIndex(
+    (line) => line.type === 'step.intent' && line.effect !== 'probe' && !closing.includes(line.step),
+  )
+}
+
+/** The key under which a step after the run is due at this ending; null: it is not. */
+const findDueKey = (own: OwnStep, lines: readonly JournalLine[], lastWork: number, isSuccess: boolean) => {
+  const open = listKeysOf(lines, getKey(own)).find((key) => readState(lines, key) === 'open')
+  if (open !== undefined) return open
+  if (own.when === 'failure' && isSuccess) return null
+  // Each ending after new work has steps of its own.
+  const ending = lines.slice(0, lastWork).filter(({ type }) => type === 'run.finished').length + 1
+  const key = getKey(own, isSuccess || own.when === 'success' ? '' : `[ending ${ending}]`)
+  return isPending(readState(lines, key)) ? key : null
+}
+
+const runClosingSteps = async (
+  context: RunContext,
+  runner: OwnStepRunner,
+  isSuccess: boolean,
+  end: RunEndFacts,
+): Promise<readonly UndoneStep[]> => {
+  const lines = runner.readLines()
+  const lastWork = findLastWork(lines, runner.steps)
+  // The rest of the recovery is no plan any more.
+  if (!isSuccess) context.planFrom = async () => undefined
+  const { id, title } = buildClosingPhase([])
+  const undone: UndoneStep[] = []
+  let isAnnounced = false
+  for (const own of runner.steps.filter(isAfterRun)) {
+    const key = findDueKey(own, lines, lastWork, isSuccess)
+    if (key === null) continue
+    // After Ctrl-C or SIGTERM, kdr asks nothing more.
+    const isStopping = context.deps.interrupt.signal.aborted
+    if (
+      own.when === 'success' ? !isSuccess || isStopping || undone.length > 0 : isStopping && runner.needsAnswer(own)
+    ) {
+      undone.push({ own, why: null })
+      continue
+    }
+    try {
+      if (!isAnnounced) context.journal.record({ type: 'phase.started', phase: id, title })
+      isAnnounced = true
+      await runner.run(own, key, end)
+      context.passed.add(key)
+    } catch (error) {
+      if (!(error instanceof RunHalt || error instanceof KdrError)) throw error
+      undone.push({ own, why: error.message })
+    }
+  }
+  return undone
+}
+
+/** Steps in the list that a verified run could not place, or that another run has not reached. */
+const listUnreachedSteps = (runner: OwnStepRunner, isVerified: boolean): readonly UndoneStep[] => {
+  const lines = runner.readLines()
+  return runner.steps.flatMap((own): readonly UndoneStep[] => {
+    if (isAfterRun(own) || (runner.getAnswer(own) ?? 'retry') !== 'retry') return []
+    if (isVerified) return own.unplaced ? [{ own, why: `this run has no phase or step ${own.anchor}` }] : []
+    return own.position === 'after' && listKeysOf(lines, getKey(own)).length === 0 ? [{ own, why: null }] : []
+  })
+}
+
+const listSkippedSteps = (runner: OwnStepRunner): readonly string[] => {
+  const lines = runner.readLines()
+  const texts = lines.flatMap((line) => {
+    if (line.type !== 'step.skipped' || readState(lines, line.key) !== 'skipped') return []
+    return runner.steps.flatMap((own) => (getKey(own) === line.step ? [`${own.title} (${line.reason})`] : []))
+  })
+  return unique(texts)
+}
+
+const describeUndone = ({ own: { title }, why }: UndoneStep): string =>
+  why?.includes(title) ? why : compact([title, why]).join(': ')
+
+/** A verified recovery stays one if a step is not done, but it exits as `stopped`, and can be resumed. */
+export const finishOwnSteps = async <End extends Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>>(
+  context: RunContext,
+  runner: OwnStepRunner,
+  end: End,
+): Promise<End> => {
+  if (runner.steps.length === 0) return end
+  const isVerified = end.exit === 'ok' || end.exit === 'breached'
+  // A run that has done nothing has nothing to close.
+  if (!isVerified && findLastWork(runner.readLines(), runner.steps) < 0) return end
+  const isIncomplete = isVerified && context.deps.ownSteps?.isIncomplete?.(runner.readLines()) === true
+  const isSuccess = isVerified && !isIncomplete
+  const facts = { outcome: isIncomplete ? 'incomplete' : end.outcome, why: end.why }
+  const undone = [
+    ...listUnreachedSteps(runner, isVerified),
+    ...(await runClosingSteps(context, runner, isSuccess, facts)),
+  ].filter(({ own }) => runner.getWithheld(own) === undefined)
+  const skipped = listSkippedSteps(runner)
+  const why = compact([
+    end.why,
+    skipped.length > 0 && `Left out: ${skipped.join('; ')}`,
+    undone.length > 0 && `NOT DONE: ${undone.map(describeUndone).join('; ')}`,
+  ]).join('. ')
+  const [first] = undone
+  if (!isSuccess || first === undefined) return { ...end, why }
+  const resume = `kdr runs resume ${shellQuote(context.past.run)}`
+  return { ...end, why, exit: 'stopped', hint: `${resume}; after doing it by hand, add --step ${first.own.id}=done` }
+}

@@ -144,6 +144,10 @@ export const APPROVAL_FLAGS = {
   '--reason <text>': 'a reason to keep in the journal',
 } as const
 
+export const UNFENCED_FLAG = {
+  '--unfenced <cluster>': 'in a failover, go on although kdr can neither fence this lost primary nor hold it down',
+} as const
+
 export const DRY_RUN_FLAG = { '-n, --dry-run': 'show every step, question and refusal; change nothing' } as const
 
 export const STORE_FLAG = {
@@ -162,7 +166,7 @@ export const CLUSTER_FLAGS = {
 /** The wiring reads these for every command. They are undefined where a command does not have the flag. */
 export type CommonOptions = OptionsOf<typeof STORE_FLAG & typeof CLUSTER_FLAGS>
 
-export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS>
+export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS & typeof UNFENCED_FLAG>
 
 /** The parts of kdr readiness install. The table of commands names them, too. */
 export const INSTALL_PARTS = ['schedule', 'alerts', 'dashboard', 'workers', 'protect'] as const

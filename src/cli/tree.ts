@@ -124,6 +124,16 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/recover/recover.ts'),
   ],
   [
+    'failover [pair]',
+    'move the clients to the standby that MirrorMaker 2 fills; with --planned, without a loss',
+    () => import('./commands/failover.ts'),
+  ],
+  [
+    'failback [pair]',
+    'save the records that a failover left behind, reverse the mirror, and move the clients back',
+    () => import('./commands/failback.ts'),
+  ],
+  [
     'show <scenario>',
     "print the steps of a recovery, with this cluster's commands",
     () => import('./commands/show.ts'),

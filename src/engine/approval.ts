@@ -132,6 +132,7 @@ export const buildGate = ({ step, target, preview, forced, cluster }: GateReques
   const losesAll = effect === 'lose-data' && stepLosses?.allPartitions === true
   const flags = [`--allow ${effect}`]
   if (isDestructiveEffect(effect)) flags.push(`--confirm ${shellQuote(cluster)}`)
+  if (step.ownFlag !== undefined) flags.push(step.ownFlag(target))
   if (effect === 'lose-data')
     flags.push(...(losesAll ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes, ...(stepLosses?.statement ?? [])]
@@ -161,6 +162,7 @@ const listMissingFlags = (gate: Gate, grants: ApprovalGrants, cluster: string): 
     // A step with such an answer has no gate.
     if (name === '--step') return true
     if (name === '--confirm') return grants.confirm !== cluster
+    if (name === '--unfenced') return grants.unfenced !== value
     if (value === ALL_PARTITIONS) return !acceptsAllLosses(gate, grants)
     return !grants.acceptLoss.includes(parseAcceptedLoss(value))
   })

@@ -79,6 +79,8 @@ export interface ApprovalGrants {
   readonly confirm: string | null
   /** `--accept-loss topic:partitions` as `topic-partition` names; `all` means every partition of a backup. */
   readonly acceptLoss: readonly string[]
+  /** `--unfenced <cluster name>` */
+  readonly unfenced?: string | undefined
 }
 
 /**

@@ -173,6 +173,8 @@ export interface WriteStep<T> extends StepDefinition<T> {
   readonly own?: OwnStep
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
+  /** Without a terminal, this flag must grant the step too: no other grant says the same as its challenge. */
+  readonly ownFlag?: (target: T) => string
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
   readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<ProbeResults | undefined>
 }

@@ -67,6 +67,46 @@ export const GUARDS = {
     force: null,
   },
   'only-ours': { name: 'only-ours', refuses: 'deleting records that kdr did not write itself', force: null },
+  'right-pair': {
+    name: 'right-pair',
+    refuses: 'a move between other clusters than recorded, or to one whose partitions lack a leader',
+    force: 'an idle side that was rebuilt with another id',
+  },
+  'one-writer': {
+    name: 'one-writer',
+    refuses: 'opening one side of a pair while the other may take writes; failing over from a primary that serves',
+    force: 'only the failover; kdr then fences or stops the primary',
+  },
+  'mirror-stopped': {
+    name: 'mirror-stopped',
+    refuses: 'setting groups, seeding a mirror or opening a side while the mirror may write',
+    force: 'a mirror that kdr cannot see; clients that have moved already',
+  },
+  drained: {
+    name: 'drained',
+    refuses: 'a planned move that the mirror cannot complete, or has not completed',
+    force: 'topics that the reverse mirror leaves out; you type the loss',
+  },
+  'idle-group': {
+    name: 'idle-group',
+    refuses: 'setting the offsets of a group that has members',
+    force: 'yes; that group keeps its offsets',
+  },
+  'no-loop': {
+    name: 'no-loop',
+    refuses: 'starting a mirror that could copy records back, twice, or under other names',
+    force: 'settings that kdr cannot read',
+  },
+  'stranded-saved': {
+    name: 'stranded-saved',
+    refuses: 'going on with a failback before the archive of the stranded records is verified',
+    force: null,
+  },
+  'replay-read': {
+    name: 'replay-read',
+    refuses: 'failing back while a group has passed the cut, but not the replayed records',
+    force: 'yes; that group reads everything since the cut again',
+  },
 } as const satisfies Record<string, GuardDescription>
 
 export type GuardId = keyof typeof GUARDS

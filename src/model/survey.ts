@@ -6,6 +6,8 @@ import type { AccessAndGroups, ClusterContents, GroupProgress, RunningClients } 
 import type { GoodNews } from './evidence.ts'
 import { isKnownAs, type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
+import type { MirrorRoute, MirrorSettings } from './pair/mirror.ts'
+import type { MirrorControl, MirrorStatus, PairMember, PairRecord, PairSettings } from './pair/pair.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
@@ -175,6 +177,37 @@ export interface Survey {
   readonly canary: Known<CanaryResult>
   /** Read without a platform, and with `contents`. */
   readonly capabilities?: Known<ClusterCapabilities>
+  /** Only in a run on a pair. The rest of the survey is then of the cluster that the clients move to, the target. */
+  readonly pair?: PairView
+}
+
+/** One direction of a pair's mirror. */
+export interface MirrorView extends Omit<MirrorStatus, 'connectors'> {
+  readonly control: MirrorControl['kind']
+  readonly route: MirrorRoute
+  /** null: they could not be read, or are those of a MirrorMaker that only sends heartbeats. */
+  readonly settings: MirrorSettings | null
+  /** The newest one that it has copied. */
+  readonly heartbeat: Known<Instant>
+}
+
+export interface PairView {
+  readonly settings: PairSettings
+  readonly from: PairMember
+  readonly to: PairMember
+  /** The source is expected to answer. */
+  readonly isPlanned: boolean
+  /** The cluster that the clients leave: its nodes, applications, contents and rights. */
+  readonly source: Survey
+  /** null: no run has moved this pair yet. */
+  readonly record: Known<PairRecord | null>
+  /** From the source to the target, and back. */
+  readonly incoming: MirrorView
+  readonly outgoing: MirrorView
+  /** The topics that have grown in the last seconds, or that kdr has not watched for so long. */
+  readonly restless: { readonly source: ReadonlySet<string>; readonly target: ReadonlySet<string> }
+  /** With `lag`, the partitions that the mirror is far behind in; with `drained`, behind at all. With the reason. */
+  readonly behind: Known<readonly string[]>
 }
 
 /** Parts of a survey that a waiting step reads again. The rest comes from the last full survey. */
@@ -213,6 +246,10 @@ export type SurveyAspect =
   | 'applications'
   | 'volumes'
   | 'deployment'
+  /** Only in a run on a pair. `lag` and `drained` need `pair`, which needs `contents`. */
+  | 'pair'
+  | 'lag'
+  | 'drained'
 
 /**
  * For an aspect, the cheaper one that reads a part of it: for the surveys between the first and the last one of a wait.

@@ -240,6 +240,8 @@ export interface KafkaRestoreWriter {
   /** DeleteRecords: afterwards the log starts at `before`; -1 means its end. */
   deleteRecords(rows: readonly (TopicPartition & { readonly before: bigint })[], signal: AbortSignal): Promise<void>
   createAcls(bindings: readonly AclBinding[], signal: AbortSignal): Promise<void>
+  /** Only these; one that does not exist is no error. */
+  deleteAcls(bindings: readonly AclBinding[], signal: AbortSignal): Promise<void>
   alterQuotas(quotas: readonly ClientQuota[], signal: AbortSignal): Promise<void>
   /** Creates the user, or changes the password. */
   setScramUser(login: NewScramCredential, signal: AbortSignal): Promise<void>

@@ -352,9 +352,9 @@ export interface RebuildReader {
 export interface RebuildWriter {
   /**
    * Scales the application to 0 and stores its old number of instances on the object, in a single write. Throws
-   * `application-changed`.
+   * `application-changed`. `grace`: a platform that waits for the stop kills the program after this time.
    */
-  hold(application: Pick<KafkaApplication, 'name' | 'version'>, signal: AbortSignal): Promise<void>
+  hold(application: Pick<KafkaApplication, 'name' | 'version'>, signal: AbortSignal, grace?: Millis): Promise<void>
   /** Scales the application up again and removes the stored number. Throws `application-changed`. */
   release(application: Pick<KafkaApplication, 'name' | 'version'>, replicas: number, signal: AbortSignal): Promise<void>
   /**

@@ -62,6 +62,33 @@ export interface ConnectReader {
   connectors(url: string, signal: AbortSignal): Promise<readonly Connector[]>
 }
 
+// Single connectors, as a failover directs those of MirrorMaker.
+
+/** A source partition with its offset, as Connect stores them; a null offset deletes it. */
+export interface ConnectorOffset {
+  readonly partition: Readonly<Record<string, unknown>>
+  readonly offset: Readonly<Record<string, unknown>> | null
+}
+
+/** `url` is a worker. Errors: as for `ConnectReader`. */
+export interface ConnectorReader {
+  /** null: there is no such connector. */
+  describe(
+    url: string,
+    name: string,
+    signal: AbortSignal,
+  ): Promise<(Connector & { readonly config: Readonly<Record<string, string>> }) | null>
+}
+
+export interface ConnectorWriter {
+  /** Stops it, or pauses it before Kafka 3.5. Connect stores that, so it outlasts a restart of the worker. */
+  stop(url: string, name: string, signal: AbortSignal): Promise<void>
+  /** Also restarts its failed tasks. */
+  resume(url: string, name: string, signal: AbortSignal): Promise<void>
+  /** Only for a stopped connector, Kafka 3.6 and later. */
+  setOffsets(url: string, name: string, offsets: readonly ConnectorOffset[], signal: AbortSignal): Promise<void>
+}
+
 // The requests that kdr sends to a Schema Registry (Confluent's REST v1). Every call names the instance, because the
 // answer of another one would prove nothing about it.
 

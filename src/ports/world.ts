@@ -8,6 +8,7 @@ import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from './platform.ts'
 import type {
+  ConnectorWriter,
   ConnectReader,
   SchemaRegistryProbe,
   SchemaRegistryReader,
@@ -42,6 +43,12 @@ export interface WritePorts {
   readonly services: ServiceProbe
   /** Omitted: the cluster has no ZooKeeper. */
   readonly coordination?: ZooKeeperWriter
+  /** Only in a run on a pair: both clusters, by their aliases. */
+  readonly pair?: Readonly<Record<string, PairSideWriter>>
+}
+
+export interface PairSideWriter extends WritePorts {
+  readonly connectors: ConnectorWriter
 }
 
 /** The progress of long work. It is shown but not journalled. */

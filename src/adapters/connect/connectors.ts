@@ -1,15 +1,12 @@
 // Reads, stops, resumes and seeds single connectors through Connect's REST interface.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
-import type { ConnectorReader, ConnectorWriter } from '../../ports/pair.ts'
+import type { ConnectorReader, ConnectorWriter } from '../../ports/services.ts'
 import { type HttpConnection, type HttpRequest, parseResponseJson, sendHttpRequest } from '../http/client.ts'
 import { ConnectorStatusSchema, oddAnswerError, requireConnectLogin } from './open-connect.ts'
 
 const ObjectSchema = v.record(v.string(), v.unknown())
 const ConfigSchema = v.record(v.string(), v.nullable(v.string()))
-const OffsetsSchema = v.object({
-  offsets: v.array(v.object({ partition: ObjectSchema, offset: v.nullable(ObjectSchema) })),
-})
 const NOT_FOUND = 404
 
 /** Keeps no connection between requests. */
@@ -54,8 +51,6 @@ export const openConnectors = (connection: HttpConnection): ConnectorReader & Co
       const entries = Object.entries(parse(url, ConfigSchema, config)).map(([key, value]) => [key, value ?? ''])
       return { name, state: connector.state, tasks, config: Object.fromEntries(entries) }
     },
-    offsets: async (url, name, signal) =>
-      parse(url, OffsetsSchema, await send(url, 'GET', [name, 'offsets'], signal)).offsets,
     stop: async (url, name, signal) => {
       const stopped = await send(url, 'PUT', [name, 'stop'], signal)
       parse(url, ObjectSchema, stopped ?? (await send(url, 'PUT', [name, 'pause'], signal)))

@@ -4,7 +4,7 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
-import { seconds } from '../../units.ts'
+import { type Millis, seconds } from '../../units.ts'
 import { detectNodeRoles, listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
 import {
   CLEAN_EXIT_CODES,
@@ -253,6 +253,7 @@ export const holdDockerApplication = async (
   context: DockerRebuild,
   application: SurveyedApplication,
   signal: AbortSignal,
+  grace?: Millis,
 ): Promise<void> => {
   const { engine, project } = context
   const { client, view } = await recheckApplication(context, application, signal)
@@ -262,7 +263,8 @@ export const holdDockerApplication = async (
   await writeHeldMarker(engine, project, { application: client.name, count: view.replicas, restart }, signal)
   const stop = async (container: DockerContainer) => {
     await setRestartPolicy(engine, container, 'no', signal)
-    await stopContainer(engine, container, seconds(getStopTimeoutSeconds(container) ?? DEFAULT_GRACE_SECONDS), signal)
+    const timeout = grace ?? seconds(getStopTimeoutSeconds(container) ?? DEFAULT_GRACE_SECONDS)
+    await stopContainer(engine, container, timeout, signal)
   }
   await Promise.all(client.containers.map(stop))
 }

@@ -347,7 +347,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       plan: async (others, signal) => (await readComposeDeployment(rebuildContext, others, signal)).plan,
     },
     builder: {
-      hold: (application, signal) => holdDockerApplication(rebuildContext, application, signal),
+      hold: (application, signal, grace) => holdDockerApplication(rebuildContext, application, signal, grace),
       release: (application, replicas, signal) =>
         releaseDockerApplication(rebuildContext, application, replicas, signal),
       deploy: (others, plan, signal) => deployComposeCluster(rebuildContext, others, plan, signal),

@@ -34,7 +34,7 @@ import { listPartitionOffsets, readEpochEndOffsets } from './admin/offsets.ts'
 import { listRunningGroups } from './admin/running-groups.ts'
 import {
   alterClientQuotas,
-  createAclBindings,
+  changeAclBindings,
   listAclBindings,
   listClientQuotas,
   listDelegationTokens,
@@ -149,7 +149,8 @@ export const openKafka = (
     alterTopics: (changes, signal) => alterTopicConfigs(cluster, changes, signal),
     deleteTopics: (topics, signal) => deleteKafkaTopics(cluster, topics, signal),
     deleteRecords: (rows, signal) => deletePartitionRecords(cluster, rows, signal),
-    createAcls: (bindings, signal) => createAclBindings(cluster, bindings, signal),
+    createAcls: (bindings, signal) => changeAclBindings(cluster, 'create', bindings, signal),
+    deleteAcls: (bindings, signal) => changeAclBindings(cluster, 'delete', bindings, signal),
     alterQuotas: (quotas, signal) => alterClientQuotas(cluster, quotas, signal),
     setScramUser: (login, signal) => upsertScramUser(cluster, login, signal),
     commitOffsets: (group, offsets, signal) => commitConsumerOffsets(cluster, group, offsets, signal),

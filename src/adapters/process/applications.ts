@@ -94,11 +94,12 @@ export const holdProcessApplication = async (
   state: ProcessState,
   application: SurveyedApplication,
   signal: AbortSignal,
+  grace = STOP_GRACE_MS,
 ): Promise<void> => {
   const { node, running } = await recheckApplication(state, application)
   if (running === null && !(await shouldRun(node))) return
   replaceFileAtomically(getHeldFile(node), '1\n')
-  if (running !== null) await stopNodeProcess(node, { name: node.name, uid: running.uid }, STOP_GRACE_MS, signal)
+  if (running !== null) await stopNodeProcess(node, { name: node.name, uid: running.uid }, grace, signal)
 }
 
 /** A process has one instance: any number above 0 starts it. */

@@ -172,7 +172,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       plan: (files, signal) => unlessCancelled(signal, () => planProcessDeployment(state, stateFile, files)),
     },
     builder: {
-      hold: (application, signal) => holdProcessApplication(state, application, signal),
+      hold: (application, signal, grace) => holdProcessApplication(state, application, signal, grace),
       release: (application, replicas, signal) => releaseProcessApplication(state, application, replicas, signal),
       deploy: (files, plan, signal) =>
         deployProcessCluster({ stateFile, state: () => state, save }, files, plan, signal),

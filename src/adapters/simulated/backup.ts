@@ -6,6 +6,7 @@ import {
   isGroupRunning,
   OFFSETS_TOPIC,
   SHARE_GROUP_PROTOCOL,
+  toAclKey,
 } from '../../model/contents.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -209,6 +210,10 @@ export const createSimRestoreWriter = (context: SimPortContext): KafkaRestoreWri
         if (cluster.security.acls === null) throw simKafkaError('SECURITY_DISABLED', 'cannot create ACLs')
         addSimAcls(cluster.security.acls, bindings)
         record('create-acls', `${bindings.length}`)
+      }),
+    deleteAcls: (bindings, signal) =>
+      callController('restore.deleteAcls', 'cannot delete ACLs', signal, () => {
+        for (const acl of bindings) cluster.security.acls?.delete(toAclKey(acl))
       }),
     alterQuotas: (quotas, signal) =>
       callController('restore.alterQuotas', 'cannot set quotas', signal, () => {

@@ -1,7 +1,7 @@
 // The state of the simulated cluster: running processes, registered brokers, topics, disks, ACLs and groups. The rules
 // that change it are in controller.ts (elections and topics) and lifecycle.ts (processes).
 import { KdrError } from '../../errors.ts'
-import type { AclBinding, ClientQuota } from '../../model/contents.ts'
+import { type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import type { ProducerState } from '../../ports/kafka.ts'
 import type {
@@ -55,11 +55,6 @@ interface SimGroup {
   topics?: readonly string[]
   readonly offsets: Map<string, GroupOffset>
 }
-
-const toAclKey = (acl: AclBinding): string =>
-  [acl.resourceType, acl.resourceName, acl.patternType, acl.principal, acl.host, acl.operation, acl.permission].join(
-    '\n',
-  )
 
 const toQuotaKey = ({ entity }: ClientQuota): string =>
   entity

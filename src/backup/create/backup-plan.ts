@@ -12,6 +12,7 @@ import {
   chooseArchiveFormat,
   type InconsistentApplication,
 } from '../format/manifest.ts'
+import { maxOffset, minOffset } from '../offsets.ts'
 import { listStoredNames } from '../small-objects.ts'
 import {
   type BackupTopicSelection,
@@ -21,7 +22,7 @@ import {
 } from '../topic-selection.ts'
 import { type BackupTypeChoice, chooseBackupType } from './choose-parent.ts'
 import { captureClusterMetadata } from './cluster-metadata.ts'
-import { formatHangingReason } from './end-offsets.ts'
+import { formatHangingReason, type PartitionReadPlan } from './end-offsets.ts'
 import { type BackupCut, findBackupCut, lacksTransactions, TRANSACTION_STATE_TOPIC } from './find-cut.ts'
 import { describeLoadingTopic, findLoadingTopics } from './loading-topics.ts'
 import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
@@ -77,6 +78,11 @@ const inspectCluster = async (options: CreateBackupOptions, ports: CreateBackupP
   return { cluster, topics: kept.map(({ name }) => name), leftOut, metadata, cut, cutTime, added, incomplete }
 }
 
+const skipRecordsBefore = (plan: PartitionReadPlan, offset: bigint): PartitionReadPlan => {
+  const start = maxOffset(plan.start, minOffset(offset, plan.end))
+  return { ...plan, start, logStart: start }
+}
+
 export const planBackup = async (
   options: CreateBackupOptions,
   ports: CreateBackupPorts,
@@ -89,7 +95,9 @@ export const planBackup = async (
     signal,
   })
   const { clusterId, brokers, topics } = cluster
-  const { plans, groups, open } = cut
+  const { groups, open } = cut
+  const { startAt } = options
+  const plans = startAt === undefined ? cut.plans : cut.plans.map((plan) => skipRecordsBefore(plan, startAt(plan)))
   const loading = findLoadingTopics(options.readsLoadingTopics === true ? [] : seen.metadata.topics)
   const chosen = await chooseBackupType(options, ports, { clusterId, topics, plans, loading }, signal)
   for (const transaction of open) if (transaction.hanging) seen.incomplete.push(formatHangingReason(transaction))

@@ -10,11 +10,9 @@ import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
-const readTopicOverrides = async (
-  { backup }: CreateBackupPorts,
-  topics: readonly TopicMetadata[],
-  signal: AbortSignal,
-) => {
+type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas'>
+
+const readTopicOverrides = async ({ backup }: MetadataPorts, topics: readonly TopicMetadata[], signal: AbortSignal) => {
   const all = new Map<string, Known<ConfigValues>>()
   for (const chunk of inChunks(topics, TOPICS_PER_CONFIG_REQUEST)) {
     const names = chunk.map(({ name }) => name)
@@ -49,7 +47,7 @@ const toTopicBackup = (
  * brokers' own settings would need another permission, and managed services hide them.
  */
 const readInheritedSettings = async (
-  { kafka }: CreateBackupPorts,
+  { kafka }: MetadataPorts,
   topics: readonly TopicBackup[],
   incomplete: string[],
   signal: AbortSignal,
@@ -77,7 +75,7 @@ const readInheritedSettings = async (
 
 /** Keeps a group without offsets in these topics, too: a restore then knows that it lacks nothing. */
 const readShareGroups = async (
-  { backup }: CreateBackupPorts,
+  { backup }: MetadataPorts,
   topics: readonly TopicMetadata[],
   incomplete: string[],
   signal: AbortSignal,
@@ -101,11 +99,7 @@ const readShareGroups = async (
 
 const unlessEmpty = <T extends object>(items: T): T | undefined => (Object.keys(items).length === 0 ? undefined : items)
 
-const readSchemas = async (
-  { schemas }: CreateBackupPorts,
-  incomplete: string[],
-  signal: AbortSignal,
-): Promise<unknown> => {
+const readSchemas = async ({ schemas }: MetadataPorts, incomplete: string[], signal: AbortSignal): Promise<unknown> => {
   try {
     const exported = await schemas(signal)
     for (const what of exported?.missing ?? []) incomplete.push(`schemas: ${what}`)
@@ -122,7 +116,7 @@ const readSchemas = async (
  * not read. Throws only the signal's reason.
  */
 export const captureClusterMetadata = async (
-  ports: CreateBackupPorts,
+  ports: MetadataPorts,
   topics: readonly TopicMetadata[],
   incomplete: string[],
   signal: AbortSignal,

@@ -23,6 +23,8 @@ export interface CreateBackupOptions {
   readonly chainId?: string
   /** Also reads the topics that a restore is loading, filler records included. */
   readonly readsLoadingTopics?: true
+  /** A full backup reads each partition only from this offset on; omitted: from its start. */
+  readonly startAt?: (at: TopicPartition) => bigint
   /** Patterns with `*` and `?`; empty for every topic. */
   readonly topics: readonly string[]
   /** The topic of the Schema Registry: kdr reads it first and marks it as internal. */

@@ -13,6 +13,7 @@ import { findVariant, loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { chooseBackupStore, withStore } from '../wiring/backup-store.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
+import { listPairs } from '../wiring/pair.ts'
 import { openLabLookup, openLocalState } from '../wiring/world.ts'
 
 export const spec = defineCommand({
@@ -80,6 +81,8 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
         ]),
       ),
     runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_RUNS)),
+    pairs: async (words) =>
+      toCompletionWords((await listPairs(applyTypedFlags(invocation, words))).map(({ name }) => name)),
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     effects: () => toCompletionWords(EFFECTS.slice(3)),
@@ -98,7 +101,7 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
 }
 
 /** Names that are looked up when Tab is pressed. */
-type CompletionLookup = 'clusters' | 'backups' | 'runs' | 'faults' | 'guards' | 'effects' | 'scenarios'
+type CompletionLookup = 'clusters' | 'pairs' | 'backups' | 'runs' | 'faults' | 'guards' | 'effects' | 'scenarios'
 
 interface CompletionWord {
   readonly word: string
@@ -138,6 +141,7 @@ const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = {
 }
 const LOOKUP_BY_ARGUMENT: Readonly<Record<string, CompletionLookup>> = {
   scenario: 'scenarios',
+  pair: 'pairs',
   fault: 'faults',
   backup: 'backups',
   run: 'runs',

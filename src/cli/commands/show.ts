@@ -16,19 +16,22 @@ import {
   type StepPreview,
   UndecidedError,
 } from '../../engine/step.ts'
-import { type ExitName, errorMessage, KdrError, onCode } from '../../errors.ts'
+import { type ExitName, errorMessage, KdrError, onCode, usageError } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
+import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
 import { nameNextCommand, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
+import { outlinePairRunbook } from '../../scenarios/failover.ts'
 import { loadRunbook, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
 import { formatDuration } from '../../units.ts'
 import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
 import { listPlaces, openOwnSteps, openOwnStepsOffline } from '../run/own-steps.ts'
+import { withPairRun } from '../run/pair.ts'
 import {
   buildScenarioOptions,
   resolveScenario,
@@ -39,16 +42,23 @@ import {
 import { formatKdrCommand } from '../wiring/cluster-names.ts'
 import { openSimulatedWorld } from '../wiring/labs.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
+import { openPair, selectPair } from '../wiring/pair.ts'
 import { openLocalState, surveyAllAspects, withWorld } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
 
 export const spec = defineCommand({
   flags: {
     '--offline': 'print a checklist to do by hand; needs no cluster',
+    '--planned': 'with failover: the page of the planned move',
     '--broker <id>': { help: 'the broker to fill in', parse: parseBrokerIdFlag },
     ...CLUSTER_FLAGS,
   },
-  examples: ['kdr show single-broker', 'kdr show single-broker --offline > single-broker.md'],
+  examples: [
+    'kdr show single-broker',
+    'kdr show single-broker --offline > single-broker.md',
+    'kdr show failover --planned',
+    'kdr show failback --cluster shop',
+  ],
   formats: ['text'],
 })
 
@@ -205,7 +215,7 @@ const renderKdrCommands = <O>({
   subject,
   survey,
 }: RunbookPageView<O>): readonly string[] => {
-  const words = ['recover', scenario.id]
+  const words = isPairRunKind(scenario.id) ? scenario.id.replace('-', ' --').split(' ') : ['recover', scenario.id]
   const command = (survey === null ? words : nameNextCommand(words, survey)).join(' ')
   const on = cluster === null ? '' : ` ${cluster.flags.map(shellQuote).join(' ')}`
   const recover = `kdr ${command}${subject === undefined ? '' : SUBJECT_ARGUMENTS[subject]}${on}`
@@ -250,14 +260,13 @@ const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
 }
 
 /** Builds the steps once, so that the page shows the decisions of the rehearsal. */
-const prepareRehearsal = async (
+const prepareRunbook = <O>(
   { interruption, terminal }: Invocation,
-  entry: Scenario,
-  options: RecoveryOptions,
+  runbook: Runbook<O>,
+  options: O,
   ownSteps: (runbook: string) => readonly OwnStep[],
 ) => {
-  const runbook = await loadRunbook(entry)
-  const parts = withOwnSteps(runbook.steps(options), { steps: ownSteps(entry.id), answers: new Map() })
+  const parts = withOwnSteps(runbook.steps(options), { steps: ownSteps(runbook.id), answers: new Map() })
   const scenario = { ...runbook, steps: () => parts }
   const [previews, gates] = [new Map<string, StepPreview>(), new Map<string, Gate>()]
   const events = (event: RunEvent): void => {
@@ -273,7 +282,45 @@ const prepareRehearsal = async (
     redact: terminal.redact,
     force: [],
   }
-  return { deps, view: { scenario, parts, previews, gates, subject: entry.subject } }
+  return { deps, view: { scenario, parts, previews, gates, subject: undefined } }
+}
+
+const prepareRehearsal = async (
+  invocation: Invocation,
+  entry: Scenario,
+  options: RecoveryOptions,
+  ownSteps: (runbook: string) => readonly OwnStep[],
+) => {
+  const { deps, view } = prepareRunbook(invocation, await loadRunbook(entry), options, ownSteps)
+  return { deps, view: { ...view, subject: entry.subject } }
+}
+
+/** Filled in as far as the pair can take the move now. */
+const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairRunKind): Promise<string> => {
+  const paper = { survey: null, cluster: null, checklist: true, notes: null }
+  if (invocation.options.offline) {
+    const { runbook, options } = outlinePairRunbook(kind)
+    return renderRunbookPage({
+      ...prepareRunbook(invocation, runbook, options, await openOwnStepsOffline(invocation)).view,
+      ...paper,
+    })
+  }
+  const pair = await openPair(invocation, await selectPair(invocation), 'read')
+  const dryRun = { ...invocation, options: { ...invocation.options, dryRun: true } }
+  return withPairRun(dryRun, pair, { kind }, async ({ world, scenario, options }) => {
+    const { deps, view } = prepareRunbook(invocation, scenario, options, await openOwnSteps(invocation, world))
+    const { actor } = await openLocalState(invocation.env)
+    const { survey } = await rehearse({ ...deps, ports: world.ports, observe: world.observe, actor })
+    const { primary, standby } = pair.ports
+    const cluster = {
+      name: world.name,
+      flags: ['--cluster', primary.cluster],
+      platform: world.ports.platform.kind,
+      id: null,
+      example: `the pair of ${primary.cluster} and ${standby.cluster} as it is now`,
+    }
+    return renderRunbookPage({ ...view, survey, cluster, checklist: false, notes: world.settings.notes })
+  }).finally(pair.close)
 }
 
 const renderClusterPage = async (
@@ -394,9 +441,16 @@ const renderOfflinePage = async (invocation: Invocation, entry: Scenario, byHand
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { args, options, terminal } = invocation
-  const entry = resolveScenario(args[0])
-  validateScenarioFlags(entry, options)
   const print = (page: string): void => terminal.out(...wrapMarkdownPage(page, terminal))
+  if (options.planned && args[0] !== 'failover')
+    throw usageError('--planned applies to failover only', 'kdr show failover --planned')
+  const id = options.planned ? 'failover-planned' : args[0]
+  if (isPairRunKind(id)) {
+    print(await renderPairPage(invocation, id))
+    return 'ok'
+  }
+  const entry = resolveScenario(id)
+  validateScenarioFlags(entry, options)
   if (options.offline) print(await renderOfflinePage(invocation, entry))
   else await withWorld(invocation, 'read', async (world) => print(await renderClusterPage(invocation, world, entry)))
   return 'ok'

@@ -41,11 +41,12 @@ export type ApprovalInvocation = Invocation<ApprovalOptions>
 export type SessionInvocation = Invocation<Omit<ApprovalOptions, 'allow'>>
 
 export const parseGrants = ({
-  options: { allow = [], confirm, acceptLoss = [] },
+  options: { allow = [], confirm, acceptLoss = [], unfenced },
 }: ApprovalInvocation): ApprovalGrants => ({
   allow,
   confirm: confirm ?? null,
   acceptLoss: acceptLoss.flatMap(parseAcceptLossFlag),
+  unfenced,
 })
 
 /**

@@ -29,6 +29,7 @@ import {
   chooseStoreByLocation,
   loadDecryptionKeys,
   loadEncryptionKeys,
+  openBackupStore,
   openLeasedStore,
   toBackupName,
 } from '../wiring/backup-store.ts'
@@ -66,13 +67,13 @@ export const buildDataOptions = (
 }
 
 /** Opens the store at the first call. `where` is the store as the run's options name it. */
-export const createLazyRecoveryStore = (invocation: Invocation, where: string) => {
+export const createLazyRecoveryStore = (invocation: Invocation, where: string, create = false) => {
   let opening: Promise<RecoveryStore> | null = null
   const open = async (): Promise<RecoveryStore> => {
     const chosen = chooseStoreByLocation(invocation, where)
     return {
       keyring: await loadDecryptionKeys(chosen),
-      ...(await openLeasedStore(invocation, chosen)),
+      ...(create ? { store: await openBackupStore(chosen, { create }) } : await openLeasedStore(invocation, chosen)),
       saveOptions: async () => ({
         encryption: await loadEncryptionKeys(chosen),
         kdrVersion: VERSION,

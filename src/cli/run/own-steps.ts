@@ -9,7 +9,9 @@ import type { RunbookPart } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { type OwnStep, RUN_ANCHOR } from '../../model/own-steps.ts'
+import { PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
 import type { OwnStepExecutor } from '../../ports/services.ts'
+import { outlinePairRunbook } from '../../scenarios/failover.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { buildRestoreRunbook, RESTORE_RUNBOOK_ID } from '../../scenarios/restore-backup.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
@@ -57,6 +59,7 @@ export const listRunbookOutlines = async (): Promise<readonly RunbookOutline[]> 
       topics: [],
     }),
   },
+  ...PAIR_RUN_KINDS.map((kind) => ({ names: [kind], isForPair: true, parts: outlinePairRunbook(kind).parts })),
 ]
 
 /** Every phase and step, also those of branches and repetitions. */

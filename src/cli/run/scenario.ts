@@ -12,6 +12,7 @@ import {
 import type { Runbook } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
+import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
 import type { Invocation } from '../invocation.ts'
@@ -25,7 +26,7 @@ export const resolveScenario = (id: string | undefined): Scenario => {
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,
-    `scenarios: ${ids.join(', ')}`,
+    isPairRunKind(id) ? `kdr ${id.replace('-', ' --')}` : `scenarios: ${ids.join(', ')}`,
     'scenario-not-found',
   )
 }

@@ -4,7 +4,8 @@ import { resolvePairSettings } from '../../config/pairs.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { usageError } from '../../errors.ts'
 import type { PairMember, PairSettings } from '../../model/pair/pair.ts'
-import type { PairPorts, PairSide, PairSideWriter } from '../../ports/pair.ts'
+import type { PairPorts, PairSide } from '../../ports/pair.ts'
+import type { PairSideWriter } from '../../ports/world.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseNamedCluster, loadCommandConfig, withClusterName } from './cluster-names.ts'
 import { computeRequestTimeout } from './timeouts.ts'
@@ -83,14 +84,14 @@ export const openPair = async (
   const open = async (member: PairMember) => {
     const world = await openSideWorld(invocation, member, access)
     const { connect, platform } = world.settings
-    const { describe, offsets, ...connectors } = openConnectors({
+    const { describe, ...connectors } = openConnectors({
       dial: world.ports.platform.dial,
       ca: connect?.ca ?? null,
       auth: connect?.auth ?? null,
       timeout: computeRequestTimeout(platform.kind, world.timeout),
     })
     const connectUrls = connect?.urls ?? []
-    const side: PairSide = { ...member, ports: world.ports, connectors: { describe, offsets }, connectUrls }
+    const side: PairSide = { ...member, ports: world.ports, connectors: { describe }, connectUrls }
     return { world, side, write: world.write && { ...world.write, connectors } }
   }
   const results = await Promise.allSettled([open(settings.primary), open(settings.standby)])

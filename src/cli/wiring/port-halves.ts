@@ -113,6 +113,7 @@ export const pickRestoreWriter = (kafka: KafkaRestoreWriter): KafkaRestoreWriter
     'producer',
     'produceRaw',
     'deleteRecords',
+    'deleteAcls',
     'commitOffsets',
     'setShareGroupOffsets',
     'alterClientSettings',

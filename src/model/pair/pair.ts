@@ -6,6 +6,12 @@ import type { Instant, Millis } from '../../units.ts'
 export const MIRROR_POLICIES = ['identity', 'default'] as const
 export type MirrorPolicy = (typeof MIRROR_POLICIES)[number]
 
+/** The ids of the runbooks that move the clients of a pair. */
+export const PAIR_RUN_KINDS = ['failover', 'failover-planned', 'failback'] as const
+export type PairRunKind = (typeof PAIR_RUN_KINDS)[number]
+
+export const isPairRunKind = (id: unknown): id is PairRunKind => PAIR_RUN_KINDS.includes(id as PairRunKind)
+
 /** How kdr stops and starts one direction of the mirror. It looks beside the target first, then beside the source. */
 export type MirrorControl =
   | { readonly kind: 'connect'; readonly connectors: readonly string[] }
@@ -49,14 +55,44 @@ export const DEFAULT_PAIR_SETTINGS = {
   objectives: { rto: 15 * 60_000, rpo: 15 * 60_000 },
 } as const satisfies Partial<PairSettings>
 
-/** One partition at the moment when the mirror had stopped. `topic` is its name on the source. */
+/** One partition of the new active side, at the moment when the mirror had stopped. */
 export interface PartitionCut {
   readonly topic: string
   readonly partition: number
-  /** The log end offset on the target. */
   readonly end: bigint
-  /** The last offset of the source that the mirror had noted as copied, up to a minute late; null: not known. */
+  /** The last offset of its original that is known to be copied; null: none is known. */
   readonly copied: bigint | null
+}
+
+/** A partition of the old primary, as it came back after an unplanned failover. */
+export interface ReturnedPartition {
+  readonly topic: string
+  readonly partition: number
+  readonly end: bigint
+  /** Its stranded records: the committed ones from `from` on and before `to`. */
+  readonly ranges: readonly { readonly from: bigint; readonly to: bigint }[]
+  readonly count: number
+  /** It lacks records from before the cut: the standby has them from this offset on. null: it lacks none. */
+  readonly lacksFrom: bigint | null
+}
+
+export interface StrandedFindings {
+  readonly partitions: readonly ReturnedPartition[]
+  /** false: the standby may have some of them. */
+  readonly exact: boolean
+  /** Groups that had read stranded records on the old primary, and so get them twice. */
+  readonly readTwice: readonly { readonly group: string; readonly records: number }[]
+}
+
+/** A partition of the standby that gets stranded records. */
+export interface ReplayedPartition {
+  readonly topic: string
+  readonly partition: number
+  /** Its end when the replay began. */
+  readonly from: bigint
+  /** The offset after the last replayed record; null: the replay is not finished. */
+  readonly to: bigint | null
+  readonly records: number
 }
 
 /** On both clusters. MirrorMaker leaves out names that begin with two underscores. */
@@ -71,6 +107,8 @@ export interface PairRecord {
   readonly active: string
   /** The alias that an unfinished run is moving the clients to; null: none is. */
   readonly movingTo: string | null
+  /** That run has fenced the active side. */
+  readonly isSourceClosed: boolean
   /** By alias. */
   readonly clusterIds: Readonly<Record<string, string>>
   readonly policy: MirrorPolicy
@@ -80,12 +118,13 @@ export interface PairRecord {
   readonly unfenced: boolean
   /** The last move was unplanned, so the other side may have records that the active one lacks. */
   readonly unplanned: boolean
+  /** The mirror that leads away from the active side knows where to begin. */
+  readonly seeded: boolean
   /** max.message.bytes of the topics that have one of their own, from before a fence of that kind. */
   readonly sizeLimits: Readonly<Record<string, string>>
-  /** The workloads of the other side that kdr has scaled to 0. */
-  readonly held: readonly { readonly kind: string; readonly name: string; readonly replicas: number }[]
-  /** Where a replay began on the active side; empty: none has. */
-  readonly replayFrom: readonly Omit<PartitionCut, 'copied'>[]
+  /** Of the last failback. `archive` is null if there were no records to save. */
+  readonly stranded: (StrandedFindings & { readonly archive: string | null }) | null
+  readonly replay: readonly ReplayedPartition[]
 }
 
 export interface MirrorStatus {

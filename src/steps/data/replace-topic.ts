@@ -46,7 +46,13 @@ const countUnsaved = ({ extents }: LiveTopic, ends: SavedCopy['ends']): number =
 /** A scheduled backup may hold the lock of the store for long. */
 const STORE_LOCK_TIMEOUT_MS = minutes(30)
 
-const saveCopy = async (world: WriteWorld, openStore: RecoveryStoreOpener, topic: string, signal: AbortSignal) => {
+/** Makes a full backup of some topics within a step. */
+export const saveCopy = async (
+  world: WriteWorld,
+  openStore: RecoveryStoreOpener,
+  selection: Pick<CreateBackupOptions, 'topics' | 'chainId' | 'startAt'>,
+  signal: AbortSignal,
+) => {
   const { store, saveOptions } = await openStore()
   const { backup, kafka, clock } = world
   const options: CreateBackupOptions = {
@@ -54,7 +60,7 @@ const saveCopy = async (world: WriteWorld, openStore: RecoveryStoreOpener, topic
     type: 'full',
     chainId: `${SAVED_COPY_CHAIN_PREFIX}${clock.randomHex(8)}`,
     readsLoadingTopics: true,
-    topics: [topic],
+    ...selection,
     schemasTopic: '',
     compression: 'auto',
     bytesPerSecond: null,
@@ -106,7 +112,7 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
       commands: [`kdr backup create --topic ${shellQuote(topic)}`],
     }),
     act: async (world, { topic }, signal) => {
-      const { name, records } = await saveCopy(world, openStore, topic, signal)
+      const { name, records } = await saveCopy(world, openStore, { topics: [topic] }, signal)
       saved = `${plural(records, 'record')} saved as ${name}`
     },
     expect: (now) => now,

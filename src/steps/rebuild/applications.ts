@@ -143,7 +143,7 @@ const checkApplicationsStopped = (now: Survey, { applications }: StopApplication
 }
 
 /** `isRestored`: every record is back, so the applications may run. */
-export const stopApplications = (found: Decision<FoundApplications>, isRestored: () => boolean): Step =>
+export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value'>, isRestored: () => boolean): Step =>
   act<StopApplicationsTarget>({
     id: 'hold-applications',
     title: 'Stop the applications until Kafka has its data again',
@@ -274,7 +274,7 @@ const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplicati
 
 export const startApplications = (
   role: ApplicationRole,
-  found: Decision<FoundApplications>,
+  found: Pick<Decision<FoundApplications>, 'value'>,
   healthUrls: ApplicationHealthUrls,
 ): Step => {
   const spec = ROLE_SPECS[role]

@@ -10,6 +10,7 @@ import { toBrokerSettingKey, toScramUserKey } from '../../model/contents.ts'
 import { type Known, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewScramCredential } from '../../ports/kafka-backup.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { plural } from '../../units.ts'
 import { getAccessPart, type RestoreContext, readChosenMetadata } from '../restore/context.ts'
 import { buildCreateMissingStep, type MissingNamesTarget } from '../restore/permissions.ts'
@@ -39,7 +40,13 @@ const describeLoginCreation = ({ names, without }: RestoreUsersTarget): string =
   return without.length === 0 ? creation : `${creation}; NOT CREATED: ${without.join('; ')}`
 }
 
-export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPasswordLookup): Step => {
+export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPasswordLookup): Step =>
+  createMissingUsers((world, signal) => readChosenMetadata(restore, world, signal), getPassword)
+
+export const createMissingUsers = (
+  read: (world: ReadWorld, signal?: AbortSignal) => Promise<Pick<BackupMetadata, 'scramUsers'>>,
+  getPassword: ScramPasswordLookup,
+): Step => {
   /** Users that Kafka refused in this process. They do not delay the others. */
   const refused = new Map<string, string>()
   return buildCreateMissingStep<RestoreUsersTarget>('users', {
@@ -51,7 +58,7 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
     resolve: async (world) => {
       const existing = getAccessPart(await world.survey(), 'users')
       if (!existing.known) return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}` }
-      const missing = listMissingLogins(await readChosenMetadata(restore, world), existing.value)
+      const missing = listMissingLogins(await read(world), existing.value)
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
       const passwords = missing.map(({ user }) => ({ user, password: getPassword(user) }))
       const without = new Map(
@@ -71,7 +78,7 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
     act: async (world, { names }, signal) => {
       refused.clear()
       const selected = new Set(names)
-      for (const { name, ...login } of listMissingLogins(await readChosenMetadata(restore, world, signal), new Set())) {
+      for (const { name, ...login } of listMissingLogins(await read(world, signal), new Set())) {
         if (!selected.has(name)) continue
         const password = getPassword(login.user)
         const problem = password.known
@@ -95,7 +102,10 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
 }
 
 /** Users for the report, because they cannot log in. */
-export const listUnrestoredUsers = (saved: BackupMetadata, now: Survey): readonly NotRestoredItem[] => {
+export const listUnrestoredUsers = (
+  saved: Pick<BackupMetadata, 'scramUsers'>,
+  now: Survey,
+): readonly NotRestoredItem[] => {
   const missing = listMissingLogins(saved, valueOr(getAccessPart(now, 'users'), new Set<string>()))
   const why = 'it could not be created: set its password under scramUsers in the configuration, or with kafka-configs'
   return unique(missing.map(({ user }) => user)).map((user) => ({ what: `user ${user}`, why }))

@@ -102,18 +102,29 @@ export const explainNoAcls = (now: Survey): string | null => {
 const compareDenyFirst = (a: AclBinding, b: AclBinding): number =>
   Number(b.permission === 'DENY') - Number(a.permission === 'DENY')
 
+/** Reads what the cluster should have. A text says why there is nothing to create. */
+export type DesiredStateReader<T> = (world: ReadWorld, signal?: AbortSignal) => Promise<readonly T[] | string>
+
+const listDesired = <T>(read: readonly T[] | string): readonly T[] => (typeof read === 'string' ? [] : read)
+
 export const restoreAcls = (restore: RestoreContext): Step =>
+  createMissingAcls(async (world, signal) => {
+    if (!restoresMetadata(restore)) return 'only data is restored'
+    const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
+    return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
+  })
+
+export const createMissingAcls = (read: DesiredStateReader<AclBinding>): Step =>
   buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
     resolve: async (world) => {
-      if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
       const now = await world.survey(['contents', 'rights'])
       const noAcls = explainNoAcls(now)
       if (noAcls !== null) return { nothing: `${noAcls}: ACLs would have no effect` }
-      const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world)).acls)
-      if (selected.length === 0) return { nothing: 'the backup has no ACLs to restore' }
+      const selected = await read(world)
+      if (typeof selected === 'string') return { nothing: selected }
       const existing = getAccessPart(now, 'acls')
       if (!existing.known) return { unknown: `ACLs could not be read: ${existing.why}` }
       const missing = selected.map(toAclKey).filter((name) => !existing.value.has(name))
@@ -126,7 +137,7 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     }),
     act: async (world, { names }, signal) => {
       const selected = new Set(names)
-      const { acls } = await readChosenMetadata(restore, world, signal)
+      const acls = listDesired(await read(world, signal))
       await world.change.restore.createAcls(
         acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst),
         signal,
@@ -144,15 +155,21 @@ const checkAllExist = (existing: Known<ReadonlySet<string>>, names: readonly str
 }
 
 export const restoreQuotas = (restore: RestoreContext): Step =>
+  createMissingQuotas(async (world, signal) => {
+    if (!restoresMetadata(restore)) return 'only data is restored'
+    const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world, signal)).quotas)
+    return selected.flatMap(toQuotaKeys).length === 0 ? 'the backup has no quotas to restore' : selected
+  })
+
+export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>): Step =>
   buildCreateMissingStep<MissingNamesTarget>('quotas', {
     id: 'restore-quotas',
     title: 'Set the quotas',
     why: 'Quotas protect the cluster when all clients come back at once.',
     resolve: async (world) => {
-      if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
-      const { quotas } = await readChosenMetadata(restore, world)
-      const selected = selectQuotasToRestore(restore, quotas).flatMap(toQuotaKeys)
-      if (selected.length === 0) return { nothing: 'the backup has no quotas to restore' }
+      const quotas = await read(world)
+      if (typeof quotas === 'string') return { nothing: quotas }
+      const selected = quotas.flatMap(toQuotaKeys)
       const now = await world.survey(['rights'])
       const noQuotas = findLack(now, 'quotas')
       if (noQuotas !== null) return { nothing: `this cluster has no quotas: ${noQuotas}` }
@@ -168,7 +185,7 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     }),
     act: async (world, { names }, signal) => {
       const selected = new Set(names)
-      const { quotas } = await readChosenMetadata(restore, world, signal)
+      const quotas = listDesired(await read(world, signal))
       const missing = quotas.filter((quota) => toQuotaKeys(quota).some((name) => selected.has(name)))
       await world.change.restore.alterQuotas(missing, signal)
     },

@@ -1,12 +1,14 @@
 // Reads whether one direction of the mirror runs. Connect answers by REST. A dedicated MirrorMaker has no interface, so
 // kdr asks the platform, and reads the state that it stores on its target.
 import { compact, parseJsonObject } from '../../collections.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { unlessAborted } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import type { MirrorStatus } from '../../model/pair/pair.ts'
-import { mapConcurrently } from '../../ports/async.ts'
+import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
 import type { KafkaRecord } from '../../ports/kafka.ts'
 import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
+import { type Millis, seconds } from '../../units.ts'
+import { readKnown } from '../requests.ts'
 import { readPartitionExtent, readPartitionRecords } from '../schema-registry.ts'
 
 export const SOURCE_CONNECTOR = 'MirrorSourceConnector'
@@ -20,8 +22,9 @@ export const nameOffsetsTopic = ({ source }: MirrorDirection): string => `mm2-of
 export const readCompactedTopic = async (
   { ports }: Pick<PairSide, 'ports'>,
   topic: string,
-  signal: AbortSignal,
+  limit: AbortSignal,
 ): Promise<ReadonlyMap<string, KafkaRecord['value']> | null> => {
+  const signal = createSharedSignal(limit)
   const { topics, missing } = await ports.backup.topics([topic], signal)
   const refused = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
   if (refused !== undefined) throw new Error(`${topic}: ${refused.error}`)
@@ -36,21 +39,24 @@ export const readCompactedTopic = async (
   return new Map(all.flat().map(({ key, value }) => [key?.toString('utf8') ?? '', value]))
 }
 
+/** `timeout`: for each cluster, because a lost one may not answer at all. */
+interface MirrorLookup {
+  readonly signal: AbortSignal
+  readonly timeout: Millis
+}
+
 /** The first side on which `find` finds something. The source is asked only if the target has nothing. */
 const findOnEitherSide = async <T>(
   { source, target }: MirrorDirection,
-  find: (side: PairSide) => Promise<T | null>,
-  signal: AbortSignal,
+  find: (side: PairSide, signal: AbortSignal) => Promise<T | null>,
+  { signal, timeout }: MirrorLookup,
 ): Promise<T | string> => {
   const problems: string[] = []
   for (const side of [target, source]) {
-    const found = await find(side).catch(
-      unlessAborted(signal, (error) => {
-        problems.push(`${side.cluster}: ${errorMessage(error)}`)
-        return null
-      }),
-    )
-    if (found !== null) return found
+    const scope = { clock: target.ports.clock, surveySignal: signal }
+    const found = await readKnown(scope, timeout, side.cluster, (each) => find(side, each))
+    if (!found.known) problems.push(`${side.cluster}: ${found.why}`)
+    else if (found.value !== null) return found.value
   }
   return problems.join('; ') || `neither ${target.cluster} nor ${source.cluster} has it`
 }
@@ -82,10 +88,10 @@ const readConnectors = async (side: PairSide, url: string, names: readonly strin
 }
 
 /** A string: why kdr did not find them. */
-export const findMirrorConnectors = (direction: MirrorDirection, names: readonly string[], signal: AbortSignal) =>
+const findMirrorConnectors = (direction: MirrorDirection, names: readonly string[], lookup: MirrorLookup) =>
   findOnEitherSide(
     direction,
-    async (side) => {
+    async (side, signal) => {
       const urls = await listConnectUrls(side, signal)
       for (const url of urls.slice(0, -1)) {
         const found = await readConnectors(side, url, names, signal).catch(unlessAborted(signal, () => undefined))
@@ -94,29 +100,33 @@ export const findMirrorConnectors = (direction: MirrorDirection, names: readonly
       const last = urls.at(-1)
       return last === undefined ? null : readConnectors(side, last, names, signal)
     },
-    signal,
+    lookup,
   )
 
 /** An application where the platform has them; else the nodes of that name, as services on hosts. */
-export const findMirrorService = (direction: MirrorDirection, name: string, signal: AbortSignal) =>
+export const findMirrorService = (direction: MirrorDirection, name: string, lookup: MirrorLookup) =>
   findOnEitherSide(
     direction,
-    async (side) => {
+    async (side, signal) => {
       const { rebuild, members } = side.ports.platform
       const application = (await rebuild?.applications([name], signal))?.find((each) => each.name === name) ?? null
       const isNamed = (node: string) => node === name || node.replace(/\.service$/, '').endsWith(`/${name}`)
       const nodes = rebuild === null ? (await members(signal)).filter((node) => isNamed(node.name)) : []
       return application === null && nodes.length === 0 ? null : { side, application, nodes }
     },
-    signal,
+    lookup,
   )
 
-const readDedicatedStatus = async (direction: MirrorDirection, signal: AbortSignal): Promise<MirrorStatus> => {
+const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLookup): Promise<MirrorStatus> => {
   const { control, target } = direction
-  const [stored, found] = await Promise.all([
-    readCompactedTopic(target, nameConfigTopic(direction), signal).catch(unlessAborted(signal, () => null)),
-    control.kind === 'service' ? findMirrorService(direction, control.name, signal) : null,
+  const scope = { clock: target.ports.clock, surveySignal: lookup.signal }
+  const [topic, found] = await Promise.all([
+    readKnown(scope, lookup.timeout, 'Fetch', (signal) =>
+      readCompactedTopic(target, nameConfigTopic(direction), signal),
+    ),
+    control.kind === 'service' ? findMirrorService(direction, control.name, lookup) : null,
   ])
+  const stored = valueOr(topic, null)
   const read = (key: string) => parseJsonObject(stored?.get(key) ?? null)
   const isPaused = COPYING_CONNECTORS.every((name) => read(`target-state-${name}`)?.['state'] === 'PAUSED')
   const common = { connectors: [], ...(stored !== null && { isPaused }) }
@@ -139,10 +149,14 @@ const readDedicatedStatus = async (direction: MirrorDirection, signal: AbortSign
 }
 
 /** Throws only the signal's reason. */
-export const readMirrorStatus = async (direction: MirrorDirection, signal: AbortSignal): Promise<MirrorStatus> => {
+export const readMirrorStatus = async (
+  direction: MirrorDirection,
+  signal: AbortSignal,
+  timeout = seconds(8),
+): Promise<MirrorStatus> => {
   const { control } = direction
-  if (control.kind !== 'connect') return readDedicatedStatus(direction, signal)
-  const found = await findMirrorConnectors(direction, control.connectors, signal)
+  if (control.kind !== 'connect') return readDedicatedStatus(direction, { signal, timeout })
+  const found = await findMirrorConnectors(direction, control.connectors, { signal, timeout })
   if (typeof found !== 'string') return found
   const detail = `kdr cannot find ${control.connectors.join(', ')}: ${found}`
   return { state: 'unknown', detail, place: null, connectors: [] }

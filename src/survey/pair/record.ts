@@ -7,10 +7,25 @@ import { readCompactedTopic } from './mirror-status.ts'
 
 const OffsetSchema = v.pipe(
   v.string(),
-  v.regex(/^\d+$/),
+  v.regex(/^-?\d+$/),
   v.transform((text) => BigInt(text)),
 )
-const END_ENTRIES = { topic: v.string(), partition: v.number(), end: OffsetSchema }
+const PARTITION_ENTRIES = { topic: v.string(), partition: v.number() }
+
+const StrandedSchema = v.object({
+  partitions: v.array(
+    v.object({
+      ...PARTITION_ENTRIES,
+      end: OffsetSchema,
+      ranges: v.array(v.object({ from: OffsetSchema, to: OffsetSchema })),
+      count: v.number(),
+      lacksFrom: v.nullable(OffsetSchema),
+    }),
+  ),
+  exact: v.boolean(),
+  readTwice: v.array(v.object({ group: v.string(), records: v.number() })),
+  archive: v.nullable(v.string()),
+})
 
 const PairRecordSchema = v.object({
   revision: v.number(),
@@ -18,14 +33,18 @@ const PairRecordSchema = v.object({
   run: v.string(),
   active: v.string(),
   movingTo: v.nullable(v.string()),
+  isSourceClosed: v.boolean(),
   clusterIds: v.record(v.string(), v.string()),
   policy: v.picklist(MIRROR_POLICIES),
-  cut: v.array(v.object({ ...END_ENTRIES, copied: v.nullable(OffsetSchema) })),
+  cut: v.array(v.object({ ...PARTITION_ENTRIES, end: OffsetSchema, copied: v.nullable(OffsetSchema) })),
   unfenced: v.boolean(),
   unplanned: v.boolean(),
   sizeLimits: v.record(v.string(), v.string()),
-  held: v.array(v.object({ kind: v.string(), name: v.string(), replicas: v.number() })),
-  replayFrom: v.array(v.object(END_ENTRIES)),
+  seeded: v.boolean(),
+  stranded: v.nullable(StrandedSchema),
+  replay: v.array(
+    v.object({ ...PARTITION_ENTRIES, from: OffsetSchema, to: v.nullable(OffsetSchema), records: v.number() }),
+  ),
 })
 
 /** The same on every machine, whatever its configuration calls the pair. */

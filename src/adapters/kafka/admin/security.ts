@@ -28,6 +28,7 @@ import {
   AlterClientQuotas,
   AlterUserScramCredentials,
   CreateAcls,
+  DeleteAcls,
   DescribeAllAcls,
   DescribeClientQuotas,
   DescribeCluster,
@@ -218,8 +219,9 @@ export const listScramUsers = async (
  * Creates DENY rules first, so that no user has forbidden permissions for a moment. Throws Kafka's error,
  * `acl-not-readable`.
  */
-export const createAclBindings = async (
+export const changeAclBindings = async (
   cluster: ClusterClient,
+  verb: 'create' | 'delete',
   bindings: readonly AclBinding[],
   signal: AbortSignal,
 ): Promise<void> => {
@@ -227,12 +229,17 @@ export const createAclBindings = async (
   const others = bindings.filter(({ permission }) => permission !== 'DENY')
   const controller = openControllerChannel(cluster)
   for (const some of [...inChunks(denying, ENTRIES_PER_REQUEST), ...inChunks(others, ENTRIES_PER_REQUEST)]) {
-    const { answer } = await requestFromController(controller, CreateAcls, some, signal)
+    const { answer } = await requestFromController(
+      controller,
+      verb === 'create' ? CreateAcls : DeleteAcls,
+      some,
+      signal,
+    )
     for (const [at, { resourceType, resourceName, principal }] of some.entries()) {
       const { error, message } = answer[at] ?? { error: -1, message: 'the answer lacks the ACL' }
       if (error !== 0)
         throw kafkaResponseError(
-          `cannot create the ACL for ${principal} on ${resourceType} ${resourceName}`,
+          `cannot ${verb} the ACL for ${principal} on ${resourceType} ${resourceName}`,
           error,
           message,
         )

@@ -152,6 +152,21 @@ const CreateAclsV3 = defineMessage({
 /** Answers are in the order of the request. */
 export const CreateAcls = withOlderVersion(CreateAclsV3, 2)
 
+const DELETED_ACLS = structs({ ...STATUS_FIELDS, ...ACL_RESOURCE, ...ACL_ENTRY })
+
+/** Each filter matches exactly one ACL. Answers are in the order of the request. */
+export const DeleteAcls = defineMessage({
+  name: 'DeleteAcls',
+  key: 31,
+  version: 2,
+  request: listRequest(structs({ ...ACL_RESOURCE, ...ACL_ENTRY })),
+  response: throttled(
+    structs({ ...STATUS_FIELDS, deleted: DELETED_ACLS }).map((filters) =>
+      filters.map(({ deleted, ...status }) => deleted.find(({ error }) => error !== 0) ?? status),
+    ),
+  ),
+})
+
 // Client quotas and SCRAM users: DescribeClientQuotas v1, AlterClientQuotas v1 (KIP-546),
 // DescribeUserScramCredentials v0, which returns no secrets, and AlterUserScramCredentials v0 (KIP-554).
 

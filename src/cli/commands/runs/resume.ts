@@ -3,20 +3,24 @@ import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { isPairRunKind } from '../../../model/pair/pair.ts'
+import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
-import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
+import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { findLatestResumableRun, readRunSummary, resolveRunId } from '../../run/history.ts'
+import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
 import { withClusterOfRun } from '../../wiring/cluster-names.ts'
+import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 
 export const spec = defineCommand({
-  flags: { ...APPROVAL_FLAGS, ...STORE_FLAG, ...CLUSTER_FLAGS },
+  flags: { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...CLUSTER_FLAGS },
   examples: ['kdr runs resume', 'kdr runs resume <run> --non-interactive --allow restart'],
   formats: STREAMING_FORMATS,
 })
@@ -72,6 +76,10 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   })
   if (id === RESTORE_RUNBOOK_ID)
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
+  if (isPairRunKind(id)) {
+    const request = { ...(decodeJournalValue(options) as PairRunOptions), kind: id }
+    return runPairMove(runInvocation, await selectPair(runInvocation, cluster), request, { past })
+  }
   const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
   const report = await openScenarioReport(runInvocation, entry)

@@ -31,6 +31,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
     { user: 'u', mechanism: 'SCRAM-SHA-512', iterations: 4096, salt: Buffer.from('s'), salted: Buffer.from('pw') },
   ],
   ConsumerGroupDescribe: ['g'],
+  DeleteAcls: [{ resourceType: 'TOPIC', resourceName: 't', patternType: 'PREFIXED', ...entry }],
   CreateAcls: [{ resourceType: 'GROUP', resourceName: 'g', patternType: 'PREFIXED', ...entry }],
   CreateTopics: { topics: newTopics, timeout: 9, validateOnly: true },
   DeleteRecords: { rows: withFields({ before: 5n }), timeout: 9 },

@@ -1,0 +1,33 @@
+// kdr failback [pair]: brings the clients of a pair back to its primary, with the records that the failover left there.
+import type { ExitName } from '../../errors.ts'
+import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../flags.ts'
+import { defineCommand, type InvocationOf } from '../invocation.ts'
+import { runPairMove } from '../run/pair.ts'
+import { selectPair } from '../wiring/pair.ts'
+
+export const spec = defineCommand({
+  arguments: { pair: 'the name of the pair, or of one of its clusters (default: the only pair)' },
+  flags: {
+    '--replay': 'give the stranded records to the consumers, after a question (the default)',
+    '--no-replay': 'only save the stranded records; you accept that no consumer gets them',
+    '--store <where>': `${STORE_FLAG['--store <where>']}; stranded records go into its folder stranded-PAIR`,
+    ...DRY_RUN_FLAG,
+    ...APPROVAL_FLAGS,
+  },
+  examples: [
+    'kdr failback shop --dry-run',
+    'kdr failback shop',
+    'kdr failback shop --non-interactive --allow change,stop --confirm shop',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { replay, dryRun } = invocation.options
+  return runPairMove(
+    invocation,
+    await selectPair(invocation, invocation.args[0]),
+    { kind: 'failback', replay },
+    { dryRun },
+  )
+}

@@ -1,0 +1,35 @@
+// kdr failover [pair]: moves the clients of a pair to its standby, because the primary is lost or as planned.
+import { type ExitName, usageError } from '../../errors.ts'
+import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../flags.ts'
+import { defineCommand, type InvocationOf } from '../invocation.ts'
+import { runPairMove } from '../run/pair.ts'
+import { selectPair } from '../wiring/pair.ts'
+
+export const spec = defineCommand({
+  arguments: { pair: 'the name of the pair, or of one of its clusters (default: the only pair)' },
+  flags: {
+    '--planned': 'both clusters serve: fence the primary, drain the mirror, then switch; nothing is lost',
+    '--store <where>': `${STORE_FLAG['--store <where>']}; its newest backup has the ACLs and schemas of a lost primary`,
+    ...DRY_RUN_FLAG,
+    ...APPROVAL_FLAGS,
+    ...UNFENCED_FLAG,
+  },
+  examples: [
+    'kdr failover shop --dry-run',
+    'kdr failover shop',
+    'kdr failover shop --planned',
+    'kdr failover shop --non-interactive --allow change,stop,lose-data --confirm shop --accept-loss all',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { planned, dryRun, unfenced } = invocation.options
+  const settings = await selectPair(invocation, invocation.args[0])
+  if (unfenced !== undefined && (planned || unfenced !== settings.primary.cluster))
+    throw usageError(
+      planned ? 'a planned move always fences the primary' : `the primary of ${settings.name} is not ${unfenced}`,
+      planned ? 'remove --unfenced' : `--unfenced ${settings.primary.cluster}`,
+    )
+  return runPairMove(invocation, settings, { kind: planned ? 'failover-planned' : 'failover' }, { dryRun })
+}

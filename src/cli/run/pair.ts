@@ -1,0 +1,289 @@
+// Runs a move between the clusters of a pair. The run's world is that of the cluster that the clients move to, under
+// the name of the pair, with both locks, and with surveys that also show the other cluster and the mirror.
+import { compact } from '../../collections.ts'
+import { resolveStateDir } from '../../config/load.ts'
+import type { EventSink } from '../../engine/events.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import { decodeJournalValue } from '../../engine/journal-values.ts'
+import type { Runbook } from '../../engine/step.ts'
+import { type ExitName, errorMessage, hasCode } from '../../errors.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
+import { getPair, getPairRecord, judgeWriteAccess, listMovedTopics, type WriteAccess } from '../../judgement/pair.ts'
+import type { PairRunKind, PairSettings } from '../../model/pair/pair.ts'
+import type { Survey } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
+import { getMirrorDirection } from '../../ports/pair.ts'
+import type { HeldLock, RunLock } from '../../ports/run-store.ts'
+import { buildPairRunbook, type PairRunOptions } from '../../scenarios/failover.ts'
+import { NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
+import { PAIR_ASPECTS, type PairMove } from '../../steps/pair/context.ts'
+import { listRereadLines } from '../../steps/pair/plan.ts'
+import { PAIR_REPORT_STEP_ID, type PairReport } from '../../steps/pair/switch.ts'
+import { createPairObserver } from '../../survey/pair/observe-pair.ts'
+import { plural, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { formatLabelledValues } from '../output/text.ts'
+import { findBackupStore } from '../wiring/backup-store.ts'
+import { withClusterName } from '../wiring/cluster-names.ts'
+import { openPair, type PairWorld } from '../wiring/pair.ts'
+import { openRunNotifier } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
+import { type ApprovalInvocation, parseForcedGuards, parseGrants } from './approval.ts'
+import { createLazyRecoveryStore } from './data-recovery.ts'
+import type { RunSummary } from './history.ts'
+import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunSession } from './session.ts'
+
+const SOURCE_LOCK_TIMEOUT_MS = seconds(5)
+
+/** A lost cluster cannot be locked, and its lock must not end a failover when it goes away. */
+const lockBoth = (target: World, source: World, isPlanned: boolean, note: (text: string) => void): RunLock => ({
+  ...target.lock,
+  acquire: async (identity, run, takeOver) => {
+    const own = await target.lock.acquire(identity, run, takeOver)
+    const lockSource = async () => {
+      const signal = source.ports.clock.deadline(SOURCE_LOCK_TIMEOUT_MS + (isPlanned ? source.surveyTimeout : 0))
+      const other = await raceAbort(source.ports.platform.identity(signal), signal)
+      if (other.identity === identity.identity) return null
+      return { other, lock: await raceAbort(source.lock.acquire(other, run, takeOver), signal) }
+    }
+    const held = await lockSource().catch(async (error: unknown) => {
+      if (!isPlanned && !hasCode(error, 'locked'))
+        return note(`kdr cannot lock ${source.name}: ${errorMessage(error)}`) ?? null
+      await own.release()
+      throw error
+    })
+    const both: HeldLock = {
+      holder: own.holder,
+      check: () => {
+        own.check()
+        if (isPlanned) held?.lock.check()
+      },
+      release: async () => {
+        await held?.lock.release().catch(() => {})
+        await own.release()
+      },
+    }
+    return both
+  },
+})
+
+type PairStores = Pick<PairMove, 'openBackups' | 'openStranded'>
+
+/** The world and the runbook of one move. */
+export const composePairRun = (
+  pair: PairWorld,
+  kind: PairRunKind,
+  stores: PairStores,
+  note: (text: string) => void,
+) => {
+  const { settings, primary, standby } = pair.ports
+  const [from, to] = kind === 'failback' ? [standby, primary] : [primary, standby]
+  const [source, target] = [from, to].map(({ alias }) => pair.worlds[alias]) as [World, World]
+  const toInput = ({ settings: { rebuild, schemaRegistry } }: World) => ({
+    applications: rebuild?.applications ?? [],
+    schemasTopic: schemaRegistry.topic,
+  })
+  const move: PairMove = {
+    kind,
+    settings,
+    incoming: getMirrorDirection(pair.ports, from.alias),
+    outgoing: getMirrorDirection(pair.ports, to.alias),
+    source: toInput(source),
+    target: toInput(target),
+    passwordOf: (user) => {
+      const own = target.settings.scramPassword?.(user)
+      return own?.known ? own : (source.settings.scramPassword ?? NO_SCENARIO_SOURCES.passwordOf)(user)
+    },
+    ...stores,
+  }
+  const isPlanned = kind !== 'failover'
+  const { platform } = target.ports
+  const identity: typeof platform.identity = async (signal) => ({
+    ...(await platform.identity(signal)),
+    cluster: settings.name,
+  })
+  const world: World = {
+    ...target,
+    name: settings.name,
+    ports: { ...target.ports, platform: { ...platform, identity } },
+    observe: createPairObserver({
+      ports: pair.ports,
+      from: from.alias,
+      isPlanned,
+      observeSource: source.observe,
+      observeTarget: target.observe,
+      applications: move.source.applications.map(({ name }) => name),
+      listTopics: listMovedTopics,
+      timeout: Math.max(source.surveyTimeout, target.surveyTimeout),
+    }),
+    write: target.write && pair.write && { ...target.write, pair: pair.write },
+    lock: lockBoth(target, source, isPlanned, note),
+    close: pair.close,
+  }
+  return { world, scenario: buildPairRunbook(move) }
+}
+
+export interface PairRunRequest {
+  readonly kind: PairRunKind
+  /** Default: true. */
+  readonly replay?: boolean | undefined
+  /** Omitted: by --store, or the primary's in the configuration. */
+  readonly store?: string | null | undefined
+}
+
+interface PairRun {
+  readonly world: World
+  readonly scenario: Runbook<PairRunOptions>
+  readonly options: PairRunOptions
+}
+
+/** Stranded records get a store of their own, where no rule prunes them and no restore takes them for a backup. */
+export const withPairRun = async <T>(
+  invocation: Invocation,
+  pair: PairWorld,
+  { kind, replay = true, store: given }: PairRunRequest,
+  use: (run: PairRun) => Promise<T>,
+): Promise<T> => {
+  const { name, primary } = pair.ports.settings
+  const ofPrimary = withClusterName(invocation, primary.cluster)
+  const isChosenNow = given === undefined || invocation.options.store !== undefined
+  const store = isChosenNow ? (findBackupStore(ofPrimary)?.where ?? null) : given
+  const backups = store === null ? null : createLazyRecoveryStore(ofPrimary, store)
+  const where = `${(store ?? resolveStateDir(invocation.env)).replace(/\/+$/, '')}/stranded-${name}`
+  const inFolder = { ...ofPrimary, options: { ...ofPrimary.options, store: where } }
+  const [existing, created] = [false, true].map((create) => createLazyRecoveryStore(inFolder, where, create))
+  const stores: PairStores = {
+    openBackups: backups?.openStore ?? null,
+    openStranded: (create) => ((create ? created : existing) as NonNullable<typeof created>).openStore(),
+  }
+  const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
+  const configured = Object.entries(run.world.settings.thresholds).filter(([, value]) => value !== undefined)
+  const thresholds = { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) }
+  return use({ ...run, options: { replay, store, thresholds } }).finally(() =>
+    Promise.all([backups, existing, created].map((each) => each?.close())),
+  )
+}
+
+interface PairWrites {
+  /** By the record; null: it could not be read. */
+  readonly active: string | null
+  readonly clusters: Readonly<Record<string, WriteAccess>>
+  /** Applications may be able to write to both. */
+  readonly both: boolean
+}
+
+/** Where applications can write, whatever the run has done. */
+export const judgePairWrites = (now: Survey): PairWrites => {
+  const { from, to, record } = getPair(now)
+  const [source, target] = [judgeWriteAccess(now, 'source'), judgeWriteAccess(now, 'target')]
+  const active = getPairRecord(now).active === to.alias ? to : from
+  return {
+    active: record.known ? active.cluster : null,
+    clusters: { [from.cluster]: source, [to.cluster]: target },
+    both: [source, target].every((access) => access === 'open' || access === 'unknown'),
+  }
+}
+
+const ACCESS_TEXTS: Readonly<Record<WriteAccess, string>> = {
+  open: 'is open',
+  fenced: 'is fenced',
+  down: 'is down',
+  unknown: 'cannot be seen',
+}
+
+const listWritesRows = ({ active, clusters, both }: PairWrites): readonly (readonly [string, string])[] => {
+  const states = Object.entries(clusters).map(([cluster, access]) => `${cluster} ${ACCESS_TEXTS[access]}`)
+  return [
+    ['active', active ?? 'not known'],
+    ['writes', `${states.join(', ')}${both ? ': BOTH CLUSTERS MAY TAKE WRITES from a client that reaches them' : ''}`],
+  ]
+}
+
+const listReportRows = ({ groups, stranded, open }: PairReport): readonly (readonly [string, string])[] =>
+  compact<readonly [string, string]>([
+    stranded !== null && [
+      'stranded',
+      stranded.archive === null
+        ? 'none'
+        : `${stranded.exact ? '' : 'at most '}${plural(stranded.records, 'record')}, ${stranded.replayed} replayed; ` +
+          `saved as ${stranded.archive}`,
+    ],
+    ...listRereadLines(groups.map(({ name, ...rest }) => ({ ...rest, group: name, bookmarkAge: null }))).map(
+      (line) => ['groups', line] as const,
+    ),
+    ...open.map((line) => ['open', line] as const),
+  ])
+
+/** However a run ends, its result says where applications can write. */
+export const createPairReporter = (columns = 120) => {
+  let report: PairReport | null = null
+  let writes: PairWrites | null = null
+  const sink: EventSink = (event) => {
+    if (event.type === 'step.settled' && event.step === PAIR_REPORT_STEP_ID)
+      report = decodeJournalValue(event.target) as PairReport | null
+  }
+  return {
+    sink,
+    report: () => report,
+    setSurvey: (now: Survey | null): void => {
+      writes = now?.pair === undefined ? null : judgePairWrites(now)
+    },
+    addOpenItem: (text: string): void => {
+      report &&= { ...report, open: [text, ...report.open] }
+    },
+    json: (run: Readonly<Record<string, unknown>>) => ({ ...run, pair: report, writes }),
+    lines: (): readonly string[] => {
+      const rows = [
+        ...(writes === null ? [] : listWritesRows(writes)),
+        ...(report === null ? [] : listReportRows(report)),
+      ]
+      return rows.length === 0 ? [] : ['', ...formatLabelledValues(rows, columns)]
+    },
+  }
+}
+
+const FINAL_SURVEY_TIMEOUT_MS = seconds(20)
+
+export const runPairMove = async (
+  invocation: ApprovalInvocation,
+  settings: PairSettings,
+  request: PairRunRequest,
+  how: { readonly dryRun?: boolean | undefined; readonly past?: RunSummary },
+): Promise<ExitName> => {
+  const { dryRun = false, past } = how
+  parseForcedGuards(invocation)
+  parseGrants(invocation)
+  const pair = await openPair(invocation, settings, dryRun ? 'read' : 'write')
+  const reporter = createPairReporter(invocation.terminal.columns)
+  const execute = async ({ world, scenario, options }: PairRun, session: RunSession): Promise<RunResult> => {
+    if (dryRun) {
+      const { rehearse } = await import('../../engine/rehearsal.ts')
+      return rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
+    }
+    for (const line of past?.lines ?? []) reporter.sink(line)
+    if (past?.started) session.recall(past.started)
+    const { baseline: _, ...built } = await buildRunDeps(invocation, world, session, {
+      scenario,
+      options,
+      need: 'look',
+    })
+    const deps = { ...built, notifier: await openRunNotifier(invocation, pair.worlds[settings.primary.alias] ?? world) }
+    const { startRun, resumeRun } = await import('../../engine/runner.ts')
+    const result = await (past === undefined ? startRun(deps) : resumeRun(deps, past.run))
+    if (!session.ownSteps(scenario.id).some(({ anchor, withheld }) => anchor === 'redirect' && !withheld))
+      reporter.addOpenItem(`no step of yours redirects the clients: point them to ${reporter.report()?.to}`)
+    // The last survey of a run that has failed may be from before its last change.
+    const signal = world.ports.clock.deadline(FINAL_SURVEY_TIMEOUT_MS)
+    const look = () => world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey)
+    reporter.setSurvey(result.exit === 'ok' ? result.survey : await look())
+    return result
+  }
+  return withPairRun(invocation, pair, request, async (run) => {
+    const session = await openRunSession(invocation, run.world, dryRun, reporter)
+    try {
+      return session.finish(await execute(run, session))
+    } finally {
+      session.close()
+    }
+  }).finally(pair.close)
+}

@@ -1,0 +1,287 @@
+// The guards of a failover and a failback. Together they keep two promises: clients can write to one side only, and no
+// group skips a record.
+import { unique } from '../../collections.ts'
+import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { isGroupRunning } from '../../model/contents.ts'
+import type { GuardId } from '../../model/guards.ts'
+import { valueOr } from '../../model/known.ts'
+import { isTopicMirrored, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
+import type { PartitionCut } from '../../model/pair/pair.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { MirrorView, Survey } from '../../model/survey.ts'
+import { buildRefusal, buildUnknownRefusal, forceAsLoss, joinTruncated } from '../findings.ts'
+import {
+  findClusterId,
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  isCancelling,
+  isSourceServing,
+  judgeWriteAccess,
+  listMovedCopies,
+  listMovedTopics,
+  listRestlessTopics,
+  listTopicsOf,
+  listUnservedPartitions,
+} from '../pair.ts'
+
+const FORCIBLE = { force: { as: 'stop', partitions: [] } } as const
+
+/** Without the record of the active side, no guard of a pair can judge. */
+const buildPairGuard = <T = unknown>(name: GuardId, check: Guard<T>['check']): Guard<T> => ({
+  name,
+  check: (now, target) => {
+    const { record, to } = getPair(now)
+    return record.known
+      ? check(now, target)
+      : buildUnknownRefusal(name, `kdr cannot read which side is active: ${record.why}`, [to.cluster])
+  },
+})
+
+export const findEndOffset = (
+  side: Survey,
+  { topic, partition }: Omit<PartitionCut, 'end' | 'copied'>,
+): bigint | null => {
+  const extent = listTopicsOf(side).get(topic)?.partitions[partition]
+  return extent?.known === true ? extent.value.end : null
+}
+
+export const rightPairGuard = buildPairGuard('right-pair', (now) => {
+  const { source, from, to, settings } = getPair(now)
+  const unserved = listUnservedPartitions(now, listMovedCopies(now))
+  if (unserved.length > 0) {
+    const instead = `kdr diagnose --cluster ${to.cluster}`
+    return buildUnknownRefusal(
+      'right-pair',
+      `partitions of ${to.cluster} have no leader that answers`,
+      unserved,
+      instead,
+    )
+  }
+  if (findClusterId(now) !== null && findClusterId(now) === findClusterId(source))
+    return buildRefusal('right-pair', `${from.cluster} and ${to.cluster} are the same cluster`, [to.cluster])
+  const recorded = new Map(Object.entries(getPairRecord(now).clusterIds))
+  for (const [{ alias, cluster }, side] of [
+    [from, source],
+    [to, now],
+  ] as const) {
+    const [id, before] = [findClusterId(side), recorded.get(alias)]
+    if (id === null || before === undefined || id === before) continue
+    const because = `${cluster} has the id ${id}, but the pair was recorded with ${before}`
+    const isIdle = alias !== getPairRecord(now).active
+    return buildRefusal('right-pair', because, [cluster], `check pairs.${settings.name}`, isIdle ? FORCIBLE : {})
+  }
+  return null
+})
+
+export const primaryLostGuard = buildPairGuard('one-writer', (now) => {
+  const { from, settings } = getPair(now)
+  if (!isSourceServing(now)) return null
+  const instead = `kdr failover ${settings.name} --planned moves the clients without a loss`
+  return buildRefusal(
+    'one-writer',
+    `${from.cluster} still serves every mirrored partition`,
+    [from.cluster],
+    instead,
+    FORCIBLE,
+  )
+})
+
+export const oneWriterGuard = buildPairGuard('one-writer', (now) => {
+  const { from, to, isPlanned, settings } = getPair(now)
+  const access = judgeWriteAccess(now, 'source')
+  if (access === 'down' || isCancelling(now)) return null
+  const growing = listRestlessTopics(now, 'source', listMovedTopics(now))
+  if (growing.length > 0)
+    return buildUnknownRefusal('one-writer', `${from.cluster} still takes writes`, growing, 'stop their producers')
+  const isClosed = access === 'fenced' || (access === 'open' && isPlanned && settings.fence.kind === 'stop')
+  if (isClosed || (!isPlanned && getPairRecord(now).unfenced)) return null
+  const instead = `if ${from.cluster} is lost: kdr failover ${settings.name}`
+  return buildUnknownRefusal('one-writer', `kdr cannot see that ${from.cluster} is fenced`, [to.cluster], instead)
+})
+
+const nameMirror = ({ route }: MirrorView): string => `${route.source}->${route.target}`
+
+/** kdr should be able to see this mirror, but can neither see it nor pause it. */
+const refuseUnseenMirror = (mirror: MirrorView): GuardRefusal | null =>
+  mirror.state === 'unknown' && mirror.control !== 'manual' && mirror.isPaused === undefined
+    ? buildRefusal(
+        'mirror-stopped',
+        `${mirror.detail}; if the mirror runs again, it appends old records to new ones`,
+        [nameMirror(mirror)],
+        'make sure that it cannot start again',
+        FORCIBLE,
+      )
+    : null
+
+export const mirrorInReachGuard = (which: 'incoming' | 'outgoing') =>
+  buildPairGuard('mirror-stopped', (now) => refuseUnseenMirror(getPair(now)[which]))
+
+/** `getCut`: the partitions that must not have grown since the mirror stopped. */
+export const mirrorStoppedGuard = (which: 'incoming' | 'outgoing', getCut: () => readonly PartitionCut[] = () => []) =>
+  buildPairGuard('mirror-stopped', (now) => {
+    const mirror = getPair(now)[which]
+    if (which === 'incoming' && isCancelling(now)) return null
+    if (mirror.state === 'running' || mirror.state === 'down' || mirror.isPaused === false)
+      return buildRefusal(
+        'mirror-stopped',
+        `the mirror may write: ${mirror.detail}`,
+        [nameMirror(mirror)],
+        'kdr runs resume stops it again',
+      )
+    const grown = hasSwitched(now) ? [] : getCut().filter((row) => findEndOffset(now, row) !== row.end)
+    if (grown.length === 0) return refuseUnseenMirror(mirror)
+    const because = `${getPair(now).to.cluster} has got records since the mirror was stopped`
+    const instead = 'stop whatever writes them, then start a new run'
+    return buildRefusal(
+      'mirror-stopped',
+      because,
+      grown.map(formatPartition),
+      instead,
+      mirror.state === 'stopped' ? FORCIBLE : {},
+    )
+  })
+
+/** The partitions of the source that the target lacks. */
+export const listUncopiedPartitions = (now: Survey): readonly string[] => {
+  const copies = listMovedCopies(now).map((topic) => listTopicsOf(now).get(topic)?.partitions.length ?? 0)
+  return listMovedTopics(now).flatMap((topic, at) =>
+    (listTopicsOf(getPair(now).source).get(topic)?.partitions ?? []).flatMap((_, partition) =>
+      partition < (copies[at] ?? 0) ? [] : [`${topic}-${partition}`],
+    ),
+  )
+}
+
+/** Before the fence: from then on producers wait until the mirror has copied everything. */
+export const canDrainGuard = buildPairGuard('drained', (now) => {
+  const { incoming, outgoing, source, settings, from, isPlanned } = getPair(now)
+  if (!isPlanned) return null
+  if (settings.fence.kind === 'size' && incoming.settings?.copiesSizeLimit !== false) {
+    const instead = "add max.message.bytes to the mirror's config.properties.exclude, or fence by ACLs"
+    return buildRefusal(
+      'drained',
+      'the mirror may copy the fence, and its task then fails',
+      [nameMirror(incoming)],
+      instead,
+    )
+  }
+  const moved = new Set(listMovedTopics(now))
+  const leftBehind = getPairRecord(now).cut.filter(
+    (row) =>
+      from.alias === settings.standby.alias &&
+      !moved.has(row.topic) &&
+      listTopicsOf(now).has(row.topic) &&
+      isTopicMirrored(outgoing.route, outgoing.settings, row.topic) &&
+      (findEndOffset(source, row) ?? 0n) > row.end,
+  )
+  if (leftBehind.length === 0) return null
+  const names = leftBehind.map(formatPartition)
+  const because = `the reverse mirror leaves out topics that have got records on ${from.cluster}`
+  return buildRefusal('drained', because, names, 'add them to its topics', { force: forceAsLoss(names) })
+})
+
+/** At the switch: the source still ends where kdr has found its last records on the target. */
+export const drainedGuard = (getEnds: () => readonly Omit<PartitionCut, 'copied'>[]) =>
+  buildPairGuard('drained', (now) => {
+    const { source, from, isPlanned } = getPair(now)
+    if (!isPlanned || hasSwitched(now)) return null
+    if (!source.contents.known)
+      return buildUnknownRefusal('drained', `${from.cluster} does not answer: ${source.contents.why}`, [from.cluster])
+    const grown = getEnds().filter((row) => findEndOffset(source, row) !== row.end)
+    if (grown.length === 0) return null
+    const because = `${from.cluster} has got records since the mirror was stopped`
+    return buildRefusal('drained', because, grown.map(formatPartition), 'stop their producers, then start a new run')
+  })
+
+export const listGroupsOf = ({ rights }: Survey) =>
+  (rights.known ? valueOr(rights.value.groups, null) : null) ?? new Map<string, never>()
+
+export const idleGroupGuard = buildPairGuard<{ readonly running: readonly string[] }>(
+  'idle-group',
+  (now, { running }) => {
+    const { cluster } = getPair(now).to
+    const groups = now.rights.known ? now.rights.value.groups : now.rights
+    if (!groups.known)
+      return buildUnknownRefusal('idle-group', `the groups could not be read: ${groups.why}`, [cluster])
+    if (running.length === 0) return null
+    const because = `groups have members on ${cluster}, and may have begun at a wrong offset`
+    return buildRefusal('idle-group', because, running, 'stop these consumers', FORCIBLE)
+  },
+)
+
+const explainMissingFilter = (now: Survey, { settings, control }: MirrorView): GuardRefusal | null => {
+  if (settings?.dropsReplayed === true) return null
+  const { to } = getPair(now)
+  const because = `the reverse mirror ${settings === null ? 'may' : 'would'} copy the replayed records back to ${to.cluster}`
+  const instead = `give it a Filter with the predicate HasHeaderKey ${REPLAYED_HEADER} (docs/failover.md), or use --no-replay`
+  // A dedicated MirrorMaker stores its new configuration some seconds after its start.
+  const options = { lacksData: settings === null || control !== 'connect', ...(settings === null && FORCIBLE) }
+  return buildRefusal('no-loop', because, [to.cluster], instead, options)
+}
+
+export const replayFilterGuard = buildPairGuard('no-loop', (now) => explainMissingFilter(now, getPair(now).incoming))
+
+/** Before a mirror starts. */
+export const noLoopGuard = (which: 'incoming' | 'outgoing') =>
+  buildPairGuard('no-loop', (now) => {
+    const pair = getPair(now)
+    const [mirror, opposite] = which === 'incoming' ? [pair.incoming, pair.outgoing] : [pair.outgoing, pair.incoming]
+    const { seeded, replay, policy } = getPairRecord(now)
+    const { settings, route, control } = mirror
+    const stored = `; it starts with what mm2-configs.${route.source}.internal has stored, so delete that topic too`
+    const refuse = (because: string, instead: string, options = {}) =>
+      buildRefusal(
+        'no-loop',
+        because,
+        [nameMirror(mirror)],
+        `${instead}${control === 'connect' ? '' : stored}`,
+        options,
+      )
+    if (opposite.state === 'running' || (opposite.state === 'down' && opposite.settings !== null))
+      return buildRefusal(
+        'no-loop',
+        `records would go round: ${opposite.detail}`,
+        [nameMirror(opposite)],
+        'stop that mirror',
+      )
+    if (!seeded)
+      return buildRefusal('no-loop', 'the mirror is not seeded, and would copy every record back', [nameMirror(mirror)])
+    if (route.source === pair.settings.primary.alias) return null
+    if (settings !== null && settings.policy !== policy)
+      return refuse(`the reverse mirror has the ${settings.policy} policy`, `give it the ${policy} policy`)
+    if (opposite.settings !== null && opposite.settings.syncsOnTarget !== (settings?.syncsOnTarget ?? false))
+      return refuse(
+        `both directions ${settings === null ? 'may ' : ''}share one topic of offset syncs, which sets groups beyond the log`,
+        'give both the same offset-syncs.topic.location',
+        settings === null ? FORCIBLE : {},
+      )
+    return which === 'incoming' && replay.length > 0 && settings !== null ? explainMissingFilter(now, mirror) : null
+  })
+
+export const strandedSavedGuard = (getSaved: () => { readonly records: number; readonly archive: string | null }) =>
+  buildPairGuard('stranded-saved', (now) => {
+    const { records, archive } = getSaved()
+    return records === 0 || archive !== null
+      ? null
+      : buildUnknownRefusal('stranded-saved', 'no verified archive has the stranded records', [getPair(now).to.cluster])
+  })
+
+/** On the old primary the stranded records lie before the new ones, so such a group could go on only before both. */
+export const replayReadGuard = buildPairGuard('replay-read', (now) => {
+  const { cut, replay } = getPairRecord(now)
+  const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
+  const between = [...listGroupsOf(getPair(now).source)].filter(([, { offsets }]) =>
+    replay.some((row) => {
+      const offset = offsets.get(row)?.offset ?? 0n
+      return offset > (cutEnds.get(row) ?? 0n) && offset < (row.to ?? 0n)
+    }),
+  )
+  if (between.length === 0 || hasSwitched(now)) return null
+  const idle = between.filter(([, group]) => !isGroupRunning(group)).map(([name]) => name)
+  const instead = idle.length === 0 ? 'let them catch up' : `start ${joinTruncated(idle)}, and let it catch up`
+  const names = unique(between.map(([name]) => name))
+  return buildRefusal('replay-read', 'groups have not read the replayed records yet', names, instead, {
+    ...FORCIBLE,
+    lacksData: true,
+  })
+})

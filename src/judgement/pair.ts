@@ -1,0 +1,130 @@
+// What a survey says about a move between the clusters of a pair: how far it has come, which topics it is about, and
+// which side takes writes.
+import { unique } from '../collections.ts'
+import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
+import { valueOr } from '../model/known.ts'
+import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mirror.ts'
+import type { PairFence, PairRecord } from '../model/pair/pair.ts'
+import type { PairView, Survey } from '../model/survey.ts'
+import { areBrokersHeldDown } from '../survey/pair/observe-pair.ts'
+
+export const getPair = ({ pair }: Survey): PairView => {
+  if (pair === undefined) throw new Error('this survey is not of a pair')
+  return pair
+}
+
+/** Before the first move, the primary is active and its mirror needs no seeds. Check first that the record is known. */
+export const getPairRecord = (now: Survey): PairRecord => {
+  const { record, settings, incoming } = getPair(now)
+  const none = { revision: 0, at: 0, run: '', movingTo: null, clusterIds: {}, cut: [], sizeLimits: {}, replay: [] }
+  const flags = { isSourceClosed: false, unfenced: false, unplanned: false, seeded: true, stranded: null }
+  return valueOr(record, null) ?? { ...none, ...flags, active: settings.primary.alias, policy: incoming.route.policy }
+}
+
+/** The record names the target as the active side: all that is left is to open it. */
+export const hasSwitched = (now: Survey): boolean => getPairRecord(now).active === getPair(now).to.alias
+
+/** The run takes back a move in the other direction, which has not come as far as the switch. */
+export const isCancelling = (now: Survey): boolean =>
+  hasSwitched(now) && getPairRecord(now).movingTo === getPair(now).from.alias
+
+/** Empty also if they could not be read. */
+export const listTopicsOf = ({ contents }: Survey): ReadonlyMap<string, TopicContents> =>
+  valueOr(contents, null)?.topics ?? new Map()
+
+/** A mirror that has never run has no settings to read: it will copy what the other direction does. */
+const isMoved = ({ incoming, outgoing }: PairView, topic: string): boolean =>
+  isTopicMirrored(incoming.route, incoming.settings ?? outgoing.settings, topic)
+
+/** By their names on the source. */
+export const listMovedTopics = (now: Survey): readonly string[] => {
+  const pair = getPair(now)
+  const names = pair.isPlanned
+    ? [...listTopicsOf(pair.source).keys()]
+    : [...listTopicsOf(now).keys()].flatMap((topic) => toSourceTopic(pair.incoming.route, topic) ?? [])
+  return names.filter((topic) => isMoved(pair, topic)).sort()
+}
+
+/** By their names on the target. */
+export const listMovedCopies = (now: Survey): readonly string[] =>
+  listMovedTopics(now).map((topic) => toTargetTopic(getPair(now).incoming.route, topic))
+
+/** Also those that only the target has. */
+export const listPairTopics = (now: Survey): readonly string[] =>
+  unique([...listMovedTopics(now), ...[...listTopicsOf(now).keys()].filter((topic) => isMoved(getPair(now), topic))])
+
+/** The partitions of these topics that have no leader, or whose leader does not answer. */
+export const listUnservedPartitions = (side: Survey, topics: readonly string[]): readonly string[] =>
+  topics.flatMap((topic) =>
+    (listTopicsOf(side).get(topic)?.partitions ?? []).flatMap(({ known }, at) => (known ? [] : [`${topic}-${at}`])),
+  )
+
+export const isSourceServing = (now: Survey): boolean => {
+  const { source } = getPair(now)
+  const topics = listMovedTopics(now).filter((topic) => listTopicsOf(source).has(topic))
+  return topics.length > 0 && listUnservedPartitions(source, topics).length === 0
+}
+
+// A fence of ACLs is prefixed, because MirrorMaker copies literal ones to the other side.
+
+export const SIZE_LIMIT_KEY = 'max.message.bytes'
+export const FENCING_SIZE = '0'
+
+export const listFenceAcls = (fence: PairFence, topics: readonly string[]): readonly AclBinding[] =>
+  (fence.kind === 'acl' ? fence.principals : []).flatMap((principal) =>
+    topics.map((resourceName) => ({
+      resourceType: 'TOPIC',
+      resourceName,
+      patternType: 'PREFIXED',
+      principal,
+      host: '*',
+      operation: 'WRITE',
+      permission: 'DENY',
+    })),
+  )
+
+/** Those of these topics that have the whole fence (`every`), or any part of it (`some`). */
+export const listFencedTopics = (
+  side: Survey,
+  fence: PairFence,
+  topics: readonly string[],
+  extent: 'every' | 'some',
+): readonly string[] => {
+  const acls = side.rights.known ? valueOr(side.rights.value.acls, null) : null
+  return topics.filter((topic) => {
+    if (fence.kind === 'acl') return listFenceAcls(fence, [topic])[extent]((acl) => acls?.has(toAclKey(acl)) === true)
+    const overrides = listTopicsOf(side).get(topic)?.overrides
+    return fence.kind === 'size' && overrides?.known === true && overrides.value.get(SIZE_LIMIT_KEY) === FENCING_SIZE
+  })
+}
+
+/** Why kdr cannot tell which topics are fenced; null: it can. */
+export const explainUnseenFence = ({ contents, rights }: Survey, { kind }: PairFence): string | null => {
+  if (!contents.known) return contents.why
+  const acls = rights.known ? rights.value.acls : rights
+  return kind === 'acl' && !acls.known ? `its ACLs could not be read: ${acls.why}` : null
+}
+
+/** Whether applications can write. `down`: its brokers are stopped. */
+export type WriteAccess = 'open' | 'fenced' | 'down' | 'unknown'
+
+export const judgeWriteAccess = (now: Survey, which: 'source' | 'target'): WriteAccess => {
+  const { source, settings } = getPair(now)
+  const side = which === 'source' ? source : now
+  if (areBrokersHeldDown(side)) return 'down'
+  if (explainUnseenFence(side, settings.fence) !== null) return 'unknown'
+  const topics = listMovedTopics(now)
+  const fenced = listFencedTopics(side, settings.fence, topics, 'every')
+  return topics.length > 0 && fenced.length === topics.length ? 'fenced' : 'open'
+}
+
+export const listRestlessTopics = (now: Survey, which: 'source' | 'target', topics: readonly string[]) =>
+  topics.filter((topic) => getPair(now).restless[which].has(topic))
+
+/** Of the cluster that answers, else from the disks of its brokers; null: not known. */
+export const findClusterId = ({ clusterId, members }: Survey): string | null =>
+  valueOr(clusterId, null) ??
+  valueOr(members, []).flatMap(({ volumes }) =>
+    volumes.flatMap((volume) => valueOr(volume.clusterId, null) ?? []),
+  )[0] ??
+  null

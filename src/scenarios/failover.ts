@@ -1,0 +1,249 @@
+// The three moves between a primary and its standby: an unplanned failover, a planned one, and the failback. They are
+// runbooks of a pair, not scenarios of one cluster, so `kdr recover` does not offer them.
+import { pick } from '../collections.ts'
+import { type Decision, phase, type Runbook, type RunbookPart, type Step } from '../engine/step.ts'
+import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../judgement/findings.ts'
+import { strandedSavedGuard } from '../judgement/guards/pair.ts'
+import { getPairRecord } from '../judgement/pair.ts'
+import { DEFAULT_PAIR_SETTINGS, type PairRunKind } from '../model/pair/pair.ts'
+import type { Survey } from '../model/survey.ts'
+import type { PairSide } from '../ports/pair.ts'
+import { sendCanaryRecords } from '../steps/checks/canary.ts'
+import { asPartOfMove, beforeSwitch, onSource, PAIR_ASPECTS, type PairMove } from '../steps/pair/context.ts'
+import { recordCut, waitForConsumers, waitUntilCaughtUp, waitUntilDrained } from '../steps/pair/cut.ts'
+import { acceptUnfenced, fenceSource, fenceTarget, holdBrokersDown } from '../steps/pair/fence.ts'
+import { findPositions, setGroups } from '../steps/pair/groups.ts'
+import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '../steps/pair/mirror.ts'
+import { acceptFailoverLoss, checkPair, forecastLoss } from '../steps/pair/plan.ts'
+import { leaveOutStranded, replayStranded } from '../steps/pair/replay.ts'
+import { copyRights, copySchemas, copyTopicSettings, createSourceSettingsReader } from '../steps/pair/settings.ts'
+import {
+  findStrandedRecords,
+  noNewStrandedGuard,
+  saveStrandedRecords,
+  verifyStrandedArchive,
+} from '../steps/pair/stranded.ts'
+import { finishMove, reportMove, switchActiveSide, verifyMove } from '../steps/pair/switch.ts'
+import { type FoundApplications, startApplications, stopApplications } from '../steps/rebuild/applications.ts'
+import { hours } from '../units.ts'
+import { buildInspectionPhase } from './phases.ts'
+import { NO_SCENARIO_SOURCES } from './scenario.ts'
+
+/** The journal has them, so they contain no secrets. */
+export interface PairRunOptions {
+  /** Whether a failback replays the stranded records. */
+  readonly replay: boolean
+  /** The backup store as the operator names it; null: there is none. */
+  readonly store: string | null
+  readonly thresholds: HealthThresholds
+}
+
+/** Only those that the configuration names: kdr would also find the mirror among the programs that use Kafka. */
+const toFoundApplications = ({ applications }: PairMove['source']): Pick<Decision<FoundApplications>, 'value'> => {
+  const found = {
+    applications: applications.map(({ name }) => ({ name, role: 'application' as const, count: 1 })),
+    missing: [],
+  }
+  return { value: () => found }
+}
+
+const stopSourceApplications = (move: PairMove): readonly Step[] => {
+  if (move.source.applications.length === 0) return []
+  const step = stopApplications(toFoundApplications(move.source), () => false)
+  const title = `Stop the applications of ${move.incoming.source.cluster}`
+  const resolve: Step['resolve'] = async (world) => {
+    const resolution = await step.resolve(world)
+    return move.kind === 'failover' && 'unknown' in resolution ? { nothing: resolution.unknown } : resolution
+  }
+  const preview: Step['preview'] = (target, commands) => ({ ...step.preview(target, commands), changes: [] })
+  return [onSource(move, { ...step, title, why: 'They would go on using the side that is left.', resolve, preview })]
+}
+
+const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
+  const health = new Map(target.applications.map(({ name, health }) => [name, health]))
+  return health.size === 0 ? [] : [startApplications('application', toFoundApplications(target), health)]
+}
+
+/** From the cut on, all three moves are the same. */
+const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
+  const plan = checkPair(move)
+  const readSettings = createSourceSettingsReader(move)
+  const cut = recordCut(move)
+  const found = findPositions(move, cut, readSettings)
+  const why = 'A mirror that goes on appends old records to new ones, and overwrites the offsets of groups.'
+  const mirrorBack = phase(
+    'mirror-back',
+    'Mirror the new active side',
+    seedMirror(move, { id: 'seed-outgoing-mirror', which: 'outgoing' }),
+    startMirror(move, 'start-outgoing-mirror', 'outgoing'),
+  )
+  return {
+    plan,
+    readSettings,
+    rights: copyRights(move, readSettings).map(beforeSwitch),
+    stopMirror: asPartOfMove(move, stopMirror(move, { id: 'stop-mirror', which: 'incoming', why })),
+    switchOver: (...more: readonly Step[]): readonly RunbookPart[] => [
+      phase(
+        'switch',
+        'Switch',
+        cut.step,
+        ...more,
+        beforeSwitch(copyTopicSettings(readSettings)),
+        beforeSwitch(copySchemas(move, readSettings)),
+        found.step,
+        beforeSwitch(setGroups(move, cut, found)),
+        switchActiveSide(move, cut),
+      ),
+      phase('redirect', 'Redirect the clients'),
+      phase(
+        'verify',
+        'Verify',
+        ...startTargetApplications(move),
+        sendCanaryRecords({ through: () => [], thresholds }),
+        verifyMove(move),
+      ),
+      ...(move.kind === 'failover' ? [] : [mirrorBack]),
+      phase('finish', 'Finish', finishMove(move), reportMove(move, { plan, found, readSettings })),
+    ],
+  }
+}
+
+const listFailoverSteps = (move: PairMove, options: PairRunOptions): readonly RunbookPart[] => {
+  const { plan, readSettings, rights, stopMirror, switchOver } = prepareMove(move, options)
+  const forecast = forecastLoss(move, readSettings)
+  const closing = [
+    ...stopSourceApplications(move),
+    fenceSource(move),
+    onSource(move, holdBrokersDown(move.incoming.source.cluster)),
+    acceptUnfenced(move),
+  ]
+  return [
+    buildInspectionPhase(plan.step, forecast.step, beforeSwitch(acceptFailoverLoss(move, forecast))),
+    phase('close', 'Close the old primary', stopMirror, ...closing.map((step) => asPartOfMove(move, step))),
+    ...switchOver(...rights),
+  ]
+}
+
+/** Before the reverse mirror copies anything. */
+const listStrandedSteps = (move: PairMove, { replay }: PairRunOptions): readonly RunbookPart[] => {
+  const found = findStrandedRecords(move)
+  const verified = verifyStrandedArchive(move, found)
+  const saved = strandedSavedGuard(verified.value)
+  const seeding = {
+    id: 'seed-mirror',
+    which: 'incoming',
+    guards: [saved, noNewStrandedGuard(found)],
+    getFindings: () => ({ stranded: { ...found.value(), ...pick(verified.value(), ['archive']) }, replay: [] }),
+  } as const
+  const why = 'A mirror takes its offsets only while it is stopped.'
+  const findReasonToRun = (now: Survey) => (getPairRecord(now).seeded ? 'it is seeded' : null)
+  const reversing = [
+    ...(replay ? [] : [leaveOutStranded(move, found, saved)]),
+    stopMirror(move, { id: 'stop-unseeded-mirror', which: 'incoming', why, isRecheck: true, findReasonToRun }),
+    seedMirror(move, seeding),
+    startMirror(move, 'start-mirror', 'incoming'),
+    ...(replay ? [replayStranded(move, found, saved)] : []),
+  ]
+  return [
+    phase(
+      'stranded',
+      'Save the stranded records',
+      found.step,
+      beforeSwitch(saveStrandedRecords(move, found)),
+      verified.step,
+    ),
+    phase('reverse', 'Reverse the mirror', ...reversing.map((step) => asPartOfMove(move, step))),
+  ]
+}
+
+const listPlannedSteps = (move: PairMove, options: PairRunOptions): readonly RunbookPart[] => {
+  const { plan, rights, stopMirror: stopIncoming, switchOver } = prepareMove(move, options)
+  const stopOutgoing = stopMirror(move, {
+    id: 'stop-outgoing-mirror',
+    which: 'outgoing',
+    why: 'With both directions running, each record would go round for ever.',
+    isRecheck: true,
+    findReasonToRun: (now) => explainNoOutgoingMirror(move, now),
+  })
+  const isFailback = move.kind === 'failback'
+  return [
+    buildInspectionPhase(plan.step),
+    phase(
+      'prepare',
+      `Prepare ${move.incoming.target.cluster}`,
+      beforeSwitch(stopOutgoing),
+      beforeSwitch(fenceTarget(move)),
+    ),
+    ...(isFailback ? listStrandedSteps(move, options) : []),
+    phase(
+      'drain',
+      'Fence and drain',
+      ...(isFailback ? [] : [beforeSwitch(startMirror(move, 'start-mirror', 'incoming'))]),
+      beforeSwitch(waitUntilCaughtUp(move)),
+      ...rights,
+      ...[...stopSourceApplications(move), fenceSource(move)].map((step) => asPartOfMove(move, step)),
+      beforeSwitch(waitUntilDrained(move)),
+      beforeSwitch(waitForConsumers(move)),
+      stopIncoming,
+    ),
+    ...switchOver(),
+  ]
+}
+
+const PAGES = {
+  failover: {
+    title: 'Fail over to the standby',
+    symptoms: ['The primary is lost, or its recovery would take longer than the business can wait'],
+  },
+  'failover-planned': {
+    title: 'Move to the standby without a loss',
+    symptoms: ['Both clusters serve, and the primary has to be taken out of use'],
+  },
+  failback: {
+    title: 'Fail back to the primary',
+    symptoms: ['The clients use the standby, and the primary serves again'],
+  },
+} as const
+
+export const buildPairRunbook = (move: PairMove): Runbook<PairRunOptions> => {
+  const { kind, settings, target } = move
+  const { rto, rpo } = settings.objectives
+  const applications = target.applications.map(({ name }) => name)
+  return {
+    id: kind,
+    ...PAGES[kind],
+    verdict: 'complete-loss',
+    // A failback first copies all that the standby has taken, while its clients work on.
+    objectives: {
+      rto: kind === 'failback' ? Math.max(rto, hours(4)) : rto,
+      rpoRecords: 0,
+      ...(kind === 'failover' && { rpoWindow: rpo }),
+    },
+    aspects: applications.length === 0 ? PAIR_ASPECTS : [...PAIR_ASPECTS, 'applications'],
+    rebuildQuery: () => ({ applications, deployment: [] }),
+    steps: (options) => (kind === 'failover' ? listFailoverSteps : listPlannedSteps)(move, options),
+  }
+}
+
+/** The steps without a pair, to list or to print them. None of them can be resolved. */
+export const outlinePairRunbook = (kind: PairRunKind) => {
+  const [primary, standby] = ['primary', 'standby'].map(
+    (alias) => ({ alias, cluster: `the ${alias}` }) as PairSide,
+  ) as [PairSide, PairSide]
+  const [source, target] = kind === 'failback' ? [standby, primary] : [primary, standby]
+  const control = { kind: 'manual' } as const
+  const cluster = { applications: [{ name: 'application', health: [] }], schemasTopic: '_schemas' }
+  const runbook = buildPairRunbook({
+    kind,
+    settings: { ...DEFAULT_PAIR_SETTINGS, name: 'PAIR', primary, standby, forward: control },
+    incoming: { source, target, control },
+    outgoing: { source: target, target: source, control },
+    source: cluster,
+    target: cluster,
+    passwordOf: NO_SCENARIO_SOURCES.passwordOf,
+    openBackups: null,
+    openStranded: NO_SCENARIO_SOURCES.openStore,
+  })
+  const options: PairRunOptions = { replay: true, store: null, thresholds: DEFAULT_HEALTH_THRESHOLDS }
+  return { runbook, options, parts: runbook.steps(options) }
+}

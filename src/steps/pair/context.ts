@@ -1,0 +1,231 @@
+// What the steps of a failover and a failback share. A run works on its target, the cluster that the clients move to.
+// The record of the active side says how far a move has come, so a resumed run and a new one go on alike.
+
+import { partitionByMurmur2 } from '../../backup/recover/route-records.ts'
+import { groupBy, inChunksBySize, omitUndefined } from '../../collections.ts'
+import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
+import { unlessAborted } from '../../errors.ts'
+import { rightPairGuard } from '../../judgement/guards/pair.ts'
+import {
+  FENCING_SIZE,
+  findClusterId,
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  listTopicsOf,
+  SIZE_LIMIT_KEY,
+} from '../../judgement/pair.ts'
+import { valueOr } from '../../model/known.ts'
+import { PAIR_RECORD_TOPIC, type PairRecord, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
+import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
+import { createSharedSignal, raceAbort } from '../../ports/async.ts'
+import type { RecordInput } from '../../ports/kafka.ts'
+import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
+import { retry } from '../../ports/retry.ts'
+import type { PairSideWriter, ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { toPairRecordKey } from '../../survey/pair/record.ts'
+import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
+import { MIB, minutes, seconds } from '../../units.ts'
+import type { RecoveryStoreOpener } from '../data/context.ts'
+import { retryWhileUnknown } from '../polling.ts'
+import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
+
+/** What the configuration says about one cluster. */
+export interface PairClusterInput {
+  /** In the order in which they start. */
+  readonly applications: readonly { readonly name: string; readonly health: readonly string[] }[]
+  readonly schemasTopic: string
+}
+
+export interface PairMove {
+  readonly kind: PairRunKind
+  readonly settings: PairSettings
+  /** From the cluster that the clients leave to the target, and back. */
+  readonly incoming: MirrorDirection
+  readonly outgoing: MirrorDirection
+  readonly source: PairClusterInput
+  readonly target: PairClusterInput
+  readonly passwordOf: ScramPasswordLookup
+  /** The backups of the primary; null: no store is known. */
+  readonly openBackups: RecoveryStoreOpener | null
+  /** Where stranded records go. `create`: a missing folder is made. */
+  readonly openStranded: (create: boolean) => ReturnType<RecoveryStoreOpener>
+}
+
+export const PAIR_ASPECTS: readonly SurveyAspect[] = ['contents', 'rights', 'pair']
+export const SHORT_BUDGET = { expected: seconds(3), deadline: minutes(3), scalesWithCluster: true } as const
+
+/** For reading records while a step resolves. */
+export const startReadDeadline = ({ clock }: ReadWorld): AbortSignal => createSharedSignal(clock.deadline(minutes(30)))
+
+type PairResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
+
+/** Resolves on a survey that shows which side is active. */
+export const resolveOnPair =
+  <T>(resolve: PairResolver<T>, aspects = PAIR_ASPECTS) =>
+  (world: ReadWorld): Promise<StepResolution<T>> =>
+    retryWhileUnknown<T>(
+      world,
+      (now) => {
+        const { record } = getPair(now)
+        return record.known ? resolve(now, world) : { unknown: `kdr cannot read which side is active: ${record.why}` }
+      },
+      { aspects },
+    )
+
+/** The step prepares the switch. After it, the step has nothing to do, also in a resumed run. */
+export const beforeSwitch = (step: Step): Step =>
+  ({
+    ...step,
+    ...(isWriteStep(step) && { guards: [rightPairGuard, ...step.guards] }),
+    aspects: [...new Set([...PAIR_ASPECTS, ...step.aspects])],
+    resolve: resolveOnPair((now, world) => {
+      if (hasSwitched(now)) return { nothing: `${getPair(now).to.cluster} is the active side already` }
+      // The step's first survey is this one.
+      let first: Survey | null = now
+      const survey: ReadWorld['survey'] = async (aspects) => {
+        const kept = aspects?.every((aspect) => PAIR_ASPECTS.includes(aspect)) === true ? first : null
+        first = null
+        return kept ?? world.survey(aspects)
+      }
+      return step.resolve({ ...world, survey })
+    }),
+    done: (now: Survey, target: unknown) =>
+      getPair(now).record.known && hasSwitched(now)
+        ? { state: 'done', detail: 'the clients have moved' }
+        : step.done(now, target),
+  }) as Step
+
+export const projectPair = (now: Survey, change: Partial<PairView>): Survey => ({
+  ...now,
+  pair: { ...getPair(now), ...change },
+})
+
+export const projectRecord = (now: Survey, change: Partial<PairRecord>): Survey =>
+  projectPair(now, { record: asProjected({ ...getPairRecord(now), ...change }) })
+
+/** An earlier step of a dry run was withheld, so the clusters are not as this survey says. */
+export const isMoveProjected = (now: Survey): boolean => getPair(now).record.by === PROJECTED_SOURCE
+
+export const getWriter = ({ change }: WriteWorld, { alias }: Pick<PairSide, 'alias'>): PairSideWriter => {
+  const writer = change.pair?.[alias]
+  if (writer === undefined) throw new Error(`this run cannot change ${alias}`)
+  return writer
+}
+
+/** Appends each record where Kafka's own producer would. Creates the topic, compacted, if it is missing. */
+export const appendByKey = async (
+  world: WriteWorld,
+  side: PairSide,
+  topic: string,
+  records: readonly RecordInput[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const { kafka, restore } = getWriter(world, side)
+  const { topics, brokers } = await side.ports.backup.topics([topic], signal)
+  if (topics.length === 0) {
+    const configs = {
+      'cleanup.policy': 'compact',
+      ...(topic === PAIR_RECORD_TOPIC && { [SIZE_LIMIT_KEY]: `${8 * MIB}` }),
+    }
+    const fresh = { name: topic, partitions: 1, replicationFactor: Math.min(3, brokers.length), configs }
+    const refused = (await restore.createTopics([fresh], signal)).get(topic)
+    if (refused !== undefined) throw new Error(`${side.cluster} refuses to create ${topic}: ${refused}`)
+  }
+  const count = topics[0]?.partitions.length ?? 1
+  const toSize = ({ key, value }: RecordInput) => (key?.length ?? 0) + (value?.length ?? 0) + 64
+  // A record that arrives twice does no harm: the last one of its key counts.
+  for (const [partition, all] of groupBy(records, ({ key }) => partitionByMurmur2(key ?? Buffer.alloc(0), count)))
+    for (const some of inChunksBySize(all, toSize, MIB / 2))
+      await retry(world.clock, () => kafka.append({ topic, partition }, some, signal), {
+        when: () => true,
+        every: seconds(1),
+        attempts: 5,
+        signal,
+      })
+}
+
+/** Changes the record on the target, and on the source: in an unplanned move only as far as that answers. */
+export const updatePairRecord = async (
+  world: WriteWorld,
+  { incoming: { source, target } }: PairMove,
+  change: (now: Survey) => Partial<PairRecord> | null,
+  signal: AbortSignal,
+): Promise<void> => {
+  const now = await world.survey(PAIR_ASPECTS)
+  const pair = getPair(now)
+  if (!pair.record.known) throw new Error(`kdr cannot read which side is active: ${pair.record.why}`)
+  const changed = change(now)
+  if (changed === null) return
+  const before = getPairRecord(now)
+  const ids = omitUndefined({
+    [source.alias]: findClusterId(pair.source) ?? undefined,
+    [target.alias]: findClusterId(now) ?? undefined,
+  })
+  const stamp = { revision: before.revision + 1, at: world.clock.now(), run: world.run }
+  const record = { ...before, ...changed, ...stamp, clusterIds: { ...before.clusterIds, ...ids } }
+  const text = JSON.stringify(record, (_, value: unknown) => (typeof value === 'bigint' ? String(value) : value))
+  const records = [{ key: Buffer.from(toPairRecordKey([source.alias, target.alias])), value: Buffer.from(text) }]
+  await appendByKey(world, target, PAIR_RECORD_TOPIC, records, signal)
+  if (!pair.source.contents.known) return
+  if (pair.isPlanned) return appendByKey(world, source, PAIR_RECORD_TOPIC, records, signal)
+  const limit = world.clock.deadline(seconds(2), signal)
+  await raceAbort(appendByKey(world, source, PAIR_RECORD_TOPIC, records, limit), limit).catch(
+    unlessAborted(signal, () => {}),
+  )
+}
+
+/** What the record says from the first change of a move on; null: it says so already. */
+export const beginMove = (now: Survey): Partial<PairRecord> | null => {
+  const { to, source } = getPair(now)
+  const { movingTo, sizeLimits } = getPairRecord(now)
+  if (movingTo === to.alias || hasSwitched(now)) return null
+  const limits = new Map(Object.entries(sizeLimits))
+  for (const [topic, { overrides }] of listTopicsOf(source)) {
+    const limit = valueOr(overrides, null)?.get(SIZE_LIMIT_KEY) ?? null
+    if (limit === null) limits.delete(topic)
+    else if (limit !== FENCING_SIZE) limits.set(topic, limit)
+  }
+  const isSized = getPair(now).settings.fence.kind === 'size'
+  return { movingTo: to.alias, isSourceClosed: false, sizeLimits: isSized ? Object.fromEntries(limits) : {} }
+}
+
+/** The record says that a move has begun before the step changes anything. */
+export const asPartOfMove = (move: PairMove, step: Step): Step =>
+  beforeSwitch(
+    isWriteStep(step)
+      ? {
+          ...step,
+          act: async (world, target, signal) => {
+            await updatePairRecord(world, move, beginMove, signal)
+            return step.act(world, target, signal)
+          },
+          expect: (now, target) => projectRecord(step.expect(now, target), beginMove(now) ?? {}),
+        }
+      : step,
+  )
+
+/** Turns a step for one cluster into one for the source of the move. */
+export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step => {
+  const toSource = (now: Survey) => getPair(now).source
+  const adapt = <World extends ReadWorld>(world: World): World => ({
+    ...world,
+    ...source.ports,
+    survey: async () => toSource(await world.survey(PAIR_ASPECTS)),
+  })
+  return {
+    ...step,
+    resolve: (world) => step.resolve(adapt(world)),
+    preview: (target) => step.preview(target, source.ports.platform.commands),
+    expect: (now, target) => projectPair(now, { source: step.expect(toSource(now), target) }),
+    done: (now, target) => step.done(toSource(now), target),
+    ...(isWriteStep(step) && {
+      guards: step.guards.map(({ name, check }) => ({
+        name,
+        check: (now: Survey, target: unknown) => check(toSource(now), target),
+      })),
+      act: (world: WriteWorld, target: unknown, signal: AbortSignal) =>
+        step.act({ ...adapt(world), change: getWriter(world, source) }, target, signal),
+    }),
+  } as Step
+}

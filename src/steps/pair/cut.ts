@@ -1,0 +1,198 @@
+// The way to the cut, the point at which the mirror has stopped: a planned move waits until the mirror has copied
+// everything and the consumers have left. Then kdr notes where each log of the target ends.
+import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { findEndOffset, listGroupsOf, listUncopiedPartitions } from '../../judgement/guards/pair.ts'
+import {
+  getPair,
+  hasSwitched,
+  listMovedCopies,
+  listMovedTopics,
+  listRestlessTopics,
+  listTopicsOf,
+  listUnservedPartitions,
+} from '../../judgement/pair.ts'
+import { isGroupRunning } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import { isMirrorOwnTopic, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
+import type { PartitionCut } from '../../model/pair/pair.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
+import type { MirrorOffset } from '../../survey/mirror/records.ts'
+import { listUndrained, toMirrorLink } from '../../survey/pair/observe-pair.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
+import {
+  isMoveProjected,
+  PAIR_ASPECTS,
+  type PairMove,
+  projectPair,
+  resolveOnPair,
+  startReadDeadline,
+} from './context.ts'
+
+const NO_TARGET = async () => ({ target: null })
+
+const checkBehind = (now: Survey, problems: readonly string[], detail: string) => {
+  const { behind } = getPair(now)
+  if (!behind.known) return { state: 'under-way', detail: `the clusters are not compared yet: ${behind.why}` } as const
+  const all = [...problems, ...behind.value]
+  if (all.length === 0) return { state: 'done', detail } as const
+  // As long as the target grows, the mirror makes progress.
+  const ends = listMovedCopies(now).flatMap((topic) => listTopicsOf(now).get(topic)?.partitions ?? [])
+  const activity = String(ends.reduce((sum, extent) => sum + (valueOr(extent, null)?.end ?? 0n), 0n))
+  return { state: 'under-way', detail: joinTruncated(all, 3), activity } as const
+}
+
+export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
+  inspect<null>({
+    id: 'wait-for-mirror',
+    title: 'Wait until the mirror has caught up',
+    why: 'Producers have to wait from the fence on, for as long as the mirror needs for the rest.',
+    aspects: ['lag'],
+    budget: { expected: seconds(5), deadline: minutes(12) },
+    resolve: NO_TARGET,
+    preview: () => `wait until ${target.cluster} has every partition, and is only seconds behind`,
+    done: (now) =>
+      checkBehind(
+        now,
+        listUncopiedPartitions(now).map((name) => `${target.cluster} lacks ${name}`),
+        'it is close behind',
+      ),
+  })
+
+export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
+  inspect<null>({
+    id: 'wait-for-drain',
+    title: `Wait until ${target.cluster} has the last record of every partition`,
+    why: "kdr compares the records themselves: offsets differ, and the mirror's own count is up to a minute late.",
+    aspects: ['drained'],
+    budget: { expected: seconds(10), deadline: minutes(3) },
+    resolve: NO_TARGET,
+    preview: () => 'wait until no producer writes, no transaction is open, and the mirror has copied everything',
+    expect: (now) => projectPair(now, { restless: { source: new Set(), target: new Set() } }),
+    done: (now) => {
+      const growing = listRestlessTopics(now, 'source', listMovedTopics(now))
+      const { state, detail } = checkBehind(
+        now,
+        growing.map((topic) => `${topic} is not quiet yet`),
+        'it has all',
+      )
+      return { state, detail }
+    },
+  })
+
+export const waitForConsumers = ({ incoming: { source } }: PairMove): Step =>
+  inspect<null>({
+    id: 'wait-for-consumers',
+    title: `Wait until the consumers have left ${source.cluster}`,
+    why: 'What a group reads after kdr has noted its position, it reads again on the other side.',
+    budget: { expected: seconds(10), deadline: minutes(10) },
+    resolve: NO_TARGET,
+    preview: (_) => ({
+      sentence: `stop the consumers of ${source.cluster} now; kdr waits until their groups are empty`,
+      commands: [source.ports.platform.commands.kafka('kafka-consumer-groups', ['--list', '--state'])],
+    }),
+    done: (now) => {
+      const side = getPair(now).source
+      const groups = side.rights.known ? side.rights.value.groups : side.rights
+      if (!groups.known) return { state: 'unknown', detail: `the groups could not be read: ${groups.why}` }
+      const moved = new Set(listMovedTopics(now))
+      const running = [...listGroupsOf(side)]
+        .filter(([, group]) => isGroupRunning(group) && [...group.offsets].some(([{ topic }]) => moved.has(topic)))
+        .map(([name]) => name)
+      return running.length === 0
+        ? { state: 'done', detail: 'no group has members' }
+        : { state: 'under-way', detail: `stop the consumers of ${joinTruncated(running)}` }
+    },
+  })
+
+export interface MoveCut {
+  /** Every partition of an application on the target. Empty after the switch: the record of the pair has it then. */
+  readonly partitions: readonly PartitionCut[]
+  /** The topics that only the mirror has written to. */
+  readonly watched: readonly string[]
+  /** Of a planned move: where the mirrored partitions end on the source. */
+  readonly sourceEnds: readonly Omit<PartitionCut, 'copied'>[]
+}
+
+export const listWatchedCut = ({ partitions, watched }: MoveCut): readonly PartitionCut[] => {
+  const topics = new Set(watched)
+  return partitions.filter(({ topic }) => topics.has(topic))
+}
+
+const listEnds = (side: Survey, topics: readonly string[]) =>
+  topics.flatMap((topic) =>
+    (listTopicsOf(side).get(topic)?.partitions ?? []).flatMap((_, partition) => {
+      const end = findEndOffset(side, { topic, partition })
+      return end === null ? [] : [{ topic, partition, end }]
+    }),
+  )
+
+/** Under the identity policy, only the mirror's progress tells its copies from the standby's own topics. */
+const listWatchedTopics = (move: PairMove, now: Survey, copied: readonly MirrorOffset[]): readonly string[] => {
+  const { route } = getPair(now).incoming
+  const noted = new Set(copied.map(({ topic }) => toTargetTopic(route, topic)))
+  return listMovedCopies(now).filter(
+    (topic) => topic !== move.target.schemasTopic && (noted.size === 0 || noted.has(topic)),
+  )
+}
+
+/** A task on Connect was seen to run for 64 s after its connector was reported as stopped. */
+const QUIET_TIMEOUT_MS = seconds(90)
+
+export const recordCut = (move: PairMove): Decision<MoveCut> =>
+  decide<MoveCut>({
+    id: 'record-cut',
+    title: 'Measure that the mirror has stopped, and note where each log ends',
+    why: 'A later failback tells old records from new ones by these offsets.',
+    budget: { expected: seconds(5), deadline: minutes(30) },
+    expect: (now) => projectPair(now, { restless: { source: new Set(), target: new Set() } }),
+    resolve: resolveOnPair<MoveCut>(async (first, world) => {
+      if (hasSwitched(first)) return { target: { partitions: [], watched: [], sourceEnds: [] } }
+      const { incoming, isPlanned, from, to } = getPair(first)
+      const signal = startReadDeadline(world)
+      const noted = isPlanned ? [] : valueOr(await readSourceOffsets(world, incoming.route, signal), [])
+      const watched = listWatchedTopics(move, first, noted)
+      // Of a mirror that kdr can neither see nor pause, its own heartbeats are the only sign of life.
+      const isUnseen = incoming.state === 'unknown' && incoming.isPaused === undefined
+      const listGrowing = (now: Survey) =>
+        isMoveProjected(now) ? [] : listRestlessTopics(now, 'target', isUnseen ? [...watched, 'heartbeats'] : watched)
+      const now = await surveyUntil(world, (each) => each.contents.known && listGrowing(each).length === 0, {
+        aspects: PAIR_ASPECTS,
+        every: seconds(0.5),
+        timeout: QUIET_TIMEOUT_MS,
+        onWait: (each) => world.reportProgress({ detail: `watching ${joinTruncated(listGrowing(each))}` }),
+      })
+      if (!now.contents.known) return { unknown: `${to.cluster} does not answer: ${now.contents.why}` }
+      if (incoming.state !== 'stopped' && listGrowing(now).length > 0)
+        return { unknown: `the mirror may still run: ${joinTruncated(listGrowing(now))} still grows on ${to.cluster}` }
+      const { source } = getPair(now)
+      const moved = isPlanned ? listMovedTopics(now) : []
+      const unserved = [...listUnservedPartitions(now, listMovedCopies(now)), ...listUnservedPartitions(source, moved)]
+      if (unserved.length > 0) return { unknown: `kdr cannot read where ${joinTruncated(unserved)} ends` }
+      const behind = isMoveProjected(now)
+        ? []
+        : await listUndrained(toMirrorLink(move.incoming, incoming), moved, signal)
+      if (behind.length > 0)
+        return {
+          blocked: `${to.cluster} lacks records: ${joinTruncated(behind, 3)}`,
+          hint: `stop the producers of ${from.cluster}; kdr runs resume drains it again`,
+        }
+      const sourceEnds = listEnds(source, moved)
+      const copied = new PartitionMap([
+        ...noted.map((row) => [row, row.offset] as const),
+        ...sourceEnds.map((row) => [row, row.end - 1n] as const),
+      ])
+      const topics = [...listTopicsOf(now).keys()].filter(
+        (topic) => !topic.startsWith('__') && !isMirrorOwnTopic(topic, [from.alias, to.alias]),
+      )
+      const partitions = listEnds(now, topics).map((row) => ({
+        ...row,
+        copied: copied.get({ ...row, topic: toSourceTopic(incoming.route, row.topic) ?? '' }) ?? null,
+      }))
+      return { target: { partitions, watched, sourceEnds } }
+    }),
+    summary: ({ partitions }) => `the ends of ${plural(partitions.length, 'partition')}`,
+  })

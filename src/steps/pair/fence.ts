@@ -1,0 +1,296 @@
+// Keeps applications from writing to the side that is not active: by a fence, by stopping its brokers, or, if kdr can
+// do neither, by the word of the operator.
+import { pick } from '../../collections.ts'
+import { act, type Step, type StepProgress } from '../../engine/step.ts'
+import { onCode } from '../../errors.ts'
+import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
+import { canDrainGuard, replayReadGuard } from '../../judgement/guards/pair.ts'
+import {
+  explainUnseenFence,
+  FENCING_SIZE,
+  getPair,
+  getPairRecord,
+  isSourceServing,
+  judgeWriteAccess,
+  listFenceAcls,
+  listFencedTopics,
+  listMovedTopics,
+  listPairTopics,
+  listTopicsOf,
+  SIZE_LIMIT_KEY,
+} from '../../judgement/pair.ts'
+import { toAclKey } from '../../model/contents.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { mapKnown, valueOr } from '../../model/known.ts'
+import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
+import type { PairFence } from '../../model/pair/pair.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
+import type { PairSideWriter, WriteWorld } from '../../ports/world.ts'
+import { asProjected, projectAccessAndGroups, projectNode, projectPart } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { getNodeState, getNodeStatefulSet, withNodeStopped } from '../nodes.ts'
+import { SHORT_GRACE_STOP_OPTIONS } from '../quorum/stop-cluster.ts'
+import {
+  getWriter,
+  PAIR_ASPECTS,
+  type PairMove,
+  projectPair,
+  projectRecord,
+  resolveOnPair,
+  SHORT_BUDGET,
+  updatePairRecord,
+} from './context.ts'
+
+const setSizeLimits = async (
+  { restore }: PairSideWriter,
+  limits: readonly (readonly [topic: string, limit: string | null])[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const changes = new Map(limits.map(([topic, limit]) => [topic, { [SIZE_LIMIT_KEY]: limit }]))
+  const [refused] = await restore.alterTopics(changes, signal)
+  if (refused !== undefined) throw new Error(`cannot change ${SIZE_LIMIT_KEY} of ${refused.join(': ')}`)
+}
+
+const raiseFence = (writer: PairSideWriter, fence: PairFence, topics: readonly string[], signal: AbortSignal) =>
+  fence.kind === 'size'
+    ? setSizeLimits(
+        writer,
+        topics.map((topic) => [topic, FENCING_SIZE]),
+        signal,
+      )
+    : writer.restore.createAcls(listFenceAcls(fence, topics), signal)
+
+export const liftFence = async (world: WriteWorld, move: PairMove, which: 'source' | 'target', signal: AbortSignal) => {
+  const now = await world.survey(PAIR_ASPECTS)
+  const { fence } = move.settings
+  const topics = listFencedTopics(which === 'source' ? getPair(now).source : now, fence, listPairTopics(now), 'some')
+  if (topics.length === 0) return
+  const writer = getWriter(world, move.incoming[which])
+  if (fence.kind === 'acl') return writer.restore.deleteAcls(listFenceAcls(fence, topics), signal)
+  const limits = new Map(Object.entries(getPairRecord(now).sizeLimits))
+  return setSizeLimits(
+    writer,
+    topics.map((topic) => [topic, limits.get(topic) ?? null]),
+    signal,
+  )
+}
+
+const projectFence = (side: Survey, fence: PairFence, topics: readonly string[]): Survey => {
+  const keys = listFenceAcls(fence, topics).map(toAclKey)
+  if (fence.kind !== 'size')
+    return projectAccessAndGroups(side, (all) => ({
+      ...all,
+      acls: mapKnown(all.acls, (old) => new Set([...old, ...keys])),
+    }))
+  const overrides = asProjected(new Map([[SIZE_LIMIT_KEY, FENCING_SIZE]]))
+  return projectPart(side, 'contents', (contents) => ({
+    ...contents,
+    topics: new Map(Array.from(contents.topics, ([name, topic]) => [name, { ...topic, overrides }])),
+  }))
+}
+
+interface FenceTarget {
+  readonly topics: readonly string[]
+}
+
+const checkFence = (side: Survey, fence: PairFence, { topics }: FenceTarget): StepProgress => {
+  const unseen = explainUnseenFence(side, fence)
+  if (unseen !== null) return { state: 'unknown', detail: unseen }
+  const open = topics.length - listFencedTopics(side, fence, topics, 'every').length
+  return open === 0
+    ? { state: 'done', detail: `${plural(topics.length, 'topic')} fenced` }
+    : { state: 'not-started', detail: `${plural(open, 'topic')} not fenced` }
+}
+
+const previewFence = (cluster: string, fence: PairFence, { topics }: FenceTarget, commands: PlatformCommands) => {
+  const what = `${plural(topics.length, 'topic')} of ${cluster}`
+  if (fence.kind !== 'acl') return { sentence: `set ${SIZE_LIMIT_KEY} to 0 in ${what}` }
+  const principals = fence.principals.flatMap((principal) => ['--deny-principal', principal])
+  const args = ['--add', ...principals, '--operation', 'Write', '--resource-pattern-type', 'prefixed']
+  return {
+    sentence: `deny ${joinTruncated(fence.principals)} to write to ${what}`,
+    commands: [commands.kafka('kafka-acls', [...args, ...topics.flatMap((topic) => ['--topic', topic])])],
+  }
+}
+
+/** Only ACLs can tell the applications from the mirror, which still has to write there. */
+export const fenceTarget = ({ settings: { fence }, incoming: { target } }: PairMove): Step =>
+  act<FenceTarget>({
+    id: 'fence-target',
+    title: `Keep applications from writing to ${target.cluster} before the switch`,
+    why: 'Records that are written to both sides can be put in no order afterwards.',
+    effect: 'change',
+    recheckOnResume: true,
+    guards: [],
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair<FenceTarget>((now) => {
+      if (fence.kind !== 'acl') return { nothing: 'only a fence of ACLs lets the mirror write' }
+      const fenced = new Set(listFencedTopics(now, fence, listPairTopics(now), 'every'))
+      const topics = listPairTopics(now).filter((topic) => !fenced.has(topic))
+      return topics.length === 0 ? { nothing: 'it is fenced' } : { target: { topics } }
+    }),
+    preview: (topics, commands) => previewFence(target.cluster, fence, topics, commands),
+    act: (world, { topics }, signal) => raiseFence(getWriter(world, target), fence, topics, signal),
+    expect: (now, { topics }) => projectFence(now, fence, topics),
+    done: (now, topics) => checkFence(now, fence, topics),
+  })
+
+export const fenceSource = (move: PairMove): Step => {
+  const {
+    settings: { fence, name },
+    incoming: { source },
+    kind,
+  } = move
+  const undo = kind === 'failback' ? `kdr failover ${name} --planned` : `kdr failback ${name}`
+  return act<FenceTarget>({
+    id: 'fence-source',
+    title: `Keep applications from writing to ${source.cluster}`,
+    why: 'A record that arrives after the mirror has stopped would stay behind.',
+    effect: 'stop',
+    recheckOnResume: true,
+    guards: [canDrainGuard, replayReadGuard],
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair<FenceTarget>((now) => {
+      if (kind === 'failover' && (fence.kind === 'stop' || !isSourceServing(now)))
+        return { nothing: `kdr cannot fence ${source.cluster}` }
+      const isFenced = fence.kind === 'stop' || judgeWriteAccess(now, 'source') === 'fenced'
+      if (isFenced && getPairRecord(now).isSourceClosed) return { nothing: 'it is fenced' }
+      const existing = listMovedTopics(now).filter(
+        (topic) => fence.kind === 'acl' || listTopicsOf(getPair(now).source).has(topic),
+      )
+      return { target: { topics: existing } }
+    }),
+    preview: (target) => ({
+      ...(fence.kind === 'stop'
+        ? { sentence: `confirm that every producer of ${source.cluster} is stopped` }
+        : previewFence(source.cluster, fence, target, source.ports.platform.commands)),
+      changes: [
+        'producers cannot write until the switch; those with acks=0 lose their records without an error',
+        `before the switch, ${undo} takes this back`,
+      ],
+    }),
+    act: async (world, { topics }, signal) => {
+      if (fence.kind !== 'stop') await raiseFence(getWriter(world, source), fence, topics, signal)
+      await updatePairRecord(world, move, () => ({ isSourceClosed: true }), signal)
+    },
+    expect: (now, { topics }) => {
+      const { source: side, restless } = getPair(now)
+      const change = { source: projectFence(side, fence, topics), restless: { ...restless, source: new Set<string>() } }
+      return projectRecord(projectPair(now, change), { isSourceClosed: true })
+    },
+    done: (now, target) => {
+      if (judgeWriteAccess(now, 'source') === 'down') return { state: 'done', detail: 'its brokers are stopped' }
+      if (!getPairRecord(now).isSourceClosed) return { state: 'not-started', detail: 'it is not fenced' }
+      return fence.kind === 'stop'
+        ? { state: 'done', detail: 'confirmed' }
+        : checkFence(getPair(now).source, fence, target)
+    },
+  })
+}
+
+interface HoldTarget {
+  readonly sets: readonly Pick<NodeWorkload, 'kind' | 'name' | 'version' | 'replicas'>[]
+  readonly running: readonly { readonly name: string; readonly uid: string | null }[]
+}
+
+const listBrokers = ({ members }: Survey): readonly ClusterNode[] =>
+  valueOr(members, []).filter(({ roles }) => roles.includes('broker'))
+
+/** kdr leaves a StatefulSet alone that would delete its volume claims, or that a tool would scale up again. */
+const canHold = (node: ClusterNode): boolean => {
+  const set = getNodeStatefulSet(node)
+  if (set === null) return node.revives !== 'always'
+  return !set.deletesClaims.whenScaled && node.owner.known && (node.owner.value?.pause ?? null) === null
+}
+
+/** For the source. It stops no quorum node, and it deletes nothing: the disks have the stranded records. */
+export const holdBrokersDown = (cluster: string): Step =>
+  act<HoldTarget>({
+    id: 'hold-primary',
+    title: `Hold the brokers of ${cluster} down`,
+    why: 'A broker that comes back would take writes from every client that has not moved.',
+    effect: 'stop',
+    recheckOnResume: true,
+    guards: [],
+    budget: { expected: seconds(10), deadline: minutes(2) },
+    challenge: () => cluster,
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (!now.members.known) return { nothing: `its platform does not answer: ${now.members.why}` }
+      const brokers = listBrokers(now).filter(canHold)
+      const all = brokers.flatMap((node) => getNodeStatefulSet(node) ?? []).filter(({ replicas }) => replicas > 0)
+      const sets = [
+        ...new Map(all.map((set) => [set.name, pick(set, ['kind', 'name', 'version', 'replicas'])])).values(),
+      ]
+      const running = brokers
+        .filter((node) => ![null, 'stopped'].includes(getNodeState(node)))
+        .map(({ name, uid }) => ({ name, uid: valueOr(uid, null) }))
+      return sets.length + running.length === 0
+        ? { nothing: 'kdr sees no broker that it can stop' }
+        : { target: { sets, running } }
+    },
+    preview: ({ sets, running }, commands) => ({
+      sentence: `stop ${joinTruncated((sets.length > 0 ? sets : running).map(({ name }) => name))} of ${cluster}`,
+      changes: sets.map(
+        ({ kind, name, replicas }) => `${kind} ${name} goes from ${replicas} to 0; its volume claims stay`,
+      ),
+      commands:
+        sets.length > 0
+          ? sets.map(({ name }) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+          : running.map(({ name }) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace)),
+    }),
+    act: async ({ change: { platform } }, { sets, running }, signal) => {
+      for (const set of sets) await platform.workloads?.scale(set, 0, signal)
+      await Promise.all(
+        running.map((node) =>
+          platform.stop(node, SHORT_GRACE_STOP_OPTIONS, signal).catch(onCode(undefined, 'member-changed')),
+        ),
+      )
+    },
+    expect: (now) =>
+      listBrokers(now)
+        .filter((node) => canHold(node) && node.state.known)
+        .reduce((after, { name }) => projectNode(withNodeStopped(after, name), name, { revives: 'never' }), now),
+    // A broker that kdr can no longer see is left to the next step.
+    done: (now, { sets, running }) => {
+      const isLeft = (node: ClusterNode) =>
+        (sets.some(({ name }) => name === getNodeStatefulSet(node)?.name) &&
+          getNodeStatefulSet(node)?.replicas !== 0) ||
+        (running.some(({ name }) => name === node.name) && ![null, 'stopped'].includes(getNodeState(node)))
+      const left = listBrokers(now).filter(isLeft)
+      return left.length === 0
+        ? { state: 'done', detail: 'no broker is seen to run' }
+        : { state: 'not-started', detail: `${joinTruncatedNames(left)} is not held down` }
+    },
+  })
+
+export const acceptUnfenced = (move: PairMove): Step => {
+  const { cluster } = move.incoming.source
+  return act<{ readonly cluster: string }>({
+    id: 'accept-unfenced',
+    title: `Accept that ${cluster} is not fenced`,
+    why: 'kdr can neither hold it down nor fence it. Only you can know whether clients still reach it.',
+    effect: 'stop',
+    guards: [],
+    budget: SHORT_BUDGET,
+    challenge: () => `${cluster} is unfenced`,
+    ownFlag: () => `--unfenced ${cluster}`,
+    resolve: resolveOnPair((now) => {
+      const access = judgeWriteAccess(now, 'source')
+      if (access === 'down' || access === 'fenced') return { nothing: `${cluster} is ${access}` }
+      return getPairRecord(now).unfenced ? { nothing: 'this is accepted already' } : { target: { cluster } }
+    }),
+    preview: () => ({
+      sentence: `go on although ${cluster} may take writes, now or when it comes back`,
+      changes: [`both clusters may then take writes; kdr failback finds those of ${cluster} as stranded records`],
+    }),
+    act: (world, _, signal) => updatePairRecord(world, move, () => ({ unfenced: true }), signal),
+    expect: (now) =>
+      projectRecord(projectPair(now, { restless: { source: new Set(), target: new Set() } }), { unfenced: true }),
+    done: (now) =>
+      getPairRecord(now).unfenced
+        ? { state: 'done', detail: `${cluster} is NOT FENCED` }
+        : { state: 'not-started', detail: 'not recorded' },
+  })
+}

@@ -1,0 +1,193 @@
+// Sets the consumer groups on the target. When in doubt, a group reads again; it never skips.
+import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
+import { act, type Decision, decide, type Step } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
+import { getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
+import { isGroupRunning } from '../../model/contents.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { takeBookmarks } from '../../survey/mirror/bookmarks.ts'
+import { findGroupPositions, type GroupPosition, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
+import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
+import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { isMoveProjected, type PairMove, resolveOnPair, startReadDeadline } from './context.ts'
+import { listWatchedCut, type MoveCut } from './cut.ts'
+import { listRereadLines } from './plan.ts'
+import { type SourceSettingsReader, toGroupOffsets } from './settings.ts'
+
+export interface MovedPositions {
+  readonly positions: readonly GroupPosition[]
+  readonly notes: readonly string[]
+}
+
+/**
+ * The old primary has its stranded records before the new ones, and the standby has them among those. A group that has
+ * read the replay goes on after the stranded records, and any other before them.
+ */
+const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
+  const { cut, stranded, replay } = getPairRecord(now)
+  const returned = new PartitionMap((stranded?.partitions ?? []).map((row) => [row, row]))
+  const passed = new PartitionMap([
+    ...cut.map((row) => [row, row.end] as const),
+    ...replay.map((row) => [row, row.to] as const),
+  ])
+  return positions.map((position) => {
+    const row = returned.get(position)
+    const committed = listGroupsOf(getPair(now).source).get(position.group)?.offsets.get(position)?.offset
+    if (row === undefined || row.count === 0 || committed === undefined) return position
+    const bound = passed.get(position)
+    const hasPassed = bound !== null && committed >= (bound ?? 0n)
+    const offset = hasPassed
+      ? maxOffset(position.offset, row.end)
+      : minOffset(position.offset, row.ranges[0]?.from ?? 0n)
+    const reread = Math.max(0, position.reread + Number(position.offset - offset))
+    return { ...position, offset, reread, rereadIfIdle: reread }
+  })
+}
+
+/** In a dry run the target does not have the records yet. */
+const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
+  const moved = new Set(listMovedTopics(now))
+  const exact = {
+    offset: 0n,
+    leaderEpoch: -1,
+    metadata: null,
+    method: 'bookmark',
+    bookmarkAge: 0,
+    reread: 0,
+    rereadIfIdle: 0,
+  } as const
+  return [...listGroupsOf(getPair(now).source)].flatMap(([group, { offsets, isShareGroup }]) =>
+    [...offsets].flatMap(([at]) => (moved.has(at.topic) && !isShareGroup ? [{ ...at, group, ...exact }] : [])),
+  )
+}
+
+export const findPositions = (
+  move: PairMove,
+  cut: Decision<MoveCut>,
+  readSettings: SourceSettingsReader,
+): Decision<MovedPositions> =>
+  decide<MovedPositions>({
+    id: 'find-positions',
+    title: `Find where each group goes on reading on ${move.incoming.target.cluster}`,
+    why: 'The same record has another offset there. kdr looks for the records that each group read last.',
+    budget: { expected: seconds(5), deadline: minutes(30) },
+    resolve: resolveOnPair<MovedPositions>(async (now, world) => {
+      const { incoming, isPlanned, source } = getPair(now)
+      if (hasSwitched(now)) return { target: { positions: [], notes: [] } }
+      if (isPlanned && isMoveProjected(now)) return { target: { positions: listPlaceholders(now), notes: [] } }
+      if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
+        return { unknown: 'the groups could not be read' }
+      const [link, signal] = [toMirrorLink(move.incoming, incoming), startReadDeadline(world)]
+      const ends = cut.value().partitions.map(({ topic, partition, end }) => ({ topic, partition, offset: end }))
+      const known = isPlanned
+        ? { bookmarks: await takeBookmarks(link, signal) }
+        : { alsoGroups: toGroupOffsets((await readSettings(world)).metadata?.groups ?? []) }
+      const { positions, missing, notes } = await findGroupPositions(link, { ...known, ends }, signal)
+      const lacking = missing.map((row) => `${row.group} in ${formatPartition(row)}`)
+      const shared = [...listGroupsOf(source)].flatMap(([name, { isShareGroup }]) => (isShareGroup ? [name] : []))
+      const all = compact([
+        ...notes,
+        lacking.length > 0 && `not mirrored, so without a position: ${joinTruncated(lacking)}`,
+        shared.length > 0 && `kdr does not move share groups: ${joinTruncated(shared)}`,
+      ])
+      return {
+        target: { positions: move.kind === 'failback' ? placeAroundStranded(now, positions) : positions, notes: all },
+      }
+    }),
+    summary: ({ positions, notes }) =>
+      [plural(summarizeGroupPositions(positions).length, 'group'), ...notes].join('; '),
+  })
+
+interface SetGroupsTarget {
+  /** They have members, so kdr cannot set them. */
+  readonly running: readonly string[]
+  /** How long the offsets must stay as they are. */
+  readonly settle: Millis
+}
+
+/**
+ * A task that outlives its connector overwrites lower offsets with its own, once in each sync interval. Only on
+ * Kubernetes may a service that kdr has stopped still run for a while.
+ */
+const computeSettleTime = ({ incoming: { source, target } }: PairMove, now: Survey): Millis => {
+  const { control, state, place, settings } = getPair(now).incoming
+  const { platform } = (place?.cluster === source.cluster ? source : target).ports
+  const isGone = control === 'service' && state === 'stopped' && platform.kind !== 'kubernetes'
+  return isGone || settings?.syncsGroups === false ? 0 : 2 * (settings?.syncInterval ?? seconds(60))
+}
+
+const commitUntilSettled = async (
+  world: WriteWorld,
+  all: readonly GroupPosition[],
+  settle: Millis,
+  signal: AbortSignal,
+) => {
+  const { clock, backup, change } = world
+  const byGroup = groupBy(all, ({ group }) => group)
+  const stopping = createSharedSignal(signal, world.interruptSignal)
+  for (let wrong = [...byGroup.keys()], since = 0; wrong.length > 0 || clock.monotonic() - since < settle; ) {
+    await forEachConcurrently(wrong, 8, (group) =>
+      change.restore.commitOffsets(group, byGroup.get(group) ?? [], stopping),
+    )
+    if (wrong.length > 0) since = clock.monotonic()
+    if (settle > 0) {
+      world.reportProgress({
+        detail: `the offsets have stayed for ${formatDuration(clock.monotonic() - since)} of ${formatDuration(settle)}`,
+      })
+      await clock.sleep(seconds(1), stopping)
+    }
+    const read = new Map(
+      (await backup.groupOffsets([...byGroup.keys()], signal)).map((each) => [each.group, each.offsets]),
+    )
+    wrong = [...byGroup].flatMap(([group, rows]) => {
+      const offsets = new PartitionMap((read.get(group) ?? []).map((row) => [row, row.offset]))
+      return rows.every((row) => offsets.get(row) === row.offset) ? [] : [group]
+    })
+  }
+}
+
+export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decision<MovedPositions>): Step => {
+  let isSettled = false
+  const listPositions = ({ running }: SetGroupsTarget) =>
+    found.value().positions.filter(({ group }) => !running.includes(group))
+  return act<SetGroupsTarget>({
+    id: 'set-groups',
+    title: `Set the consumer groups on ${move.incoming.target.cluster}`,
+    why: 'MirrorMaker never lowers an offset, so a group that was rewound would skip records with its offsets.',
+    effect: 'change',
+    recheckOnResume: true,
+    guards: [mirrorStoppedGuard('incoming', () => listWatchedCut(cut.value())), idleGroupGuard],
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    resolve: resolveOnPair<SetGroupsTarget>((now) => {
+      const groups = unique(found.value().positions.map(({ group }) => group))
+      if (groups.length === 0) return { nothing: 'kdr knows of no group' }
+      const running = groups.filter((group) => isGroupRunning(listGroupsOf(now).get(group) ?? { state: 'Dead' }))
+      return { target: { running, settle: computeSettleTime(move, now) } }
+    }),
+    preview: (target, commands) => {
+      const groups = summarizeGroupPositions(listPositions(target))
+      return {
+        sentence: `commit the offsets of ${plural(groups.length, 'group')}`,
+        changes: listRereadLines(groups),
+        commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
+      }
+    },
+    act: async (world, target, signal) => {
+      await commitUntilSettled(world, listPositions(target), target.settle, signal)
+      isSettled = true
+    },
+    expect: (now) => now,
+    done: (_, { running }) =>
+      isSettled
+        ? {
+            state: 'done',
+            detail: `committed and read back${running.length === 0 ? '' : `; NOT SET: ${joinTruncated(running)}`}`,
+          }
+        : { state: 'not-started', detail: 'this process has not read the offsets back' },
+  })
+}

@@ -1,0 +1,369 @@
+// Stops, seeds and starts one direction of the mirror. On Connect kdr uses the REST interface. A dedicated MirrorMaker
+// is a service of the platform, and kdr also pauses its connectors in the state that it stores: so it copies nothing if
+// a reboot, a second instance, or the MirrorMaker of the other direction starts it.
+import { compact } from '../../collections.ts'
+import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { hasCode } from '../../errors.ts'
+import { findEndOffset, mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
+import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
+import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
+import type { PairRecord } from '../../model/pair/pair.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import type { MirrorView, Survey } from '../../model/survey.ts'
+import type { MirrorDirection } from '../../ports/pair.ts'
+import { retry } from '../../ports/retry.ts'
+import type { ConnectorOffset } from '../../ports/services.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import {
+  COPYING_CONNECTORS,
+  findMirrorService,
+  nameConfigTopic,
+  nameOffsetsTopic,
+  SOURCE_CONNECTOR,
+} from '../../survey/pair/mirror-status.ts'
+import { listUndrained, toMirrorLink } from '../../survey/pair/observe-pair.ts'
+import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import {
+  appendByKey,
+  getWriter,
+  isMoveProjected,
+  PAIR_ASPECTS,
+  type PairMove,
+  projectPair,
+  projectRecord,
+  resolveOnPair,
+  startReadDeadline,
+  updatePairRecord,
+} from './context.ts'
+import { liftFence } from './fence.ts'
+
+type MirrorSideName = 'incoming' | 'outgoing'
+
+interface MirrorTarget {
+  /** null: the operator does it by hand. */
+  readonly place: MirrorView['place']
+}
+
+const MIRROR_BUDGET = { expected: seconds(15), deadline: minutes(5) } as const
+/** Without its source, MirrorMaker waits in vain for a clean stop. */
+const UNPLANNED_GRACE_MS: Millis = seconds(3)
+
+const nameDirection = ({ source, target }: MirrorDirection): string => `from ${source.cluster} to ${target.cluster}`
+
+const findPlaceSide = ({ source, target }: MirrorDirection, { cluster }: NonNullable<MirrorTarget['place']>) =>
+  cluster === target.cluster ? target : source
+
+const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorTarget, verb: 'stop' | 'resume') => {
+  const { control } = direction
+  if (place === null || control.kind !== 'connect') return []
+  const toUrl = (name: string) => `${place.address}/connectors/${encodeURIComponent(name)}/${verb}`
+  return control.connectors.map((name) => `curl -X PUT ${shellQuote(toUrl(name))}`)
+}
+
+/** Does nothing for a mirror that has stored no state under the usual name. */
+const storeTargetState = async (
+  world: WriteWorld,
+  direction: MirrorDirection,
+  state: 'PAUSED' | 'STARTED',
+  signal: AbortSignal,
+) => {
+  const topic = nameConfigTopic(direction)
+  if ((await direction.target.ports.backup.topics([topic], signal)).topics.length === 0) return
+  const value = Buffer.from(JSON.stringify({ state, 'state.v2': state }))
+  const records = COPYING_CONNECTORS.map((name) => ({ key: Buffer.from(`target-state-${name}`), value }))
+  await appendByKey(world, direction.target, topic, records, signal)
+}
+
+const setMirrorRunning = async (
+  world: WriteWorld,
+  direction: MirrorDirection,
+  { place }: MirrorTarget,
+  { run, grace }: { readonly run: boolean; readonly grace?: Millis | undefined },
+  signal: AbortSignal,
+): Promise<void> => {
+  const { control } = direction
+  if (control.kind === 'connect') {
+    if (place === null) return
+    const { connectors } = getWriter(world, findPlaceSide(direction, place))
+    for (const name of control.connectors) await connectors[run ? 'resume' : 'stop'](place.address, name, signal)
+    return
+  }
+  await storeTargetState(world, direction, run ? 'STARTED' : 'PAUSED', signal)
+  if (control.kind === 'manual' || place === null) return
+  const found = await findMirrorService(direction, control.name, { signal, timeout: seconds(30) })
+  if (typeof found === 'string') throw new Error(`kdr cannot find ${control.name}: ${found}`)
+  const { platform } = getWriter(world, found.side)
+  const { application } = found
+  if (application !== null && !run) await platform.builder?.hold(application, signal, grace)
+  if (application !== null && run)
+    await platform.builder?.release(application, application.held ?? Math.max(1, application.replicas), signal)
+  for (const { name, uid } of found.nodes) {
+    const node = { name, uid: valueOr(uid, null) }
+    if (run && node.uid === null) await platform.start(node, signal)
+    if (!run && node.uid !== null)
+      await platform.stop(node, { grace: grace ?? seconds(30), skipMinGrace: true }, signal)
+  }
+}
+
+const projectMirror = (now: Survey, which: MirrorSideName, change: Partial<MirrorView>): Survey =>
+  projectPair(now, { [which]: { ...getPair(now)[which], ...change } })
+
+interface StopMirrorSpec {
+  readonly id: string
+  readonly which: MirrorSideName
+  readonly why: string
+  /** It should be stopped already, so the operator need not confirm a mirror that kdr cannot see. */
+  readonly isRecheck?: true
+  /** Why the mirror may go on; null: it may not. */
+  readonly findReasonToRun?: (now: Survey) => string | null
+}
+
+export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReasonToRun }: StopMirrorSpec): Step => {
+  const direction = move[which]
+  return act<MirrorTarget>({
+    id,
+    title: `Stop the mirror ${nameDirection(direction)}`,
+    why,
+    effect: 'stop',
+    recheckOnResume: true,
+    aspects: PAIR_ASPECTS,
+    guards: [mirrorInReachGuard(which)],
+    budget: MIRROR_BUDGET,
+    resolve: resolveOnPair<MirrorTarget>((now) => {
+      const { state, place, detail, isPaused, control } = getPair(now)[which]
+      const reason = findReasonToRun?.(now) ?? null
+      if (reason !== null) return { nothing: reason }
+      const isTrusted = isRecheck && state === 'unknown' && control === 'manual' && isPaused !== false
+      return state === 'stopped' || isTrusted ? { nothing: `it is stopped: ${detail}` } : { target: { place } }
+    }),
+    preview: (target) => ({
+      sentence:
+        target.place === null
+          ? `confirm that you have stopped the mirror ${nameDirection(direction)}, and that it stays stopped`
+          : `stop the mirror ${nameDirection(direction)} (${target.place.address})`,
+      changes: compact([
+        direction.control.kind !== 'connect' &&
+          `kdr pauses its connectors in ${nameConfigTopic(direction)}: only kdr starts them again`,
+        target.place === null && 'kdr then measures that no record arrives',
+      ]),
+      commands: listMirrorCommands(direction, target, 'stop'),
+    }),
+    act: (world, target, signal) => {
+      const grace = move.kind === 'failover' ? UNPLANNED_GRACE_MS : undefined
+      return setMirrorRunning(world, direction, target, { run: false, grace }, signal)
+    },
+    expect: (now) => projectMirror(now, which, { state: 'stopped', isPaused: true }),
+    done: (now, { place }) => {
+      const { state, detail, isPaused } = getPair(now)[which]
+      const isConfirmed = state === 'unknown' && (place === null ? isPaused !== false : isPaused === true)
+      if (state === 'stopped' || isConfirmed || findReasonToRun?.(now)) return { state: 'done', detail }
+      return { state: 'not-started', detail }
+    },
+  })
+}
+
+// A mirror without seeds copies every record back to where it came from. A seed is the last offset that it need not copy.
+
+/** null: the whole partition is copied. */
+const listSeeds = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRecord): readonly ConnectorOffset[] => {
+  const pair = getPair(now)
+  const [origin, destination] = which === 'incoming' ? [pair.source, now] : [now, pair.source]
+  const ends = new PartitionMap(cut.map((row) => [row, row.end]))
+  const lacking = new PartitionMap(
+    (which === 'incoming' ? (stranded?.partitions ?? []) : []).map((row) => [row, row.lacksFrom]),
+  )
+  // Also topics that the mirror should not copy: a dedicated one starts with the configuration that it has stored.
+  return [...listTopicsOf(origin)].flatMap(([topic, { partitions }]) =>
+    (topic.startsWith('__') || isMirrorOwnTopic(topic, [pair.from.alias, pair.to.alias]) ? [] : partitions).map(
+      (_, partition) => {
+        const at = { topic, partition }
+        const first = (findEndOffset(destination, at) ?? 0n) === 0n ? 0n : (lacking.get(at) ?? ends.get(at) ?? 0n)
+        // MirrorMaker finds the key only with its fields in this order.
+        const key = { cluster: pair[which].route.source, partition, topic }
+        return { partition: key, offset: first === 0n ? null : { offset: Number(first - 1n) } }
+      },
+    ),
+  )
+}
+
+interface SeedTarget extends MirrorTarget {
+  /** Where the seeds go: the source connector on Connect, the topic of a dedicated mirror; null: the operator sets them. */
+  readonly into: string | null
+  /** The seeds for an operator to set. */
+  readonly file: string | null
+}
+
+const writeSeeds = async (
+  world: WriteWorld,
+  direction: MirrorDirection,
+  { place, into }: SeedTarget,
+  seeds: readonly ConnectorOffset[],
+  signal: AbortSignal,
+): Promise<void> => {
+  if (into === null || seeds.length === 0) return
+  if (direction.control.kind === 'connect' && place !== null) {
+    const { connectors } = getWriter(world, findPlaceSide(direction, place))
+    // Connect refuses while it has not yet removed the tasks of a connector that was only paused.
+    await connectors.stop(place.address, into, signal)
+    const schedule = {
+      when: (error: unknown) => hasCode(error, 'connect-refused'),
+      every: seconds(2),
+      attempts: 10,
+      signal,
+    }
+    return retry(world.clock, () => connectors.setOffsets(place.address, into, seeds, signal), schedule)
+  }
+  const records = seeds.map(({ partition, offset }) => ({
+    key: Buffer.from(JSON.stringify([SOURCE_CONNECTOR, partition])),
+    value: offset && Buffer.from(JSON.stringify(offset)),
+  }))
+  return appendByKey(world, direction.target, into, records, signal)
+}
+
+interface SeedMirrorSpec {
+  readonly id: string
+  readonly which: MirrorSideName
+  readonly guards?: readonly Guard<unknown>[]
+  /** What the record says from now on, apart from the seeds. */
+  readonly getFindings?: () => Partial<PairRecord>
+}
+
+/** Why the active side gets no mirror in this run; null: it gets one. */
+export const explainNoOutgoingMirror = ({ kind, settings }: PairMove, now: Survey): string | null => {
+  const { policy, unplanned, seeded } = getPairRecord(now)
+  if (kind === 'failback') return null
+  if (kind === 'failover' || (unplanned && !seeded)) return `kdr failback ${settings.name} starts it`
+  if (policy !== 'identity') return 'kdr reverses a mirror only under the identity policy'
+  return settings.reverse === null ? `pairs.${settings.name}.mirror names no reverse mirror` : null
+}
+
+export const seedMirror = (
+  move: PairMove,
+  { id, which, guards = [], getFindings = () => ({}) }: SeedMirrorSpec,
+): Step => {
+  const direction = move[which]
+  const getSeeds = (now: Survey) => listSeeds(now, which, { ...getPairRecord(now), ...getFindings() })
+  return act<SeedTarget>({
+    id,
+    title: `Tell the mirror ${nameDirection(direction)} where to begin`,
+    why: 'Without these offsets it would copy every record back to the cluster that it came from.',
+    effect: 'change',
+    aspects: PAIR_ASPECTS,
+    guards: [mirrorStoppedGuard(which), ...guards],
+    budget: MIRROR_BUDGET,
+    resolve: resolveOnPair<SeedTarget>((now, world) => {
+      const pair = getPair(now)
+      const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
+      if (reason !== null || getPairRecord(now).seeded) return { nothing: reason ?? 'it is seeded' }
+      if (!pair.source.contents.known) return { unknown: `${pair.from.cluster}: ${pair.source.contents.why}` }
+      const { place, control, settings, detail } = pair[which]
+      if (control !== 'manual' && place === null)
+        return { blocked: detail, hint: `check pairs.${move.settings.name}.mirror` }
+      // A dedicated mirror with other names for its topics would ignore the seeds.
+      const [primary, standby] = move.kind === 'failback' ? [move.outgoing, pair.source] : [move.incoming, now]
+      const topic = listTopicsOf(standby).has(nameOffsetsTopic(primary)) ? nameOffsetsTopic(direction) : null
+      const into = control === 'connect' ? (settings?.connectors[0] ?? null) : topic
+      if (control === 'connect' && settings?.connectors.length !== 1)
+        return {
+          blocked: 'kdr can seed only a mirror with exactly one MirrorSourceConnector',
+          hint: 'use manual: true',
+        }
+      const file =
+        into === null ? world.saveEvidence(`${id}.json`, () => JSON.stringify({ offsets: getSeeds(now) })) : null
+      return { target: { place, into, file } }
+    }),
+    preview: ({ into, file }) => ({
+      sentence:
+        into === null
+          ? `confirm that you have given the stopped mirror the offsets in ${file} of this run`
+          : `write the offsets of the cut to ${into}`,
+      changes: into === null ? ['on Connect, the file is the body of PATCH /connectors/NAME/offsets'] : [],
+    }),
+    act: async (world, target, signal) => {
+      const now = await world.survey(PAIR_ASPECTS)
+      if (!now.contents.known || !getPair(now).source.contents.known) throw new Error('a cluster does not answer')
+      await writeSeeds(world, direction, target, getSeeds(now), signal)
+      await updatePairRecord(world, move, () => ({ ...getFindings(), seeded: true }), signal)
+    },
+    expect: (now) => projectRecord(now, { ...getFindings(), seeded: true }),
+    done: (now) =>
+      getPair(now).record.known && getPairRecord(now).seeded
+        ? { state: 'done', detail: `the cut has ${plural(getPairRecord(now).cut.length, 'partition')}` }
+        : { state: 'not-started', detail: 'the mirror is not seeded' },
+  })
+}
+
+interface StartMirrorTarget extends MirrorTarget {
+  /** Its newest mirrored heartbeat before the start; null: it has none. */
+  readonly heartbeat: number | null
+}
+
+const checkMirrorRuns = (mirror: MirrorView, { place, heartbeat }: StartMirrorTarget): StepProgress => {
+  const { state, detail, isPaused, settings } = mirror
+  if (isPaused === true || (place !== null && state !== 'running')) return { state: 'not-started', detail }
+  if (mirror.heartbeat.known && mirror.heartbeat.value > (heartbeat ?? 0))
+    return { state: 'done', detail: `${detail}; a new heartbeat has crossed` }
+  if (heartbeat !== null) return { state: 'under-way', detail: `${detail}, but no new heartbeat has crossed` }
+  if (place !== null && settings === null && isPaused !== undefined)
+    return { state: 'under-way', detail: `${detail}, but has not stored its configuration` }
+  return { state: 'done', detail: `${detail}; it has mirrored no heartbeat yet` }
+}
+
+export const startMirror = (move: PairMove, id: string, which: MirrorSideName): Step => {
+  const direction = move[which]
+  return act<StartMirrorTarget>({
+    id,
+    title: `Start the mirror ${nameDirection(direction)}`,
+    why: `${direction.target.cluster} needs every record that ${direction.source.cluster} takes.`,
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: PAIR_ASPECTS,
+    guards: [noLoopGuard(which)],
+    budget: MIRROR_BUDGET,
+    resolve: resolveOnPair<StartMirrorTarget>(async (now, world) => {
+      const mirror = getPair(now)[which]
+      const { state, place, detail, isPaused, control } = mirror
+      const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
+      if (reason !== null || state === 'running') return { nothing: reason ?? detail }
+      if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
+        return { nothing: detail }
+      if (control !== 'manual' && place === null)
+        return { blocked: detail, hint: `check pairs.${move.settings.name}.mirror` }
+      // A resumed run has drained and stopped it already.
+      if (which === 'incoming' && !isMoveProjected(now) && getPairRecord(now).isSourceClosed) {
+        const behind = await listUndrained(
+          toMirrorLink(direction, mirror),
+          listMovedTopics(now),
+          startReadDeadline(world),
+        )
+        if (behind.length === 0) return { nothing: 'it has copied every record' }
+      }
+      return { target: { place, heartbeat: state === 'stopped' ? valueOr(mirror.heartbeat, null) : null } }
+    }),
+    preview: (target) => ({
+      sentence:
+        target.place === null
+          ? `confirm that you have started the mirror ${nameDirection(direction)}`
+          : `start the mirror ${nameDirection(direction)} (${target.place.address})`,
+      changes:
+        move.settings.fence.kind === 'size'
+          ? [`${direction.target.cluster} is no longer fenced: the mirror must write`]
+          : [],
+      commands: listMirrorCommands(direction, target, 'resume'),
+    }),
+    act: async (world, target, signal) => {
+      if (move.settings.fence.kind === 'size')
+        await liftFence(world, move, which === 'incoming' ? 'target' : 'source', signal)
+      await setMirrorRunning(world, direction, target, { run: true }, signal)
+    },
+    expect: (now) => {
+      const { control, settings } = getPair(now)[which]
+      // A dedicated mirror replaces its stored configuration.
+      const change = { state: 'running', isPaused: false, settings: control === 'connect' ? settings : null } as const
+      return projectRecord(projectMirror(now, which, change), {})
+    },
+    done: (now, target) => checkMirrorRuns(getPair(now)[which], target),
+  })
+}

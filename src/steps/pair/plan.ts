@@ -1,0 +1,225 @@
+// The first steps of a move between the clusters of a pair: whether there is anything to do, and what an unplanned
+// failover loses.
+import { compact, unique } from '../../collections.ts'
+import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { primaryLostGuard } from '../../judgement/guards/pair.ts'
+import {
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  isCancelling,
+  listMovedCopies,
+  listMovedTopics,
+  listTopicsOf,
+} from '../../judgement/pair.ts'
+import { known, unknown, valueOr } from '../../model/known.ts'
+import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { findGroupPositions, type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
+import { listTopicPartitions } from '../../survey/mirror/records.ts'
+import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
+import { formatDuration, formatInstant, type Instant, minutes, plural, seconds } from '../../units.ts'
+import { explainNoAcls } from '../restore/permissions.ts'
+import { type PairMove, resolveOnPair, SHORT_BUDGET, startReadDeadline } from './context.ts'
+import { type SourceSettingsReader, toGroupOffsets } from './settings.ts'
+
+export interface MovePlan {
+  /** `finish`: an earlier run has come as far as the switch. `cancel`: one in the other direction has not. */
+  readonly task: 'move' | 'finish' | 'cancel'
+  readonly topics: number
+  /** Topics of the source that the mirror does not copy, as far as the source answers. */
+  readonly leftOut: readonly string[]
+}
+
+const explainSilence = (side: Survey, cluster: string, hint: string): StepResolution<never> | null => {
+  if (side.contents.known) return null
+  const why = `${cluster} does not answer: ${side.contents.why}`
+  return { blocked: why, hint }
+}
+
+const findObstacle = ({ kind, settings }: PairMove, now: Survey): StepResolution<never> | null => {
+  const { source, from, to, isPlanned, incoming } = getPair(now)
+  const { movingTo, policy } = getPairRecord(now)
+  if (hasSwitched(now)) {
+    const hint = kind === 'failback' ? `kdr readiness --cluster ${to.cluster}` : `kdr failback ${settings.name}`
+    return movingTo === null ? { blocked: `${to.cluster} is the active side already`, hint } : null
+  }
+  if (kind === 'failback' && policy !== 'identity')
+    return {
+      blocked:
+        `kdr fails back only under the identity policy. Here the records of a topic lie in two topics on ` +
+        `${from.cluster}, as ${toTargetTopic({ ...getPair(now).outgoing.route, policy }, 'orders')} and orders, ` +
+        `and kdr cannot prove where a group goes on reading on ${to.cluster}`,
+      hint: `keep ${from.cluster} as the primary, and fill ${to.cluster} from it as a new standby`,
+    }
+  const lost =
+    kind === 'failback' ? `kdr diagnose --cluster ${from.cluster}` : `if it is lost: kdr failover ${settings.name}`
+  const silence = isPlanned ? explainSilence(source, from.cluster, lost) : null
+  if (silence !== null) return silence
+  const noAcls = settings.fence.kind === 'acl' && isPlanned ? (explainNoAcls(source) ?? explainNoAcls(now)) : null
+  if (noAcls !== null)
+    return { blocked: `kdr cannot fence by ACLs: ${noAcls}`, hint: `change pairs.${settings.name}.fence` }
+  if (listMovedTopics(now).length > 0) return null
+  return {
+    blocked: `kdr finds no topic that the mirror copies from ${from.cluster} under the ${incoming.route.policy} policy`,
+    hint: `check the aliases and the policy in pairs.${settings.name}`,
+  }
+}
+
+export const checkPair = (move: PairMove): Decision<MovePlan> => {
+  const [from, to] = [move.incoming.source.cluster, move.incoming.target.cluster]
+  const resolve = resolveOnPair<MovePlan>((now) => {
+    const { source, incoming } = getPair(now)
+    const moved = new Set(listMovedTopics(now))
+    const leftOut = [...listTopicsOf(source).keys()].filter(
+      (topic) => !moved.has(topic) && isTopicMirrored(incoming.route, null, topic),
+    )
+    const begun = isCancelling(now) ? 'cancel' : 'finish'
+    return (
+      findObstacle(move, now) ?? { target: { task: hasSwitched(now) ? begun : 'move', topics: moved.size, leftOut } }
+    )
+  })
+  return decide<MovePlan>({
+    id: 'check-pair',
+    title: `Check ${from}, ${to} and the mirror`,
+    why: 'The clusters themselves record which side is active, so every machine sees the same.',
+    budget: SHORT_BUDGET,
+    // Its brokers may have to start in a certain order, which the recoveries know.
+    resolve: async (world) =>
+      explainSilence(await world.survey(), to, `bring it back first: kdr diagnose --cluster ${to}`) ?? resolve(world),
+    summary: ({ task, topics, leftOut }) =>
+      ({
+        move: `${plural(topics, 'mirrored topic')}${leftOut.length === 0 ? '' : `; NOT MIRRORED: ${joinTruncated(leftOut)}`}`,
+        finish: `an earlier run has made ${to} the active side, and has not finished`,
+        cancel: `kdr takes back the unfinished move to ${from}`,
+      })[task],
+  })
+}
+
+export interface LossForecast {
+  readonly at: Instant
+  /** The last sign that the mirror has copied; null: there is none. */
+  readonly copiedAt: Instant | null
+  readonly by: 'heartbeat' | 'record'
+  readonly groups: readonly RereadForecast[]
+  /** What the standby lacks, and what makes the forecast less exact. */
+  readonly notes: readonly string[]
+}
+
+const findNewestRecordTime = async (now: Survey, world: ReadWorld, signal: AbortSignal): Promise<Instant | null> => {
+  const partitions = listTopicPartitions((await world.backup.topics(listMovedCopies(now), signal)).topics)
+  const rows = await world.kafka.offsets({ kind: 'latest-time' }, partitions, signal)
+  // A producer may set any time.
+  const newest = rows.reduce(
+    (most, { timestamp = 0 }) => (timestamp <= now.takenAt ? Math.max(most, timestamp) : most),
+    0,
+  )
+  return newest > 0 ? newest : null
+}
+
+export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader): Decision<LossForecast> =>
+  decide<LossForecast>({
+    id: 'forecast-loss',
+    title: 'Find out what the standby lacks, and what each group will read again',
+    why: 'Tasks stay RUNNING when their source is dead. Only mirrored heartbeats show when records last crossed.',
+    budget: { expected: seconds(5), deadline: minutes(30) },
+    resolve: resolveOnPair<LossForecast>(async (now, world) => {
+      const { incoming, to } = getPair(now)
+      if (hasSwitched(now)) return { target: { at: now.takenAt, copiedAt: null, by: 'record', groups: [], notes: [] } }
+      const signal = startReadDeadline(world)
+      const { metadata, origin } = await readSettings(world)
+      const alsoGroups = toGroupOffsets(metadata?.groups ?? [])
+      const { positions, missing, notes } = await findGroupPositions(
+        toMirrorLink(move.incoming, incoming),
+        { alsoGroups },
+        signal,
+      )
+      const absent = (metadata?.topics ?? []).filter(
+        ({ name, partitions }) =>
+          isTopicMirrored(incoming.route, null, name) &&
+          (listTopicsOf(now).get(toTargetTopic(incoming.route, name))?.partitions.length ?? 0) < partitions,
+      )
+      const lacking = unique([...absent.map(({ name }) => name), ...missing.map(formatPartition)])
+      return {
+        target: {
+          at: now.takenAt,
+          copiedAt: valueOr(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal)),
+          by: incoming.heartbeat.known ? 'heartbeat' : 'record',
+          groups: summarizeGroupPositions(positions),
+          notes: compact([
+            lacking.length > 0 && `${to.cluster} lacks all or part of ${joinTruncated(lacking, 10)}`,
+            metadata === null && `kdr cannot bring the ACLs, quotas, settings and schemas: ${origin}`,
+            incoming.settings?.readsCommitted === false &&
+              'the mirror has copied aborted transactions as ordinary records',
+            ...notes,
+          ]),
+        },
+      }
+    }),
+    summary: (forecast) => `${describeLastCopy(forecast)}; ${plural(forecast.groups.length, 'group')}`,
+  })
+
+const describeLastCopy = ({ at, copiedAt, by }: LossForecast): string =>
+  copiedAt === null
+    ? 'kdr cannot tell when the mirror last copied a record'
+    : `the newest mirrored ${by} is of ${formatInstant(copiedAt)}, ${formatDuration(Math.max(0, at - copiedAt))} ago`
+
+const METHOD_NAMES = {
+  bookmark: 'its bookmark',
+  checkpoint: "MirrorMaker's checkpoint",
+  'log-start': 'the start of the log',
+}
+
+const describeReread = ({ group, method, bookmarkAge, reread, rereadIfIdle }: RereadForecast): string => {
+  const age = method === 'bookmark' && (bookmarkAge ?? 0) >= 1000 ? ` of ${formatDuration(bookmarkAge ?? 0)} ago` : ''
+  const ifIdle = rereadIfIdle === null || rereadIfIdle === reread ? '' : `, ${rereadIfIdle} if it has not read since`
+  return `group ${group} goes on at ${METHOD_NAMES[method]}${age}: it reads at most ${plural(reread, 'record')} again${ifIdle}`
+}
+
+const MAX_LISTED_GROUPS = 15
+
+/** Those that read most again come first. */
+export const listRereadLines = (groups: readonly RereadForecast[]): readonly string[] =>
+  compact([
+    ...groups
+      .toSorted((a, b) => b.reread - a.reread)
+      .slice(0, MAX_LISTED_GROUPS)
+      .map(describeReread),
+    groups.length > MAX_LISTED_GROUPS && `and ${groups.length - MAX_LISTED_GROUPS} more groups that read less again`,
+  ])
+
+export const acceptFailoverLoss = (
+  { incoming: { source, target } }: PairMove,
+  forecast: Decision<LossForecast>,
+): Step =>
+  act<{ readonly since: Instant | null; readonly at: Instant }>({
+    id: 'accept-failover',
+    title: `Accept that ${target.cluster} lacks the newest records`,
+    why: 'The mirror is always behind. kdr never fails over by itself.',
+    effect: 'lose-data',
+    guards: [primaryLostGuard],
+    budget: SHORT_BUDGET,
+    losses: () => ({
+      partitions: [],
+      allPartitions: true,
+      statement: [
+        describeLastCopy(forecast.value()),
+        `at least the records that ${source.cluster} took after that are missing; if its disks come back, kdr failback saves them`,
+        ...listRereadLines(forecast.value().groups),
+        ...forecast.value().notes,
+      ],
+      challenge: `fail over to ${target.cluster}`,
+    }),
+    resolve: async () => ({ target: { since: forecast.value().copiedAt, at: forecast.value().at } }),
+    preview: () => `give up ${source.cluster}, and move its clients to ${target.cluster}`,
+    // This step only records the decision.
+    act: async () => undefined,
+    expect: (now) => now,
+    done: () => ({ state: 'done', detail: describeLastCopy(forecast.value()) }),
+    // kdr cannot see when the primary took its last record, so the period lasts until the run began.
+    lossWindow: (_, { since, at }) =>
+      since === null ? unknown('the mirror sends no heartbeats', 'mirror') : known(Math.max(0, at - since), 'mirror'),
+  })

@@ -1,0 +1,219 @@
+// Writes the stranded records to the standby, with their partition and timestamp. Each gets a header with its offset on
+// the old primary: so the reverse mirror can drop it, and an interrupted replay finds where it has to go on.
+import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { sumBy } from '../../collections.ts'
+import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
+import { findEndOffset, replayFilterGuard } from '../../judgement/guards/pair.ts'
+import { getPair, getPairRecord, listTopicsOf, SIZE_LIMIT_KEY } from '../../judgement/pair.ts'
+import { type DecodedRecord, encodeBatches } from '../../model/batches/records.ts'
+import { valueOr } from '../../model/known.ts'
+import { REPLAYED_HEADER } from '../../model/pair/mirror.ts'
+import type { ReplayedPartition, ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
+import { poll } from '../../ports/retry.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { describeMirrorLogs, readCommitted, requireMirrorLog } from '../../survey/mirror/records.ts'
+import { KIB, minutes, plural, seconds } from '../../units.ts'
+import { getWriter, PAIR_ASPECTS, type PairMove, resolveOnPair, SHORT_BUDGET, updatePairRecord } from './context.ts'
+import { countStranded, listStrandedPartitions } from './stranded.ts'
+
+/** In place of an offset, on the copy of a newer record that a replayed one has overwritten. */
+const NEWER_VALUE = 'newer'
+const MAX_BATCH_BYTES = 256 * KIB
+
+const markReplayed = (record: DecodedRecord, mark: string): DecodedRecord => ({
+  ...record,
+  headers: [
+    ...record.headers.filter(({ key }) => key.toString() !== REPLAYED_HEADER),
+    { key: Buffer.from(REPLAYED_HEADER), value: Buffer.from(mark) },
+  ],
+})
+
+const toKeyText = ({ key }: DecodedRecord): string => key?.toString('latin1') ?? ''
+
+/** What the standby's log shows of a replay. */
+class ReplayProgress {
+  /** The offset on the old primary of the last replayed record. */
+  last = -1n
+  records = 0
+  /** The offset on the standby after it. */
+  to: bigint | null = null
+  /** In a compacted log, the newest record of each stranded key that has been written since the cut. */
+  readonly newer = new Map<string, DecodedRecord>()
+  /** The keys whose newer record came in just before the replayed one. */
+  readonly overwritten = new Set<string>()
+
+  add(record: DecodedRecord, strandedKeys: ReadonlySet<string>): void {
+    const key = toKeyText(record)
+    const mark = record.headers.find((header) => header.key.toString() === REPLAYED_HEADER)?.value?.toString()
+    if (mark === undefined && strandedKeys.has(key)) this.newer.set(key, record)
+    if (mark !== undefined) this.to = record.offset + 1n
+    if (mark !== undefined && /^\d+$/.test(mark)) [this.last, this.records] = [BigInt(mark), this.records + 1]
+    const newer = this.newer.get(key)
+    if (newer === undefined) return
+    if (newer.value?.toString('latin1') === record.value?.toString('latin1')) this.overwritten.delete(key)
+    else this.overwritten.add(key)
+  }
+}
+
+interface PartitionReplay extends ReturnedPartition {
+  readonly cut: bigint
+  readonly from: bigint
+  readonly maxBytes: number
+}
+
+const replayPartition = async (
+  world: WriteWorld,
+  { incoming: { source: standby, target: primary } }: PairMove,
+  row: PartitionReplay,
+  onWritten: (records: number) => void,
+  signal: AbortSignal,
+): Promise<ReplayedPartition> => {
+  const at = { topic: row.topic, partition: row.partition }
+  const readLog = async () => requireMirrorLog(await describeMirrorLogs(standby.ports, [at], signal), at)
+  async function* readStranded() {
+    for (const { from, to } of row.ranges) yield* readCommitted(primary.ports, at, from, to, signal)
+  }
+  const write = async (records: readonly DecodedRecord[]) => {
+    for (const { batch, count } of encodeBatches(records, { codec: 0, maxBytes: row.maxBytes })) {
+      const [result] = await getWriter(world, standby).restore.produceRaw([{ ...at, batch }], signal)
+      if (result?.error !== null) throw new Error(`${formatPartition(at)} refuses records: ${result?.error}`)
+      onWritten(count)
+    }
+  }
+  const { compacted } = await readLog()
+  const keys = new Set<string>()
+  if (compacted) for await (const records of readStranded()) for (const record of records) keys.add(toKeyText(record))
+  const progress = new ReplayProgress()
+  let next = compacted ? minOffset(row.cut, row.from) : row.from
+  /** An open transaction hides the records after its beginning, so this waits for its end. */
+  const catchUp = async () => {
+    const { highWatermark: end, start } = await readLog()
+    await poll(world.clock, readLog, { until: (log) => log.end >= end, every: seconds(0.5), signal })
+    for await (const records of readCommitted(standby.ports, at, maxOffset(next, start), end, signal))
+      for (const record of records) progress.add(record, keys)
+    next = end
+  }
+  await catchUp()
+  for await (const records of readStranded()) {
+    const pending = records.filter((record) => record.offset > progress.last && !progress.newer.has(toKeyText(record)))
+    await write(pending.map((record) => markReplayed(record, String(record.offset))))
+  }
+  for (await catchUp(); progress.overwritten.size > 0; await catchUp())
+    await write(
+      [...progress.overwritten]
+        .flatMap((key) => progress.newer.get(key) ?? [])
+        .map((record) => markReplayed(record, NEWER_VALUE)),
+    )
+  return { ...at, from: row.from, to: progress.to ?? row.cut, records: progress.records }
+}
+
+/** A partition that the standby lacks keeps its records on the old primary, where its groups go on reading. */
+const listReplayable = (now: Survey, findings: StrandedFindings): readonly ReturnedPartition[] =>
+  listStrandedPartitions(findings).filter(
+    ({ topic, partition }) => listTopicsOf(getPair(now).source).get(topic)?.partitions[partition],
+  )
+
+const isReplayFinished = (now: Survey): boolean => {
+  const { replay } = getPairRecord(now)
+  return replay.length > 0 && replay.every(({ to }) => to !== null)
+}
+
+const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFindings, signal: AbortSignal) => {
+  const begin = (now: Survey) => {
+    if (getPairRecord(now).replay.length > 0) return null
+    const toRow = ({ topic, partition }: ReturnedPartition) => {
+      const from = findEndOffset(getPair(now).source, { topic, partition }) ?? 0n
+      return { topic, partition, from, to: null, records: 0 }
+    }
+    return { replay: listReplayable(now, findings).map(toRow) }
+  }
+  await updatePairRecord(world, move, begin, signal)
+  const now = await world.survey(PAIR_ASPECTS)
+  const { cut, replay } = getPairRecord(now)
+  const [ends, starts] = [
+    new PartitionMap(cut.map((row) => [row, row.end])),
+    new PartitionMap(replay.map((row) => [row, row.from])),
+  ]
+  const measure = { done: 0, total: countStranded(findings), unit: 'records' }
+  const onWritten = (records: number) => {
+    measure.done += records
+    world.reportProgress({ detail: 'replaying', measure: { ...measure } })
+  }
+  const stopping = createSharedSignal(signal, world.interruptSignal)
+  const replayed = await mapConcurrently(listReplayable(now, findings), 4, (row) => {
+    const overrides = listTopicsOf(getPair(now).source).get(row.topic)?.overrides
+    const limit = Number(overrides && valueOr(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
+    const bounds = { cut: ends.get(row) ?? 0n, from: starts.get(row) ?? 0n, maxBytes: Math.min(limit, MAX_BATCH_BYTES) }
+    return replayPartition(world, move, { ...row, ...bounds }, onWritten, stopping)
+  })
+  await updatePairRecord(world, move, () => ({ replay: replayed }), signal)
+}
+
+export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>, saved: Guard<unknown>): Step =>
+  act<{ readonly records: number }>({
+    id: 'replay-stranded',
+    title: `Replay the stranded records on ${move.incoming.source.cluster}`,
+    why: 'Only so do the consumers get them: after the failback, each group goes on behind them.',
+    effect: 'change',
+    guards: [saved, replayFilterGuard],
+    budget: { expected: seconds(10), deadline: minutes(20) },
+    resolve: resolveOnPair((now) => {
+      const records = sumBy(listReplayable(now, found.value()), ({ count }) => count)
+      return records === 0 || isReplayFinished(now)
+        ? { nothing: 'no record is left to replay' }
+        : { target: { records } }
+    }),
+    preview: ({ records }) => ({
+      sentence: `write ${plural(records, 'stranded record')} to ${move.incoming.source.cluster}`,
+      changes: [
+        `they arrive out of order, with the header ${REPLAYED_HEADER}; --no-replay leaves them out`,
+        'in compacted topics, kdr holds back the keys that have a newer value',
+        ...found
+          .value()
+          .readTwice.slice(0, 10)
+          .map(({ group, records }) => `group ${group} gets up to ${records} of them twice`),
+      ],
+    }),
+    act: (world, _, signal) => replayAll(world, move, found.value(), signal),
+    expect: (now) => now,
+    done: (now) =>
+      isReplayFinished(now)
+        ? {
+            state: 'done',
+            detail: `${plural(
+              sumBy(getPairRecord(now).replay, ({ records }) => records),
+              'record',
+            )} replayed`,
+          }
+        : { state: 'not-started', detail: 'the replay is not finished' },
+  })
+
+export const leaveOutStranded = (move: PairMove, found: Decision<StrandedFindings>, saved: Guard<unknown>): Step =>
+  act<{ readonly records: number }>({
+    id: 'leave-out-stranded',
+    title: 'Accept that no consumer gets the stranded records',
+    why: 'The operator has chosen not to replay them.',
+    effect: 'lose-data',
+    guards: [saved],
+    budget: SHORT_BUDGET,
+    losses: ({ records }) => ({
+      partitions: listStrandedPartitions(found.value()).map(formatPartition),
+      allPartitions: true,
+      statement: [
+        `they stay in the archive and in the logs of ${move.incoming.target.cluster}; the groups go on behind them`,
+      ],
+      challenge: String(records),
+    }),
+    resolve: resolveOnPair((now) => {
+      const records = sumBy(listReplayable(now, found.value()), ({ count }) => count)
+      return records === 0 || isReplayFinished(now) ? { nothing: 'no record is left out' } : { target: { records } }
+    }),
+    preview: ({ records }) => `leave out ${plural(records, 'stranded record')}`,
+    // This step only records the decision.
+    act: async () => undefined,
+    expect: (now) => now,
+    done: (_, { records }) => ({ state: 'done', detail: `${plural(records, 'record')} left out` }),
+  })

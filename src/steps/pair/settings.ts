@@ -1,0 +1,318 @@
+// Gives the target what MirrorMaker leaves out: ACLs, quotas, SCRAM users, some topic settings, and schemas. They come
+// from the source if it answers, else from its newest backup. kdr only adds; it removes nothing that the target has.
+import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
+import type { BackupMetadata, GroupBackup } from '../../backup/format/manifest.ts'
+import { isSavedCopy, scanBackupStore } from '../../backup/read/catalog.ts'
+import { openArchive } from '../../backup/read/read-archive.ts'
+import { compact, groupBy, isPlainObject, parseJsonObject, unique } from '../../collections.ts'
+import { act, type Step } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
+import {
+  FENCING_SIZE,
+  findClusterId,
+  getPair,
+  getPairRecord,
+  listFenceAcls,
+  listMovedTopics,
+  listTopicsOf,
+  SIZE_LIMIT_KEY,
+} from '../../judgement/pair.ts'
+import { type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
+import { valueOr } from '../../model/known.ts'
+import { toTargetTopic } from '../../model/pair/mirror.ts'
+import { getSubjectContext, type RawSchemaRecord } from '../../model/schema-registry.ts'
+import type { Survey } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { GroupOffsets, NewTopic } from '../../ports/kafka-backup.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { readCompactedTopic } from '../../survey/pair/mirror-status.ts'
+import { minutes, plural } from '../../units.ts'
+import { createMissingUsers } from '../rebuild/users-and-configs.ts'
+import { createMissingAcls, createMissingQuotas } from '../restore/permissions.ts'
+import { appendByKey, PAIR_ASPECTS, type PairMove, resolveOnPair, SHORT_BUDGET } from './context.ts'
+
+interface SourceSettings {
+  readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers' | 'groups'> | null
+  /** The last value of each key in the registry's topic. */
+  readonly schemas: ReadonlyMap<string, Buffer | null>
+  /** Where they come from, or why there are none. */
+  readonly origin: string
+  /** The parts that could not be read. */
+  readonly incomplete: readonly string[]
+}
+
+export type SourceSettingsReader = (world: ReadWorld) => Promise<SourceSettings>
+
+const toNoSettings = (origin: string): SourceSettings => ({
+  metadata: null,
+  schemas: new Map(),
+  origin,
+  incomplete: [],
+})
+
+export const toGroupOffsets = (groups: readonly GroupBackup[]): readonly GroupOffsets[] =>
+  groups.map((group) => ({ ...group, offsets: group.offsets.map((row) => ({ ...row, offset: BigInt(row.offset) })) }))
+
+const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<SourceSettings> => {
+  const { source } = move.incoming
+  const incomplete: string[] = []
+  const { topics } = await source.ports.backup.topics(null, signal)
+  const metadata = await captureClusterMetadata(
+    { ...source.ports, schemas: async () => null },
+    topics,
+    incomplete,
+    signal,
+  )
+  const schemas = await readCompactedTopic(source, move.source.schemasTopic, signal).catch(
+    unlessAborted(signal, (error) => void incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)),
+  )
+  const relevant = incomplete.filter((text) => /ACLs|quotas|SCRAM|schemas/.test(text))
+  return {
+    metadata: { ...metadata, groups: [] },
+    schemas: schemas ?? new Map(),
+    origin: source.cluster,
+    incomplete: relevant,
+  }
+}
+
+const toSchemaValues = (schemas: unknown): SourceSettings['schemas'] => {
+  const raw = isPlainObject(schemas)
+    ? (schemas['raw'] as { readonly records: readonly RawSchemaRecord[] } | null)
+    : null
+  const decode = (text: string | null) => (text === null ? null : Buffer.from(text, 'base64'))
+  return new Map(raw?.records.map(({ key, value }) => [decode(key)?.toString() ?? '', decode(value)]))
+}
+
+const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSignal): Promise<SourceSettings> => {
+  if (move.openBackups === null) return toNoSettings('no backup store is known; name one with --store')
+  const { source, from } = getPair(now)
+  const { store, keyring } = await move.openBackups()
+  const id = findClusterId(source) ?? getPairRecord(now).clusterIds[from.alias] ?? null
+  const backups = (await scanBackupStore(store, signal)).backups.filter(
+    (one) => !isSavedCopy(one) && (id === null ? one.cluster_id !== findClusterId(now) : one.cluster_id === id),
+  )
+  if (unique(backups.map((one) => one.cluster_id)).length > 1)
+    return toNoSettings(`${store.location} has backups of several clusters, and the id of ${from.cluster} is not known`)
+  // The last backups of a dying cluster may lack what kdr could no longer read.
+  const sorted = backups.toSorted((a, b) => a.date.localeCompare(b.date))
+  const chosen = sorted.findLast(({ status }) => status === 'complete') ?? sorted.at(-1)
+  if (chosen === undefined) return toNoSettings(`${store.location} has no backup of ${from.cluster}`)
+  const metadata = await (await openArchive(store, chosen.name, keyring, signal)).metadata(signal)
+  const incomplete = chosen.status === 'complete' ? [] : [`${chosen.name} is incomplete`]
+  return { metadata, schemas: toSchemaValues(metadata.schemas), origin: `${chosen.name} of ${chosen.date}`, incomplete }
+}
+
+/** Reads once. A store that does not answer must not hold up a failover, so it throws only in a planned move. */
+export const createSourceSettingsReader = (move: PairMove): SourceSettingsReader => {
+  let settings: SourceSettings | null = null
+  const read: SourceSettingsReader = async (world) => {
+    const now = await world.survey(PAIR_ASPECTS)
+    const { source, isPlanned } = getPair(now)
+    if (isPlanned) return readLiveSettings(move, world.clock.deadline(minutes(5)))
+    const orNone = async (work: (signal: AbortSignal) => Promise<SourceSettings>) => {
+      const signal = world.clock.deadline(minutes(1))
+      return raceAbort(work(signal), signal).catch((error: unknown) => toNoSettings(errorMessage(error)))
+    }
+    const live = source.contents.known ? await orNone((signal) => readLiveSettings(move, signal)) : null
+    if (live !== null && live.metadata !== null && live.incomplete.length === 0) return live
+    const saved = await orNone((signal) => readSavedSettings(move, now, signal))
+    return saved.metadata === null && live?.metadata ? live : saved
+  }
+  return async (world) => {
+    settings ??= await read(world)
+    return settings
+  }
+}
+
+/** Without kdr's fence. Where the mirror renames topics, readers need the same permissions on the copies. */
+const selectAcls = (now: Survey, acls: readonly AclBinding[], topics: readonly string[]): readonly AclBinding[] => {
+  const { settings, incoming } = getPair(now)
+  const fence = new Set(listFenceAcls(settings.fence, topics).map(toAclKey))
+  const own = acls.filter((acl) => !fence.has(toAclKey(acl)))
+  const renamed = own
+    .filter(
+      ({ resourceType, resourceName, operation }) =>
+        resourceType === 'TOPIC' && resourceName !== '*' && operation !== 'WRITE',
+    )
+    .map((acl) => ({
+      ...acl,
+      resourceName: toTargetTopic(incoming.route, acl.resourceName),
+      operation: acl.operation === 'ALL' && acl.permission === 'ALLOW' ? 'READ' : acl.operation,
+    }))
+  return incoming.route.policy === 'identity' ? own : [...own, ...renamed]
+}
+
+export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly Step[] => [
+  createMissingUsers(async (world) => (await read(world)).metadata ?? { scramUsers: [] }, move.passwordOf),
+  createMissingAcls(async (world) => {
+    const { metadata, origin } = await read(world)
+    if (metadata === null) return origin
+    return selectAcls(
+      await world.survey(PAIR_ASPECTS),
+      metadata.acls,
+      metadata.topics.map(({ name }) => name),
+    )
+  }),
+  createMissingQuotas(async (world): Promise<readonly ClientQuota[] | string> => {
+    const { metadata, origin } = await read(world)
+    return metadata?.quotas ?? origin
+  }),
+]
+
+/** MirrorMaker leaves these out. Retention is not among them: a standby may keep its records longer on purpose. */
+const LEFT_OUT_CONFIG_PATTERN =
+  /^(?:min\.insync\.replicas|unclean\.leader\.election\.enable|message\.timestamp\.|max\.message\.bytes)/
+
+interface TopicSettingsTarget {
+  readonly changes: readonly { readonly topic: string; readonly key: string; readonly value: string }[]
+  /** Where the mirror renames topics, producers need those with the old names. */
+  readonly created: readonly NewTopic[]
+}
+
+const planTopicSettings = (now: Survey, saved: BackupMetadata['topics']): TopicSettingsTarget => {
+  const moved = new Set(listMovedTopics(now))
+  const existing = listTopicsOf(now)
+  const { route } = getPair(now).incoming
+  const configsOf = new Map(saved.map(({ name, configs }) => [name, configs]))
+  const plans = [...moved].flatMap((topic): TopicSettingsTarget[] => {
+    const copy = existing.get(toTargetTopic(route, topic))
+    if (copy === undefined) return []
+    const { partitions, replicationFactor, overrides } = copy
+    const leftOut = Object.entries(configsOf.get(topic) ?? {}).flatMap(([key, value]) => {
+      if (value === null || !LEFT_OUT_CONFIG_PATTERN.test(key) || (key === SIZE_LIMIT_KEY && value === FENCING_SIZE))
+        return []
+      // More than the replicas of the copy would refuse every write.
+      return [
+        { topic, key, value: key === 'min.insync.replicas' ? `${Math.min(Number(value), replicationFactor)}` : value },
+      ]
+    })
+    const current = existing.get(topic)?.overrides
+    if (current !== undefined)
+      return [{ changes: leftOut.filter(({ key, value }) => valueOr(current, null)?.get(key) !== value), created: [] }]
+    const copied = [...valueOr(overrides, [])].flatMap(([key, value]) => (value === null ? [] : [[key, value]]))
+    const configs = Object.fromEntries([...copied, ...leftOut.map(({ key, value }) => [key, value])])
+    return [{ changes: [], created: [{ name: topic, partitions: partitions.length, replicationFactor, configs }] }]
+  })
+  return {
+    changes: plans.flatMap(({ changes }) => changes),
+    created: plans.flatMap(({ created }) => created),
+  }
+}
+
+/** After the cut: with LogAppendTime the target would give other timestamps to what the mirror still copies. */
+export const copyTopicSettings = (read: SourceSettingsReader): Step =>
+  act<TopicSettingsTarget>({
+    id: 'copy-topic-settings',
+    title: 'Give the topics the settings that the mirror leaves out',
+    why: 'Without min.insync.replicas, the new active side would acknowledge records that only one broker has.',
+    effect: 'change',
+    guards: [],
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair<TopicSettingsTarget>(async (now, world) => {
+      const { metadata, origin } = await read(world)
+      const target = planTopicSettings(now, metadata?.topics ?? [])
+      if (target.changes.length + target.created.length > 0) return { target }
+      return { nothing: metadata === null ? origin : 'every topic has them' }
+    }),
+    preview: ({ changes, created }) => ({
+      sentence: compact([
+        changes.length > 0 && `change ${plural(changes.length, 'topic setting')}`,
+        created.length > 0 && `create ${joinTruncatedNames(created)} for the producers`,
+      ]).join(' and '),
+      changes: unique(changes.map(({ key, value }) => `${key}=${value}`)).slice(0, 10),
+    }),
+    act: async ({ change: { restore } }, { changes, created }, signal) => {
+      const byTopic = Array.from(
+        groupBy(changes, ({ topic }) => topic),
+        ([topic, rows]) => [topic, Object.fromEntries(rows.map(({ key, value }) => [key, value]))] as const,
+      )
+      const refused = [
+        ...(changes.length === 0 ? [] : await restore.alterTopics(new Map(byTopic), signal)),
+        ...(created.length === 0 ? [] : await restore.createTopics(created, signal)),
+      ]
+      if (refused.length > 0) throw new Error(joinTruncated(refused.map((each) => each.join(': '))))
+    },
+    expect: (now) => now,
+    done: (now, { changes, created }) => {
+      const topics = listTopicsOf(now)
+      const isSet = ({ topic, key, value }: (typeof changes)[number]) => {
+        const overrides = topics.get(topic)?.overrides
+        return overrides?.known === true && overrides.value.get(key) === value
+      }
+      return changes.every(isSet) && created.every(({ name }) => topics.has(name))
+        ? {
+            state: 'done',
+            detail: `${plural(changes.length, 'setting')} changed, ${plural(created.length, 'topic')} created`,
+          }
+        : { state: 'not-started', detail: 'the topics lack settings' }
+    },
+  })
+
+/** `conflicts`: the target has given the same version or id to another schema, so kdr copies none. */
+export const findMissingSchemas = async (
+  move: PairMove,
+  now: Survey,
+  { schemas }: SourceSettings,
+  signal: AbortSignal,
+) => {
+  const { isPlanned, incoming } = getPair(now)
+  const topic = move.target.schemasTopic
+  const isMirrored = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
+  if (schemas.size === 0 || isMirrored) return { missing: [], conflicts: [] }
+  const own = (await readCompactedTopic(move.incoming.target, topic, signal)) ?? new Map<string, Buffer | null>()
+  const listVersions = (all: SourceSettings['schemas']) =>
+    [...all].flatMap(([key, value]) => {
+      const { id, schema, subject } = parseJsonObject(value) ?? {}
+      return id === undefined
+        ? []
+        : [{ key, schema, subject: String(subject), id: `${getSubjectContext(String(subject))}${id}` }]
+    })
+  const versions = listVersions(own)
+  const [textById, idByKey] = [
+    new Map(versions.map(({ id, schema }) => [id, schema])),
+    new Map(versions.map(({ key, id }) => [key, id])),
+  ]
+  const conflicts = listVersions(schemas).filter(
+    ({ key, id, schema }) => (textById.get(id) ?? schema) !== schema || (idByKey.get(key) ?? id) !== id,
+  )
+  const missing = [...schemas].filter(([key, value]) => value !== null && !own.has(key) && !key.includes('"NOOP"'))
+  return { missing: conflicts.length > 0 ? [] : missing, conflicts: unique(conflicts.map(({ subject }) => subject)) }
+}
+
+export const copySchemas = (move: PairMove, read: SourceSettingsReader): Step => {
+  const topic = move.target.schemasTopic
+  let copied: number | null = null
+  return act<{ readonly records: number }>({
+    id: 'copy-schemas',
+    title: 'Give the Schema Registry the schemas that it lacks',
+    why: 'Records have the ids of their schemas in them. A registry learns them with the same ids from its topic.',
+    effect: 'change',
+    guards: [],
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair(async (now, world) => {
+      const { missing, conflicts } = await findMissingSchemas(
+        move,
+        now,
+        await read(world),
+        world.clock.deadline(minutes(5)),
+      )
+      if (conflicts.length > 0) return { nothing: `NOT COPIED: the registries differ in ${joinTruncated(conflicts)}` }
+      return missing.length === 0
+        ? { nothing: 'no schema is known to be missing' }
+        : { target: { records: missing.length } }
+    }),
+    preview: ({ records }) => `append ${plural(records, 'record')} to ${topic}`,
+    act: async (world, _, signal) => {
+      const { missing } = await findMissingSchemas(move, await world.survey(PAIR_ASPECTS), await read(world), signal)
+      const records = missing.map(([key, value]) => ({ key: Buffer.from(key), value }))
+      await appendByKey(world, move.incoming.target, topic, records, signal)
+      copied = records.length
+    },
+    expect: (now) => now,
+    done: () =>
+      copied === null
+        ? { state: 'not-started', detail: 'not copied' }
+        : { state: 'done', detail: `${plural(copied, 'record')} appended` },
+  })
+}

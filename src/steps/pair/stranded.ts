@@ -1,0 +1,213 @@
+// The first part of a failback: finds the records that the old primary has and the standby never got, and saves them
+// as an archive before anything else happens to either cluster.
+import { createHash } from 'node:crypto'
+import { maxOffset } from '../../backup/offsets.ts'
+import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { verifyArchiveFiles } from '../../backup/verify/verify-file.ts'
+import { compact, pick, sumBy, unique } from '../../collections.ts'
+import { act, type Decision, decide, type Guard, type Step } from '../../engine/step.ts'
+import { onCode } from '../../errors.ts'
+import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { findEndOffset, listGroupsOf } from '../../judgement/guards/pair.ts'
+import { getPair, getPairRecord, hasSwitched, listPairTopics, listRestlessTopics } from '../../judgement/pair.ts'
+import { valueOr } from '../../model/known.ts'
+import type { ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
+import { formatPartition, PartitionMap, parsePartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { findStranded, type StrandedRecords } from '../../survey/mirror/compare.ts'
+import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { saveCopy } from '../data/replace-topic.ts'
+import { surveyUntil } from '../polling.ts'
+import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
+
+const MAX_OFFSET = 2n ** 63n - 1n
+const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [] }
+
+export const listStrandedPartitions = ({ partitions }: StrandedFindings) => partitions.filter(({ count }) => count > 0)
+export const countStranded = ({ partitions }: StrandedFindings): number => sumBy(partitions, ({ count }) => count)
+
+/** The first offset on the standby of the time of the old primary's newest record; 0: that time tells nothing. */
+const findFirstLacking = async (
+  { incoming: { source, target } }: PairMove,
+  row: StrandedRecords,
+  signal: AbortSignal,
+) => {
+  if (row.count > 0 || row.end === 0n) return 0n
+  const [newest] = await target.ports.kafka.offsets({ kind: 'latest-time' }, [row], signal)
+  if ((newest?.timestamp ?? 0) <= 0) return 0n
+  const [first] = await source.ports.kafka.offsets({ kind: 'since', time: newest?.timestamp ?? 0 }, [row], signal)
+  return maxOffset(first === undefined ? 0n : valueOr(first.offset, 0n), 0n)
+}
+
+const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): StrandedFindings['readTwice'] =>
+  [...listGroupsOf(now)].flatMap(([group, { offsets }]) => {
+    const countRead = ({ count, ranges, ...at }: ReturnedPartition) =>
+      Math.min(count, Math.max(0, Number((offsets.get(at)?.offset ?? 0n) - (ranges[0]?.from ?? 0n))))
+    const records = sumBy(partitions, countRead)
+    return records === 0 ? [] : [{ group, records }]
+  })
+
+/** A transaction that was open at the failure ends only after its timeout, and may have been committed already. */
+const listUnsettled = (now: Survey): readonly string[] => {
+  const topics = listPairTopics(now)
+  const open = valueOr(now.transactions, []).filter(({ partition }) => topics.includes(parsePartition(partition).topic))
+  return [
+    ...listRestlessTopics(now, 'target', topics).map((topic) => `${topic} is not quiet yet`),
+    ...open.map(({ partition }) => `a transaction is open in ${partition}`),
+  ]
+}
+
+const describeFindings = (findings: StrandedFindings): string => {
+  const rows = listStrandedPartitions(findings)
+  const lacking = findings.partitions.filter(({ lacksFrom }) => lacksFrom !== null).map(formatPartition)
+  return compact([
+    rows.length === 0
+      ? 'no record is stranded'
+      : `${findings.exact ? '' : 'at most '}${plural(countStranded(findings), 'stranded record')} in ${joinTruncated(rows.map(formatPartition))}`,
+    lacking.length > 0 &&
+      `records from before the failover are gone from ${joinTruncated(lacking)}, and are copied back too`,
+  ]).join('; ')
+}
+
+export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> =>
+  decide<StrandedFindings>({
+    id: 'find-stranded',
+    title: `Find the records that never reached ${move.incoming.source.cluster}`,
+    why: 'Their producers got an acknowledgement, but no consumer on the standby has seen them.',
+    budget: { expected: seconds(10), deadline: hours(2) },
+    resolve: resolveOnPair<StrandedFindings>(async (first, world) => {
+      const { seeded, stranded, cut } = getPairRecord(first)
+      // Since the seeds, the mirror may have appended records there.
+      if (seeded || hasSwitched(first))
+        return { target: stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice']) }
+      const now = await surveyUntil(world, (each) => listUnsettled(each).length === 0, {
+        aspects: [...PAIR_ASPECTS, 'transactions'],
+        timeout: minutes(16),
+        onWait: (each) => world.reportProgress({ detail: `waiting: ${joinTruncated(listUnsettled(each), 3)}` }),
+      })
+      const signal = createSharedSignal(world.clock.deadline(hours(2)))
+      const query = {
+        cut: cut.map(({ topic, partition, end }) => ({ topic, partition, offset: end })),
+        sourceOffsets: cut.flatMap(({ topic, partition, copied }) =>
+          copied === null ? [] : [{ topic, partition, offset: copied }],
+        ),
+      }
+      const topics = new Set(listPairTopics(now))
+      const rows = await findStranded(toMirrorLink(move.outgoing, getPair(now).outgoing), query, signal)
+      const ours = rows.filter(({ topic }) => topics.has(topic))
+      const partitions = await mapConcurrently(ours, 8, async (row) => ({
+        ...pick(row, ['topic', 'partition', 'end', 'ranges', 'count']),
+        lacksFrom: row.sourceLostRecords ? await findFirstLacking(move, row, signal) : null,
+      }))
+      return {
+        target: { partitions, exact: ours.every(({ exact }) => exact), readTwice: countReadTwice(now, partitions) },
+      }
+    }),
+    summary: describeFindings,
+  })
+
+/** Before the seeds: a record that has arrived since is in no archive. */
+export const noNewStrandedGuard = (found: Decision<StrandedFindings>): Guard<unknown> => ({
+  name: 'stranded-saved',
+  check: (now) => {
+    const grown = found.value().partitions.filter((row) => (findEndOffset(now, row) ?? 0n) > row.end)
+    if (grown.length === 0) return null
+    const because = `${getPair(now).to.cluster} has got records since kdr looked for stranded ones`
+    return buildRefusal(
+      'stranded-saved',
+      because,
+      grown.map(formatPartition),
+      'stop their producers, then start a new run',
+    )
+  },
+})
+
+/** The same for the same records of the same cluster, so that every run finds their archive. */
+const nameChain = (now: Survey, findings: StrandedFindings): string => {
+  const rows = listStrandedPartitions(findings).map(
+    (row) => `${formatPartition(row)} ${row.ranges[0]?.from} ${row.end}`,
+  )
+  return createHash('sha256')
+    .update([valueOr(now.clusterId, ''), ...rows].join())
+    .digest('hex')
+    .slice(0, 16)
+}
+
+/** The newest complete archive of this chain that kdr has read through; null: there is none. */
+const findVerifiedArchive = async (move: PairMove, world: ReadWorld, chain: string, records: number) => {
+  const opened = await move.openStranded(false).catch(onCode(null, 'no-such-store'))
+  if (opened === null) return null
+  const { store, keyring } = opened
+  const signal = world.clock.deadline(hours(2))
+  const listing = await scanBackupStore(store, signal).catch(onCode(null, 'no-such-store'))
+  const archive = listing?.backups.findLast((one) => one.chain.id === chain && one.records >= records)
+  if (archive === undefined) return null
+  const problems = await verifyArchiveFiles(store, archive.name, keyring, () => {}, signal)
+  return problems.length === 0 ? `${store.location}/${archive.name}` : null
+}
+
+export interface SavedStranded {
+  readonly records: number
+  /** Store and name; null: there is nothing to save, or this is a dry run. */
+  readonly archive: string | null
+}
+
+/** Without an exact count, a part of it may be offsets without records. */
+const countProven = (findings: StrandedFindings): number => (findings.exact ? countStranded(findings) : 1)
+
+export const saveStrandedRecords = (move: PairMove, found: Decision<StrandedFindings>): Step => {
+  let saved: string | null = null
+  return act<{ readonly chain: string }>({
+    id: 'save-stranded',
+    title: 'Save the stranded records as an archive',
+    why: 'The old primary has their only copy, and its retention goes on deleting.',
+    effect: 'probe',
+    guards: [],
+    budget: { expected: seconds(10), deadline: hours(24) },
+    resolve: resolveOnPair(async (now, world) => {
+      if (countStranded(found.value()) === 0 || getPairRecord(now).seeded)
+        return { nothing: 'there is nothing left to save' }
+      const chain = nameChain(now, found.value())
+      const archive = await findVerifiedArchive(move, world, chain, countProven(found.value()))
+      return archive === null ? { target: { chain } } : { nothing: `they are saved as ${archive}` }
+    }),
+    preview: () => `save ${plural(countStranded(found.value()), 'record')} of ${move.incoming.target.cluster}`,
+    act: async (world, { chain }, signal) => {
+      const rows = listStrandedPartitions(found.value())
+      const starts = new PartitionMap(rows.map((row) => [row, row.ranges[0]?.from ?? 0n]))
+      const topics = unique(rows.map(({ topic }) => topic))
+      const selection = { topics, chainId: chain, startAt: (at: TopicPartition) => starts.get(at) ?? MAX_OFFSET }
+      const { name, gaps } = await saveCopy(world, () => move.openStranded(true), selection, signal)
+      if (gaps.length > 0) throw new Error(`${name} lacks records of ${joinTruncated(gaps.map(formatPartition))}`)
+      saved = name
+    },
+    expect: (now) => projectRecord(now, {}),
+    done: () =>
+      saved === null ? { state: 'not-started', detail: 'not saved' } : { state: 'done', detail: `saved as ${saved}` },
+  })
+}
+
+export const verifyStrandedArchive = (move: PairMove, found: Decision<StrandedFindings>): Decision<SavedStranded> =>
+  decide<SavedStranded>({
+    id: 'verify-stranded',
+    title: 'Read the archive back',
+    why: 'kdr goes on only with an archive that has passed its checksums.',
+    budget: { ...SHORT_BUDGET, deadline: hours(2) },
+    resolve: resolveOnPair<SavedStranded>(async (now, world) => {
+      const records = countStranded(found.value())
+      const { seeded, stranded } = getPairRecord(now)
+      if (records === 0 || seeded) return { target: { records, archive: stranded?.archive ?? null } }
+      const archive = await findVerifiedArchive(move, world, nameChain(now, found.value()), countProven(found.value()))
+      if (archive !== null || isMoveProjected(now)) return { target: { records, archive } }
+      return {
+        blocked: 'the archive of the stranded records is damaged or incomplete',
+        hint: 'kdr runs resume saves them again',
+      }
+    }),
+    summary: ({ records, archive }) =>
+      archive === null ? 'there is no archive' : `${archive} has ${plural(records, 'stranded record')}`,
+  })

@@ -1,0 +1,280 @@
+// The switch itself, its verification, and the report of the move.
+import { compact, sumBy } from '../../collections.ts'
+import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
+import {
+  drainedGuard,
+  findEndOffset,
+  mirrorStoppedGuard,
+  oneWriterGuard,
+  rightPairGuard,
+} from '../../judgement/guards/pair.ts'
+import {
+  explainUnseenFence,
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  isCancelling,
+  judgeWriteAccess,
+  listFencedTopics,
+  listMovedCopies,
+  listPairTopics,
+  listTopicsOf,
+  listUnservedPartitions,
+} from '../../judgement/pair.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { known, valueOr } from '../../model/known.ts'
+import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
+import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { listUnrestoredUsers } from '../rebuild/users-and-configs.ts'
+import { PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET, updatePairRecord } from './context.ts'
+import { listWatchedCut, type MoveCut } from './cut.ts'
+import { liftFence } from './fence.ts'
+import type { MovedPositions } from './groups.ts'
+import { explainNoOutgoingMirror } from './mirror.ts'
+import type { MovePlan } from './plan.ts'
+import { findMissingSchemas, type SourceSettingsReader } from './settings.ts'
+import { countStranded } from './stranded.ts'
+
+/** Why applications cannot write to the target yet; null: they can. */
+const explainClosedTarget = (now: Survey): string | null => {
+  const { record, settings, to } = getPair(now)
+  if (!record.known) return record.why
+  if (!hasSwitched(now)) return `the record does not name ${to.cluster} as the active side`
+  const fenced = listFencedTopics(now, settings.fence, listPairTopics(now), 'some')
+  return explainUnseenFence(now, settings.fence) ?? (fenced.length === 0 ? null : `${joinTruncated(fenced)} is fenced`)
+}
+
+export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step => {
+  const { alias, cluster } = move.incoming.target
+  const toSwitched = (now: Survey): Partial<PairRecord> | null => {
+    if (hasSwitched(now)) return null
+    const unplanned = move.kind === 'failover'
+    const findings = move.kind === 'failback' ? {} : { stranded: null, replay: [] }
+    const unfenced = unplanned && getPairRecord(now).unfenced
+    return {
+      active: alias,
+      movingTo: alias,
+      cut: cut.value().partitions,
+      seeded: false,
+      unplanned,
+      unfenced,
+      ...findings,
+    }
+  }
+  return act<{ readonly cluster: string }>({
+    id: 'switch-active',
+    title: `Make ${cluster} the active side`,
+    why: 'kdr records that on each cluster that answers, and only then lets applications write.',
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: PAIR_ASPECTS,
+    guards: [
+      rightPairGuard,
+      oneWriterGuard,
+      drainedGuard(() => cut.value().sourceEnds),
+      mirrorStoppedGuard('incoming', () => listWatchedCut(cut.value())),
+    ],
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair((now) =>
+      explainClosedTarget(now) === null ? { nothing: 'it is open' } : { target: { cluster } },
+    ),
+    preview: () => ({
+      sentence: `record ${cluster} as the active side, and open it`,
+      changes: ['from now on, the way back is another move'],
+    }),
+    act: async (world, _, signal) => {
+      await updatePairRecord(world, move, toSwitched, signal)
+      await liftFence(world, move, 'target', signal)
+    },
+    expect: (now) => projectRecord(now, toSwitched(now) ?? {}),
+    done: (now) => {
+      const closed = explainClosedTarget(now)
+      return closed === null
+        ? { state: 'done', detail: `${cluster} takes writes` }
+        : { state: 'not-started', detail: closed }
+    },
+  })
+}
+
+/** Records that the source has taken behind the fence. Once the mirror is reversed, it grows by itself. */
+const listLatePartitions = (now: Survey): readonly string[] => {
+  const { cut, seeded, policy } = getPairRecord(now)
+  const { isPlanned, source, incoming } = getPair(now)
+  if (!isPlanned || seeded || isCancelling(now)) return []
+  const isLate = ({ topic, partition, copied }: PairRecord['cut'][number]) =>
+    copied !== null &&
+    (findEndOffset(source, { topic: toSourceTopic({ ...incoming.route, policy }, topic) ?? '', partition }) ?? 0n) >
+      copied + 1n
+  return cut.filter(isLate).map(formatPartition)
+}
+
+const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] => {
+  const { incoming } = getPair(now)
+  const unserved = listUnservedPartitions(now, listMovedCopies(now))
+  const absent = target.applications.filter(({ name }) => {
+    const found = valueOr(now.applications, []).find((each) => each.name === name)
+    return found !== undefined && valueOr(found.ready, 0) < Math.max(1, found.replicas)
+  })
+  return compact([
+    explainClosedTarget(now),
+    unserved.length > 0 && `${joinTruncated(unserved)} has no leader that answers`,
+    incoming.state === 'running' && `the mirror runs again: ${incoming.detail}`,
+    !(now.canary.known && now.canary.value.received > 0) && 'no canary record has come back',
+    absent.length > 0 && `${joinTruncatedNames(absent)} is not ready`,
+  ])
+}
+
+const countMovedPartitions = (now: Survey): number =>
+  sumBy(listMovedCopies(now), (topic) => listTopicsOf(now).get(topic)?.partitions.length ?? 0)
+
+export const verifyMove = (move: PairMove): Step =>
+  inspect<null>({
+    id: 'verify-move',
+    title: `Verify that ${move.incoming.target.cluster} serves, and that only it takes writes`,
+    why: 'Every partition must have a leader, the fence must be gone, and the mirror must still be stopped.',
+    proves: 'recovery',
+    aspects: move.target.applications.length === 0 ? PAIR_ASPECTS : [...PAIR_ASPECTS, 'applications'],
+    budget: { expected: seconds(3), deadline: minutes(5) },
+    resolve: async () => ({ target: null }),
+    preview: () => 'check both clusters and the mirror',
+    examined: (now) => toEvidence(countMovedPartitions(now), 'partition'),
+    done: (now) => {
+      const problems = listMoveProblems(move, now)
+      if (problems.length > 0) return { state: 'under-way', detail: problems.join('; ') }
+      const late = listLatePartitions(now)
+      const detail = `${plural(countMovedPartitions(now), 'partition')} served`
+      if (late.length === 0) return { state: 'done', detail }
+      const fatalReason = `BOTH CLUSTERS TAKE WRITES: ${getPair(now).from.cluster} has got records after the cut, in ${joinTruncated(late)}`
+      return { state: 'under-way', detail, fatalReason }
+    },
+    ...(move.kind !== 'failover' && { loss: () => known(0, 'the last record of every partition') }),
+  })
+
+/** It changes only kdr's own record, so it asks no question. */
+export const finishMove = (move: PairMove): Step =>
+  act<{ readonly pair: string }>({
+    id: 'finish-move',
+    title: 'Record that the move is finished',
+    why: 'kdr protect then saves bookmarks of the new active side.',
+    effect: 'probe',
+    aspects: PAIR_ASPECTS,
+    guards: [],
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair((now) =>
+      getPairRecord(now).movingTo === null ? { nothing: 'it is recorded' } : { target: { pair: move.settings.name } },
+    ),
+    preview: () => 'write the record to each cluster that answers',
+    act: (world, _, signal) => {
+      const finished = { movingTo: null, isSourceClosed: false, ...(move.kind === 'failback' && { unfenced: false }) }
+      return updatePairRecord(world, move, () => finished, signal)
+    },
+    expect: (now) => projectRecord(now, { movingTo: null }),
+    done: (now) =>
+      getPair(now).record.known && getPairRecord(now).movingTo === null
+        ? { state: 'done', detail: `${move.incoming.target.cluster} is active` }
+        : { state: 'not-started', detail: 'not recorded' },
+  })
+
+/** The field `pair` of the run's JSON; see docs/json.md. */
+export interface PairReport {
+  readonly kind: PairRunKind
+  readonly from: string
+  readonly to: string
+  readonly groups: readonly ({ readonly name: string } & Pick<RereadForecast, 'method' | 'reread' | 'rereadIfIdle'>)[]
+  /** Only of a failback. `heldBack`: not replayed. `readTwice`: by all groups together. */
+  readonly stranded: {
+    readonly records: number
+    readonly exact: boolean
+    readonly replayed: number
+    readonly heldBack: number
+    readonly readTwice: number
+    readonly archive: string | null
+  } | null
+  /** What the operator still has to do or to know. */
+  readonly open: readonly string[]
+}
+
+export const PAIR_REPORT_STEP_ID = 'report-move'
+
+interface ReportInputs {
+  readonly plan: Decision<MovePlan>
+  readonly found: Decision<MovedPositions>
+  readonly readSettings: SourceSettingsReader
+}
+
+const listOpenItems = async (
+  move: PairMove,
+  now: Survey,
+  world: ReadWorld,
+  { plan, found, readSettings }: ReportInputs,
+) => {
+  const { from, to, incoming, outgoing } = getPair(now)
+  if (plan.value().task === 'cancel') return []
+  const settings = await readSettings(world)
+  const { conflicts } = await findMissingSchemas(move, now, settings, world.clock.deadline(minutes(5)))
+  const noMirror = explainNoOutgoingMirror(move, now)
+  const lacking = getPairRecord(now).stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
+  return compact([
+    move.kind === 'failover' &&
+      judgeWriteAccess(now, 'source') === 'down' &&
+      `${from.cluster} is not fenced when it starts: keep clients away until kdr failback runs`,
+    noMirror !== null && `no mirror copies the new records of ${to.cluster}: ${noMirror}`,
+    noMirror === null &&
+      !outgoing.heartbeat.known &&
+      `no heartbeat has shown yet that the mirror to ${from.cluster} copies: kdr readiness`,
+    incoming.route.policy === 'default' &&
+      `consumers must read both ${toTargetTopic(incoming.route, 'TOPIC')} and TOPIC, the latter from its start`,
+    plan.value().leftOut.length > 0 &&
+      `not mirrored, so only on ${from.cluster}: ${joinTruncated(plan.value().leftOut)}`,
+    settings.metadata === null && `kdr has brought no ACLs, quotas, settings and schemas: ${settings.origin}`,
+    ...settings.incomplete,
+    ...listUnrestoredUsers(settings.metadata ?? { scramUsers: [] }, now).map(({ what, why }) => `${what}: ${why}`),
+    conflicts.length > 0 && `no schemas were copied, because the registries differ in ${joinTruncated(conflicts)}`,
+    lacking.length > 0 &&
+      `${to.cluster} had lost records, and may now have some twice, in ${joinTruncated(lacking.map(formatPartition))}`,
+    ...found.value().notes,
+  ])
+}
+
+export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
+  decide<PairReport>({
+    id: PAIR_REPORT_STEP_ID,
+    title: 'Name what remains open',
+    why: 'The next shift needs to know what kdr could not do.',
+    budget: { ...SHORT_BUDGET, deadline: minutes(10) },
+    resolve: resolveOnPair<PairReport>(async (now, world) => {
+      const { from, to } = getPair(now)
+      const { stranded, replay } = getPairRecord(now)
+      const found = move.kind === 'failback' && inputs.plan.value().task !== 'cancel' ? stranded : null
+      const twice = replay.length === 0 ? [] : (found?.readTwice ?? [])
+      const groups = summarizeGroupPositions(inputs.found.value().positions).map(
+        ({ group, method, reread, rereadIfIdle }) => {
+          const more = twice.find((each) => each.group === group)?.records ?? 0
+          return {
+            name: group,
+            method,
+            reread: reread + more,
+            rereadIfIdle: rereadIfIdle === null ? null : rereadIfIdle + more,
+          }
+        },
+      )
+      const replayed = sumBy(replay, ({ records }) => records)
+      const counts = found && {
+        records: countStranded(found),
+        exact: found.exact,
+        replayed,
+        heldBack: Math.max(0, countStranded(found) - replayed),
+        readTwice: sumBy(twice, ({ records }) => records),
+        archive: found.archive,
+      }
+      const open = await listOpenItems(move, now, world, inputs)
+      return { target: { kind: move.kind, from: from.cluster, to: to.cluster, groups, stranded: counts, open } }
+    }),
+    summary: ({ open }) => plural(open.length, 'open item'),
+  }).step

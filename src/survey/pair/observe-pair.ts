@@ -1,0 +1,222 @@
+// Adds a pair to the surveys of its target: the other cluster, both directions of the mirror, the record of the active
+// side, and which topics still grow.
+import { pick, unique } from '../../collections.ts'
+import { type Known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { toMirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
+import type { MirrorPolicy, MirrorStatus } from '../../model/pair/pair.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { MirrorView, PairView, Survey, SurveyAspect } from '../../model/survey.ts'
+import { createSharedSignal } from '../../ports/async.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { getMirrorDirection, type MirrorDirection, type PairPorts } from '../../ports/pair.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
+import { findUndrained } from '../mirror/compare.ts'
+import { readMirroredHeartbeat, readMirrorRoute } from '../mirror/mirror-topics.ts'
+import { listTopicPartitions, type MirrorLink } from '../mirror/records.ts'
+import type { createSurveyTaker } from '../observe.ts'
+import { type RequestScope, readKnown, unknownNotAsked } from '../requests.ts'
+import { readMirrorStatus } from './mirror-status.ts'
+import { pickNewestRecord, readPairRecord } from './record.ts'
+
+type Observer = ReturnType<typeof createSurveyTaker>
+
+/** A topic that has not grown for so long is quiet. */
+export const QUIET_MS: Millis = seconds(3)
+/** A planned move begins only when the mirror is closer than this: producers wait while it copies the rest. */
+const MAX_LAG_MS: Millis = seconds(30)
+const SILENCE = { after: seconds(2), askAgain: seconds(30) } as const
+
+/** A lost cluster lets each request time out. An answer that took long and showed nothing serves for a while. */
+const createSilenceCache = <T>(clock: Clock, isEmpty: (answer: T) => boolean) => {
+  let last: { readonly answer: T; readonly at: Millis } | null = null
+  return async (read: () => Promise<T>): Promise<T> => {
+    const began = clock.monotonic()
+    if (last !== null && began - last.at < SILENCE.askAgain) return last.answer
+    const answer = await read()
+    const at = clock.monotonic()
+    last = isEmpty(answer) && at - began >= SILENCE.after ? { answer, at } : null
+    return answer
+  }
+}
+
+/** Compares the log end offsets with those of earlier surveys. */
+const createGrowthWatch = (clock: Clock) => {
+  const seen = new Map<string, { readonly ends: string; readonly since: Millis }>()
+  return ({ contents }: Survey, began: Millis): ReadonlySet<string> => {
+    const restless = new Set<string>()
+    for (const [name, { partitions }] of contents.known ? contents.value.topics : []) {
+      const ends = partitions.map((extent) => valueOr(extent, null)?.end).join()
+      if (seen.get(name)?.ends !== ends) seen.set(name, { ends, since: clock.monotonic() })
+      if (began - (seen.get(name)?.since ?? began) < QUIET_MS) restless.add(name)
+    }
+    return restless
+  }
+}
+
+/** The platform shows that no broker runs, and that it starts none by itself. */
+export const areBrokersHeldDown = ({ members }: Survey): boolean => {
+  const brokers = valueOr(members, []).filter(({ roles }) => roles.includes('broker'))
+  return (
+    brokers.length > 0 &&
+    brokers.every(({ state, revives }) => valueOr(state, null) === 'stopped' && revives !== 'always')
+  )
+}
+
+export const toMirrorLink = ({ source, target }: MirrorDirection, { route, settings }: MirrorView): MirrorLink => ({
+  source: source.ports,
+  target: target.ports,
+  route,
+  settings,
+  clock: target.ports.clock,
+})
+
+const toUnseenMirror = (
+  { source, target, control }: MirrorDirection,
+  policy: MirrorPolicy,
+  why: string,
+): MirrorView => ({
+  control: control.kind,
+  state: 'unknown',
+  detail: why,
+  place: null,
+  route: { source: source.alias, target: target.alias, policy, separator: '.' },
+  settings: null,
+  heartbeat: unknown(why, 'mirror'),
+})
+
+const readMirrorView = async (
+  direction: MirrorDirection,
+  { connectors, ...status }: MirrorStatus,
+  policy: MirrorPolicy | null,
+  signal: AbortSignal,
+): Promise<MirrorView> => {
+  const { source, target, control } = direction
+  const reported = toMirrorSettings(connectors, source.alias, target.alias)
+  const names = { source: source.alias, target: target.alias, separator: reported?.separator }
+  const { route, settings } = await readMirrorRoute(
+    target.ports,
+    { ...names, policy: policy ?? reported?.policy },
+    signal,
+  )
+  const found = reported ?? valueOr(settings, null)
+  const heartbeat = await readMirroredHeartbeat(target.ports, route, signal)
+  return { ...status, control: control.kind, route, settings: found?.enabled === true ? found : null, heartbeat }
+}
+
+/** The topics whose newest record on the target is much older than that on the source, or cannot be compared. */
+const listLaggingTopics = async (link: MirrorLink, topics: readonly string[], signal: AbortSignal) => {
+  const partitions = listTopicPartitions((await link.source.backup.topics(topics, signal)).topics)
+  const copies = partitions.map((at) => ({ ...at, topic: toTargetTopic(link.route, at.topic) }))
+  const [here, there] = await Promise.all([
+    link.source.kafka.offsets({ kind: 'latest-time' }, partitions, signal),
+    link.target.kafka.offsets({ kind: 'latest-time' }, copies, signal),
+  ])
+  // Before Kafka 3.0 no broker tells, and the move begins without this check.
+  return unique(
+    here
+      .filter(({ timestamp = 0 }, at) => timestamp - (there[at]?.timestamp ?? 0) > MAX_LAG_MS)
+      .map(({ topic }) => topic),
+  )
+}
+
+/** The partitions of these topics whose last record is not on the target, each with the reason. */
+export const listUndrained = async (link: MirrorLink, topics: readonly string[], signal: AbortSignal) => {
+  if (topics.length === 0) return []
+  const { behind } = await findUndrained(link, { topics, ignoreReplayed: link.settings?.dropsReplayed ?? true }, signal)
+  return behind.map((at) => `${formatPartition(at)}: ${at.why}`)
+}
+
+export interface PairObserverInput {
+  readonly ports: PairPorts
+  /** The alias of the source. */
+  readonly from: string
+  readonly isPlanned: boolean
+  readonly observeSource: Observer
+  readonly observeTarget: Observer
+  /** Those that the configuration names for the source. */
+  readonly applications: readonly string[]
+  /** The topics of the source that the move is about. */
+  readonly listTopics: (now: Survey) => readonly string[]
+  readonly timeout: Millis
+}
+
+const createSourceReader = ({ observeSource, applications }: PairObserverInput, clock: Clock) => {
+  const readNodes = createSilenceCache<Survey>(clock, ({ members }) => !members.known)
+  const readKafka = createSilenceCache<Survey>(clock, ({ contents }) => !contents.known)
+  const aspects: readonly SurveyAspect[] = applications.length === 0 ? ['members'] : ['members', 'applications']
+  return async (signal: AbortSignal): Promise<Survey> => {
+    const platform = await readNodes(() => observeSource(aspects, null, signal, { applications, deployment: [] }))
+    const isDown = unknown<never>('its brokers are stopped', 'platform')
+    if (areBrokersHeldDown(platform)) return { ...platform, contents: isDown, rights: isDown }
+    const kafka = await readKafka(() => observeSource(['brokers', 'contents', 'rights'], platform, signal))
+    return { ...kafka, members: platform.members, applications: platform.applications }
+  }
+}
+
+const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
+  const readStatus = createSilenceCache<MirrorStatus>(direction.target.ports.clock, ({ state }) => state === 'unknown')
+  return async (scope: RequestScope, policy: MirrorPolicy | null, answers: boolean): Promise<Known<MirrorView>> => {
+    if (!answers) return unknown(`${direction.target.cluster} does not answer`, 'Metadata')
+    const status = await readStatus(() => readMirrorStatus(direction, scope.surveySignal, timeout))
+    return readKnown(scope, timeout, 'mirror', (signal) => readMirrorView(direction, status, policy, signal))
+  }
+}
+
+/** A survey with the aspect `pair` reads all of it again, and the contents of the target. */
+export const createPairObserver = (input: PairObserverInput): Observer => {
+  const { ports, isPlanned, timeout } = input
+  const direction = getMirrorDirection(ports, input.from)
+  const { source: from, target: to } = direction
+  const { clock } = to.ports
+  const readSource = createSourceReader(input, clock)
+  const readIncoming = createMirrorReader(direction, timeout)
+  const back = getMirrorDirection(ports, to.alias)
+  const readOutgoing = createMirrorReader(back, timeout)
+  const [left, reached] = [pick(from, ['alias', 'cluster']), pick(to, ['alias', 'cluster'])]
+  const constant = { settings: ports.settings, from: left, to: reached, isPlanned }
+  const [watchSource, watchTarget] = [createGrowthWatch(clock), createGrowthWatch(clock)]
+  return async (aspects, base, signal, ...rest) => {
+    if (!aspects.includes('pair')) {
+      const now = await input.observeTarget(aspects, base, signal, ...rest)
+      return base?.pair === undefined ? now : { ...now, pair: base.pair }
+    }
+    const scope = { clock, surveySignal: signal }
+    const began = clock.monotonic()
+    const [target, source] = await Promise.all([
+      input.observeTarget(aspects, base, signal, ...rest),
+      readSource(signal),
+    ])
+    const restless = { source: watchSource(source, began), target: watchTarget(target, began) }
+    const readRecord = (side: typeof to, other: typeof to, { contents }: Survey) =>
+      contents.known ? readKnown(scope, timeout, side.cluster, (each) => readPairRecord(side, other, each)) : contents
+    // The other side of an unplanned move is lost, or about to be. Every change of the record has reached the target.
+    const [own, other] = await Promise.all([
+      readRecord(to, from, target),
+      isPlanned ? readRecord(from, to, source) : null,
+    ])
+    const newest = pickNewestRecord([valueOr(own, null), other && valueOr(other, null)])
+    const policy = ports.settings.policy ?? newest?.policy ?? null
+    const [readIn, readOut] = await Promise.all([
+      readIncoming(scope, policy, target.contents.known),
+      readOutgoing(scope, policy, isPlanned && source.contents.known),
+    ])
+    const incoming = readIn.known ? readIn.value : toUnseenMirror(direction, policy ?? 'identity', readIn.why)
+    const outgoing = readOut.known ? readOut.value : toUnseenMirror(back, incoming.route.policy, readOut.why)
+    // Without the names that the mirror gives, no step can tell which topics it is about.
+    const record: PairView['record'] = own.known ? mapKnown(readIn, () => newest) : own
+    const view = { ...constant, source, record, incoming, outgoing, restless }
+    const now = { ...target, pair: { ...view, behind: unknownNotAsked('mirror') } }
+    const readBehind = async (limit: AbortSignal) => {
+      const each = createSharedSignal(limit)
+      const [link, topics] = [toMirrorLink(direction, incoming), input.listTopics(now)]
+      return listUndrained(
+        link,
+        aspects.includes('drained') ? topics : await listLaggingTopics(link, topics, each),
+        each,
+      )
+    }
+    if (!aspects.includes('lag') && !aspects.includes('drained')) return now
+    const behind: Known<readonly string[]> = await readKnown(scope, timeout + minutes(2), 'Fetch', readBehind)
+    return { ...target, pair: { ...view, behind } }
+  }
+}

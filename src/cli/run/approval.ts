@@ -104,11 +104,19 @@ interface GateDialog {
   readonly signal: AbortSignal
 }
 
+const printChangeIfFolded = ({ prompt, layout, gate, plan }: GateDialog): void => {
+  // With the most that can stand around it.
+  const { isFolded } = formatGateScreen(layout, { gate, plan, showsPlan: true, hint: ['', ''] })
+  if (isFolded) prompt.print(['', ...formatChange(layout, gate, plan)])
+}
+
 /** The answer to `?`: everything that the question has folded or left out. */
-const explainGate = ({ prompt, layout, gate, plan }: GateDialog): void => {
+const explainGate = (dialog: GateDialog): void => {
+  const { prompt, layout, gate, plan } = dialog
   const { commands = [], passed = [] } = gate
   if (plan !== undefined && plan.changes.length > 1) prompt.print(formatPlan(layout, plan))
-  prompt.print(['', ...formatChange(layout, gate, plan)])
+  printChangeIfFolded(dialog)
+  if (commands.length + passed.length > 0) prompt.print([''])
   if (commands.length > 0)
     prompt.print(prompt.wrap(commands.length === 1 ? 'The same by hand:' : 'The same by hand, in this order:'))
   prompt.print(commands.map((command) => `    $ ${command}`))
@@ -149,10 +157,9 @@ const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {
 }
 
 const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
-  const { prompt, layout, gate, plan } = dialog
+  const { prompt, gate } = dialog
   // The operator types for the whole statement, so all of it is at least in the scrollback.
-  if (formatGateScreen(layout, { ...dialog, hint: [] }).isFolded)
-    prompt.print(['', ...formatChange(layout, gate, plan)])
+  printChangeIfFolded(dialog)
   const purpose = gate.manual ? 'when you have done it' : 'to do it'
   const ask = openGateQuestion(dialog, `Type ${gate.challenge} ${purpose}, Enter to decline:`)
   for (let left = MAX_ANSWER_ATTEMPTS; left > 0; left -= 1) {

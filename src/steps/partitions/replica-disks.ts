@@ -192,16 +192,15 @@ const listDisk = async (
   }
 }
 
-const NO_DISK_NEEDED = 'no disk needs to be read yet'
-const ALL_IN_SYNC = 'every partition has a running replica in sync'
-
 const summarizeComparison = (
   compared: readonly ReplicaComparison[],
   { disks }: ReplicaFacts,
   partitions: number | null,
 ): string => {
   if (compared.length === 0 && disks.size === 0)
-    return partitions === null ? NO_DISK_NEEDED : `${ALL_IN_SYNC} (${partitions} checked)`
+    return partitions === null
+      ? 'no disk needs to be read yet'
+      : `every partition has a running replica in sync (${partitions} checked)`
   const behind = compared.flatMap(({ name, behind: all }) =>
     all.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)),
   )
@@ -392,7 +391,8 @@ export const createReplicaDisks = (
           'The other replicas then delete the records that it lacks.',
         budget: { expected: seconds(5), deadline: minutes(20) },
         resolve: async (world) => ({ target: await takeBaseline(world, id) }),
-        isRoutine: ({ summary }) => summary.startsWith(ALL_IN_SYNC) || summary === NO_DISK_NEEDED,
+        // Every finding comes after a semicolon.
+        isRoutine: ({ summary }) => !summary.includes(';'),
         summary: ({ summary }) => summary,
       })
       decisions.push(decision)

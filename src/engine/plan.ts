@@ -5,6 +5,7 @@ import { isPlainObject } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { formatDuration, type Millis, minutes } from '../units.ts'
 import type { RunContext } from './context.ts'
+import type { EventSink } from './events.ts'
 import type { ChangePlan, PlannedChange } from './interaction.ts'
 import { type RehearsalState, rehearse } from './rehearsal.ts'
 import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter } from './step.ts'
@@ -64,28 +65,32 @@ const skipFinishedSteps =
 
 type RemainingChanges = Pick<ChangePlan, 'changes' | 'endsAt'>
 
-/** null: the rehearsal took too long. */
-const rehearseRest = async (context: RunContext): Promise<RemainingChanges | null> => {
+/** `slowStep`: the key of the step at which the rehearsal ran out of time. */
+const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { readonly slowStep?: string }> => {
   const { deps } = context
   const ended = new AbortController()
   const timeout = PLAN_TIMEOUT_MS + (deps.timeout ?? 0)
   const signal = deps.ports.clock.deadline(timeout, AbortSignal.any([deps.interrupt.signal, ended.signal]))
+  let step = { key: '', title: 'Look at the cluster' }
+  const events: EventSink = (event) => {
+    if (event.type === 'step.started') step = event
+    else if (event.type === 'step.progress') deps.events(event)
+  }
   try {
     // The one survey of the rehearsal has everything that the steps so far have needed.
     const scenario = { ...deps.scenario, aspects: [...(deps.scenario.aspects ?? []), ...context.askedAspects] }
-    const quietly = { ...deps, scenario, events: () => {}, interrupt: { ...deps.interrupt, signal } }
-    return await rehearse(quietly, skipFinishedSteps(context))
+    return await rehearse(
+      { ...deps, scenario, events, interrupt: { ...deps.interrupt, signal } },
+      skipFinishedSteps(context),
+    )
   } catch (error) {
     deps.interrupt.signal.throwIfAborted()
     if (!signal.aborted) return { changes: [], endsAt: errorMessage(error) }
-    context.journal.note(`kdr goes on without a plan: it could not make one within ${formatDuration(timeout)}`)
-    return null
+    return { changes: [], endsAt: `${step.title}: this takes more than ${formatDuration(timeout)}`, slowStep: step.key }
   } finally {
     ended.abort()
   }
 }
-
-const NO_PLAN: RemainingChanges = { changes: [], endsAt: 'the cluster answers too slowly' }
 
 const outline = (changes: readonly PlannedChange[]): string =>
   JSON.stringify(changes.map(({ key, gate }) => [key, gate.effect]))
@@ -94,14 +99,15 @@ const outline = (changes: readonly PlannedChange[]): string =>
 export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
   const begun = new Set([...context.past.steps].flatMap(([key, { effect }]) => (isHarmlessEffect(effect) ? [] : [key])))
   let plan: ChangePlan = { done: 0, changes: [], endsAt: null, revision: 0 }
-  let isTooSlow = false
+  let rest: Awaited<ReturnType<typeof rehearseRest>> = plan
   return async (current) => {
     const expected = plan.changes.filter(({ key }) => !context.passed.has(key))
-    let rest: RemainingChanges | null = { changes: expected, endsAt: null }
-    if (plan.endsAt !== null || outline(expected.slice(0, 1)) !== outline([current]))
-      rest = isTooSlow ? null : await rehearseRest(context)
-    isTooSlow ||= rest === null
-    const { changes: found, endsAt } = rest ?? NO_PLAN
+    const isAsPlanned = plan.endsAt === null && outline(expected.slice(0, 1)) === outline([current])
+    // A step that was too slow, such as the reading of a large backup, would hold up every question before it.
+    const isStillSlow = rest.slowStep !== undefined && !context.passed.has(rest.slowStep)
+    if (isAsPlanned) rest = { changes: expected, endsAt: null }
+    else if (!isStillSlow) rest = await rehearseRest(context)
+    const { changes: found, endsAt } = rest
     const changes = [current, ...found.filter(({ key }) => key !== current.key)]
     const isNew = outline(changes) !== outline(expected)
     const done = [...begun].filter((key) => !changes.some((change) => change.key === key)).length

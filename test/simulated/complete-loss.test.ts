@@ -69,7 +69,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       expect.stringMatching(/^change: load 350 records/),
       expect.stringMatching(/^change: restore the settings/),
       expect.stringMatching(/^change: commit offsets/),
-      expect.stringMatching(/^change: start billing \(1\), shop \(3\)/),
+      expect.stringMatching(/^change: start billing, shop \(3 instances\)/),
     ])
     expect(doneSince(loss.simulation)).toEqual([])
   })

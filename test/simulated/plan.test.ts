@@ -113,15 +113,22 @@ describe('when the cluster changes under way', () => {
     expect(plans.map(({ endsAt }) => endsAt)).toEqual(['not before a', null])
   })
 
-  it('a plan that takes too long is given up once', async () => {
-    const room = createRoom('a', 'b')
-    const later = switchOn(room, 'b')
+  it('a step that takes too long holds up one question, and kdr plans again behind it', async () => {
+    const room = createRoom('a', 'b', 'c', 'd')
+    const slow = switchOn(room, 'c')
+    let attempts = 0
     const resolve: Step['resolve'] = async (world) => {
-      if (room.switched.length === 0) await world.clock.sleep(180_000)
-      return later.resolve(world)
+      if (room.switched.length < 2) {
+        attempts += 1
+        await world.clock.sleep(180_000)
+      }
+      return slow.resolve(world)
     }
-    const { plans, events } = await play(room, switchOn(room, 'a'), { ...later, resolve })
-    expect(plans.map(({ endsAt }) => endsAt !== null)).toEqual([true, true])
-    expect(events.filter((event) => event.type === 'note' && event.text.includes('without a plan'))).toHaveLength(1)
+    const { plans } = await play(room, ...switchAll(room).with(2, { ...slow, resolve }))
+    expect(plans.map(({ endsAt }) => endsAt)).toEqual([
+      ...Array(3).fill('Switch c on: this takes more than 2 min'),
+      null,
+    ])
+    expect(attempts).toBe(1)
   })
 })

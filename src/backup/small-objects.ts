@@ -50,7 +50,7 @@ export const putSmallObject = (store: BackupStoreWriter, name: string, content: 
 export const putIfAbsent = (
   store: BackupStoreWriter,
   name: string,
-  content: string,
+  content: string | Buffer,
   signal: AbortSignal,
 ): Promise<boolean> => putSmallObject(store, name, content, signal).then(() => true, onCode(false, 'object-exists'))
 

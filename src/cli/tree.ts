@@ -32,6 +32,11 @@ const RUNS: readonly CommandRow[] = [
     'go on with a run after Ctrl-C or a crash (default: the latest unfinished run)',
     () => import('./commands/runs/resume.ts'),
   ],
+  [
+    'sync',
+    'send runs that the backup store has missed, and fetch those of colleagues',
+    () => import('./commands/runs/sync.ts'),
+  ],
 ]
 
 const BACKUP: readonly CommandRow[] = [
@@ -157,7 +162,7 @@ const COMMANDS: readonly CommandRow[] = [
   ['runs', 'list, show, resume, hand over and report runs', null, RUNS],
   [
     'objectives',
-    'show the time and loss that each scenario may take, and what runs and drills on this machine have achieved',
+    'show the time and loss that each scenario may take, and what runs and drills have achieved',
     () => import('./commands/objectives.ts'),
   ],
   [

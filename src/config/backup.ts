@@ -72,6 +72,7 @@ export interface BackupSettings {
   readonly recipients: readonly string[]
   readonly keep: { readonly days: number | null; readonly full: number | null }
   readonly protect: NonNullable<BackupSection['protect']>
+  readonly shareRuns: boolean
 }
 
 /** The keys for encrypted backups; null if not configured. */
@@ -96,7 +97,7 @@ export const resolveConfiguredStore = (config: LoadedConfig, cluster: string | n
 }
 
 export const resolveBackupSettings = (config: LoadedConfig, cluster: string | null): BackupSettings => {
-  const { s3 = {}, encryption = {}, keep = {}, protect = {} } = mergeBackupSections(config, cluster)
+  const { s3 = {}, encryption = {}, keep = {}, protect = {}, shareRuns = true } = mergeBackupSections(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
   return {
     s3: {
@@ -110,6 +111,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     recipients: encryption.recipients ?? [],
     keep: { days: keep.days ?? null, full: keep.full ?? null },
     protect,
+    shareRuns,
   }
 }
 

@@ -141,6 +141,7 @@ export const backupSectionSchema = strictObjectSchema({
     strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),
   ),
   protect: v.optional(protectSchema),
+  shareRuns: v.optional(booleanSchema),
 })
 export type BackupSection = v.InferOutput<typeof backupSectionSchema>
 

@@ -107,7 +107,16 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
 
 type RunStartDetails = Pick<
   RunStarted,
-  'run' | 'options' | 'mode' | 'pastRunsSeconds' | 'fence' | 'planDigest' | 'config' | 'clusterFlags' | 'ownSteps'
+  | 'run'
+  | 'options'
+  | 'mode'
+  | 'pastRunsSeconds'
+  | 'fence'
+  | 'planDigest'
+  | 'config'
+  | 'clusterFlags'
+  | 'ownSteps'
+  | 'sharedIn'
 >
 
 export const buildRunStarted = (
@@ -242,6 +251,8 @@ export class RunContext {
   /** Optional steps that the operator declined. */
   readonly declinedSteps: StepPreview[] = []
   changed: boolean
+  /** This process has written an intent. */
+  hasActed = false
   /** The time of the latest proof of the recovery. */
   recoveredAt: number | null = null
   /** What that proof has examined; null: nothing. */

@@ -99,6 +99,8 @@ type DurableEntry<Word> =
       readonly clusterFlags?: readonly string[]
       /** The team's own steps; omitted if the run has none. */
       readonly ownSteps?: readonly OwnStepOutline[]
+      /** The backup store that gets a copy of the journal; omitted if there is none. */
+      readonly sharedIn?: string
     }
   | {
       readonly type: 'run.resumed'
@@ -106,6 +108,9 @@ type DurableEntry<Word> =
       readonly actor: RunActor
       readonly fence: number
       readonly reason: string | null
+      /** The journal so far came from the backup store. `incomplete`: the run may have done more than it shows. */
+      readonly copy?: 'complete' | 'incomplete'
+      readonly sharedIn?: string
     }
   | { readonly type: 'phase.started'; readonly phase: string; readonly title: string }
   | { readonly type: 'phase.finished'; readonly phase: string; readonly seconds: number }

@@ -2,7 +2,7 @@
 // with a terminal, with flags, or not at all. The engine does not know which.
 import type { ExitName } from '../errors.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
-import type { RunLock, RunStore } from '../ports/run-store.ts'
+import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { ReadPorts, WritePorts } from '../ports/world.ts'
 import type { createSurveyTaker } from '../survey/observe.ts'
@@ -111,6 +111,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly write: WritePorts
   readonly store: RunStore
   readonly lock: RunLock
+  /** Omitted: the run stays on this machine. `interrupt` must be aborted with its `lost`. */
+  readonly sharing?: RunSharing
   /** Calls people while the run goes on; omitted if no escalation is configured. */
   readonly notifier?: Notifier | null
   /** Needed if there are own steps. */

@@ -76,6 +76,7 @@ const RUN_STARTED_FIELDS: FieldChecks = {
   config: optional(isString),
   clusterFlags: optional(isStringArray),
   ownSteps: optional(arrayOf(objectWith({ id: isString, title: isString, effect: isString, anchor: isString }))),
+  sharedIn: optional(isString),
 }
 
 const RUN_FINISHED_FIELDS: FieldChecks = {
@@ -93,7 +94,14 @@ const RUN_FINISHED_FIELDS: FieldChecks = {
 
 const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
   'run.started': RUN_STARTED_FIELDS,
-  'run.resumed': { mode: isString, actor: isActor, fence: isNumber, reason: nullable(isString) },
+  'run.resumed': {
+    mode: isString,
+    actor: isActor,
+    fence: isNumber,
+    reason: nullable(isString),
+    copy: optional(isString),
+    sharedIn: optional(isString),
+  },
   'phase.started': { phase: isString, title: isString },
   'phase.finished': { phase: isString, seconds: isNumber },
   'choice.made': { choose: isString, title: optional(isString), branch: isString, because: isString },
@@ -182,6 +190,7 @@ const RUN_NAME_FIELDS = [
   'planDigest',
   'config',
   'clusterFlags',
+  'sharedIn',
 ]
 const STEP_NAME_FIELDS = ['step', 'key', 'phase', 'choose', 'branch', 'effect']
 /**
@@ -244,7 +253,7 @@ const redactEntry = (entry: JournalEntry | TransientEntry, redact: (text: string
 }
 
 const INITIAL_HASH = '0'.repeat(64)
-const hashLine = (line: string) => createHash('sha256').update(line).digest('hex')
+export const hashJournalLine = (line: string) => createHash('sha256').update(line).digest('hex')
 
 export interface JournalContents {
   readonly lines: readonly JournalLine[]
@@ -265,7 +274,7 @@ export const readJournal = (folder: RunFolder): JournalContents => {
     if (line.prev !== prev || line.seq !== index)
       return { lines, torn, broken: `line ${index + 1} does not match the line before it` }
     lines.push(line)
-    prev = hashLine(text)
+    prev = hashJournalLine(text)
   }
   return { lines, torn, broken: null }
 }
@@ -301,7 +310,7 @@ export class Journal {
     const { lines } = folder.read()
     const last = lines.at(-1)
     this.#seq = lines.length
-    this.#prev = last === undefined ? INITIAL_HASH : hashLine(last)
+    this.#prev = last === undefined ? INITIAL_HASH : hashJournalLine(last)
     this.#file = folder.open()
     this.#path = folder.path
     this.#deps = deps
@@ -326,7 +335,7 @@ export class Journal {
       })
     }
     this.#seq += 1
-    this.#prev = hashLine(text)
+    this.#prev = hashJournalLine(text)
     const event = { at, ...clean } as RunEvent
     this.#deps.events(event)
     this.#listener(event)

@@ -262,6 +262,7 @@ export const recordIntent = (
     ...(optional ? { optional } : {}),
   })
   context.open.set(key, target)
+  context.hasActed = true
   if (!isHarmlessEffect(effect)) context.changed = true
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
 }
@@ -272,6 +273,7 @@ const performWrite = async (
   key: string,
   approved: ApprovedAction,
 ): Promise<void> => {
+  await context.deps.sharing?.confirm('change')
   const since = context.deps.ports.clock.monotonic()
   recordIntent(context, step, key, approved)
   await actOnce(context, step, key, approved.target)
@@ -286,8 +288,9 @@ const actOnce = async (
   target: unknown,
 ): Promise<void> => {
   const { journal, deps, world } = context
-  // The first Ctrl-C lets a running effect finish: the effect has its own deadline and ignores the interrupt.
-  const timeout = startStallTimeout(deps.ports.clock, computeStepTimeout(context, step))
+  // The first Ctrl-C lets a running effect finish: the effect has its own deadline and ignores the interrupt. A take-over
+  // ends it.
+  const timeout = startStallTimeout(deps.ports.clock, computeStepTimeout(context, step), deps.sharing?.lost)
   const { signal: limit } = timeout
   const actWorld = {
     ...world,

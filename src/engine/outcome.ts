@@ -105,6 +105,12 @@ export const throwIfInterrupted = (context: RunContext): void => {
 }
 
 const buildInterruptHalt = (context: RunContext): RunHalt => {
+  const { reason } = context.deps.interrupt.signal
+  // Another kdr has the cluster, and checks what this one has begun.
+  if (reason instanceof KdrError && reason.code === 'lock-lost')
+    return context.hasActed
+      ? new RunHalt(reason.message, 'stopped', 'stopped', reason.hint)
+      : new RunHalt(reason.message, 'refused', 'locked', reason.hint)
   const cause = context.deps.interrupt.cause() ?? 'SIGINT'
   const before = cause === 'SIGTERM' ? 'terminated' : 'interrupted'
   return new RunHalt(

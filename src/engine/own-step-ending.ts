@@ -51,7 +51,8 @@ const runClosingSteps = async (
   let isAnnounced = false
   for (const own of runner.steps.filter(isAfterRun)) {
     const key = findDueKey(own, lines, lastWork, isSuccess)
-    if (key === null) continue
+    // After a take-over, these steps belong to the other kdr.
+    if (key === null || context.deps.sharing?.lost.aborted === true) continue
     // After Ctrl-C or SIGTERM, kdr asks nothing more.
     const isStopping = context.deps.interrupt.signal.aborted
     if (

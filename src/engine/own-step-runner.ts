@@ -6,6 +6,7 @@ import { shellQuote } from '../model/escaping.ts'
 import {
   fillInFacts,
   isAfterRun,
+  isOwnStepKey,
   OWN_STEP_PREFIX,
   type OwnCall,
   type OwnStep,
@@ -21,7 +22,7 @@ import { type JournalLine, readJournal } from './journal.ts'
 import { recordIntent } from './live.ts'
 import { RunHalt, StepFailure, throwIfInterrupted, toRunHalt } from './outcome.ts'
 import { describeOwnAction, isAnchorOf, NO_OWN_STEPS, toRunbookStep } from './own-steps.ts'
-import type { RunbookPart, Step, WriteStep } from './step.ts'
+import { isHarmlessEffect, type RunbookPart, type Step, type WriteStep } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 
 /** How the run has ended, for the steps after it. */
@@ -61,6 +62,7 @@ const listBrokersOf = (decision: unknown): readonly unknown[] => {
 }
 
 const MAX_EXCERPT_CHARS = 200
+const LOST_LINES_TEXT = 'the former holder may have run it: the last lines of its journal have not reached the store'
 
 /** One own step at one place of a run. */
 interface OwnStepTurn {
@@ -121,6 +123,8 @@ export class OwnStepRunner {
     let choice: FailureChoice = { choice: 'retry' }
     if (answer !== undefined) choice = { choice: answer, reason: `--step ${own.id}=${answer}` } as FailureChoice
     else if (state === 'open') choice = await this.#decide(turn, this.#describeInterruption(turn), true)
+    else if (state === 'new' && 'prepare' in own.action && this.#mayLackSteps(lines))
+      choice = await this.#decide(turn, new StepFailure('unknown', LOST_LINES_TEXT), true)
     while (choice.choice === 'retry') {
       const result = await this.#attempt(turn)
       if (result === null) return
@@ -143,6 +147,17 @@ export class OwnStepRunner {
       })
       for (const key of unique(passed)) if (isPending(readState(this.readLines(), key))) await this.run(own, key)
     }
+  }
+
+  /**
+   * The run was taken over from an incomplete copy. Once one of kdr's own changes is still to do, the former holder has
+   * not come further than that.
+   */
+  #mayLackSteps(lines: readonly JournalLine[]): boolean {
+    const { gapAt } = this.#context.past
+    const isChange = (line: JournalLine): boolean =>
+      line.type === 'step.intent' && !isHarmlessEffect(line.effect) && !line.optional && !isOwnStepKey(line.key)
+    return gapAt !== null && !lines.slice(gapAt).some(isChange)
   }
 
   /** Whether kdr would have to ask the operator before this step. */
@@ -298,6 +313,7 @@ export class OwnStepRunner {
       return new StepFailure('failed', errorMessage(error))
     }
     const running = this.#findRunningProcess(turn)
+    await deps.sharing?.confirm('change')
     this.#recordIntent(turn)
     if (running !== null) await executor.stop(running)
     const since = clock.monotonic()

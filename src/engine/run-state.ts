@@ -29,6 +29,8 @@ export interface RunState
   readonly changed: boolean
   /** The journal line of the first possible change; null: none. */
   readonly changedAt: number | null
+  /** The line of the last resume from an incomplete copy: changes before it may have no line. null: there is none. */
+  readonly gapAt: number | null
   /** Skipped steps that have not run since, with the reason, by key. They limit the outcome. */
   readonly skipped: ReadonlyMap<string, string>
   /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
@@ -58,6 +60,7 @@ const createRunStateDraft = () => ({
   skipped: new Map<string, string>(),
   changed: false,
   changedAt: null as RunState['changedAt'],
+  gapAt: null as RunState['gapAt'],
   lossAccepted: new Set<string>(),
   lossSeconds: undefined as RunState['lossSeconds'],
   asked: null as Gate | null,
@@ -178,6 +181,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       return
     case 'run.resumed':
       draft.finished = null
+      if (line.copy === 'incomplete') draft.gapAt = line.seq
       draft.unrepeated = new Set(draft.proved.keys())
       return
     default:

@@ -1,15 +1,16 @@
 // Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending. `startRun` and
 // `resumeRun` differ only in their initial state.
 import { createHash } from 'node:crypto'
-import { omitUndefined } from '../collections.ts'
+import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { splitChecksum, withChecksum } from '../model/checksum.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { shellQuote } from '../model/escaping.ts'
+import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { poll } from '../ports/retry.ts'
-import type { RunFolder } from '../ports/run-store.ts'
+import type { HeldLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, formatInstant, type Millis } from '../units.ts'
 import { approvalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
 import { buildRunStarted, RunContext } from './context.ts'
@@ -166,33 +167,46 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
     journal.record(
       buildRunStarted(deps, target, {
         ...plan,
-        ...omitUndefined({ config: config || undefined, clusterFlags, ownSteps: outlineOwnSteps(deps.ownSteps) }),
+        ...omitUndefined({
+          config: config || undefined,
+          clusterFlags,
+          ownSteps: outlineOwnSteps(deps.ownSteps),
+          sharedIn: deps.sharing?.store,
+        }),
       }),
     )
     if (deps.reason) journal.note(`reason: ${deps.reason}`)
-    return await executeRun(deps, folder, journal, parts, true)
+    return await executeRun(deps, { folder, journal, parts, target, lock }, true)
   } finally {
+    await deps.sharing?.end()
     await lock.release()
   }
 }
 
 /**
  * Continues a run after a crash or a stop, with new surveys and judgements. It uses the run's original options; `given`
- * supplies options that an older kdr did not have, and those that the journal must not have. If the run must not
- * continue, it throws before any change.
+ * supplies options that an older kdr did not have, and those that the journal must not have. `relocate` replaces
+ * paths of another machine. If the run must not continue, it throws before any change.
  */
-export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): Promise<RunResult> => {
+export const resumeRun = async <Options>(
+  given: RunDeps<Options>,
+  run: string,
+  relocate = (options: Options) => options,
+): Promise<RunResult> => {
   const folder = given.store.find(run)
   const past = loadRunState(folder)
-  const options = restoreRedactedOptions(
-    fillMissingOptions(decodeJournalValue(past.options), given.options),
-    given.options,
+  const copy = folder.shared?.copy
+  const options = relocate(
+    restoreRedactedOptions(
+      fillMissingOptions(decodeJournalValue(past.options), given.options),
+      given.options,
+    ) as Options,
   )
   const { ownSteps, notes } = reconcileOwnSteps(past.ownSteps ?? [], given.ownSteps)
   requireAnsweredSteps(ownSteps)
   const deps = { ...given, options, ownSteps } as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
-  if (target.identity !== past.identity) {
+  if (!isSameCluster(target, past.identity)) {
     throw new KdrError(`run ${run} belongs to ${past.identity}, but ${target.cluster} is now ${target.identity}`, {
       code: 'target-changed',
       exit: 'refused',
@@ -215,12 +229,17 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
       actor: deps.actor,
       fence: lock.holder.fence,
       reason: deps.reason ?? null,
+      ...(copy && { copy: copy.complete ? 'complete' : 'incomplete' }),
+      ...omitUndefined({ sharedIn: deps.sharing?.store }),
     })
+    if (copy?.complete === false)
+      journal.note(`the journal may lack the last steps of ${copy.by}: kdr checks each step before it acts`)
     if (computePlanDigest(parts) !== past.planDigest)
       journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
     for (const note of notes) journal.note(note)
-    return await executeRun(deps, folder, journal, parts, false)
+    return await executeRun(deps, { folder, journal, parts, target, lock }, false)
   } finally {
+    await deps.sharing?.end()
     await lock.release()
   }
 }
@@ -237,23 +256,37 @@ export const loadRunState = (folder: RunFolder) => {
   })
 }
 
+interface LockedRun {
+  readonly folder: RunFolder
+  readonly journal: Journal
+  readonly parts: readonly RunbookPart[]
+  readonly target: TargetIdentity
+  readonly lock: HeldLock
+}
+
 const executeRun = async (
   deps: RunDeps<never>,
-  folder: RunFolder,
-  journal: Journal,
-  parts: readonly RunbookPart[],
+  { folder, journal, parts, target, lock }: LockedRun,
   fresh: boolean,
 ): Promise<RunResult> => {
-  const context = new RunContext(deps, folder, journal, loadRunState(folder), parts)
+  // A colleague may have other names for the same cluster.
+  const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']) }
+  const context = new RunContext(deps, folder, journal, past, parts)
+  deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
   if (deps.approver.needsPlan === true) context.planFrom = createPlanner(context)
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
   const own = new OwnStepRunner(context, folder)
   const ending = await runToEnd(context, async () => {
-    if (fresh) {
-      await runPreflight(deps, journal)
-      await saveBaselineSurvey(context)
-    } else skipRemovedSteps(context)
+    try {
+      if (fresh) {
+        await runPreflight(deps, journal)
+        await saveBaselineSurvey(context)
+      } else skipRemovedSteps(context)
+    } finally {
+      // The store has answered meanwhile. A colleague's lock explains more than a refusal of the preflight.
+      await deps.sharing?.confirm('start')
+    }
     own.requireManualAnswers()
     await walkRunbook(
       weaveOwnSteps(parts, deps.ownSteps),

@@ -60,12 +60,14 @@ const discardDecision = (context: RunContext, step: Step, key: string): void => 
  * null: decided now.
  */
 const isDecidedAfterChange = (
-  { past: { changedAt }, stale, changed }: RunContext,
+  { past: { changedAt, gapAt }, stale, changed }: RunContext,
   key: string,
   past: PastStep | null,
 ): boolean => {
-  if (past?.settledAt === undefined) return changed && stale.has(key)
+  // The journal shows no change before its gap, but the former holder may have made one.
+  if (past?.settledAt === undefined) return changed ? stale.has(key) : gapAt !== null
   const { first, last } = past.settledAt
+  if (gapAt !== null && gapAt < last && (changedAt === null || last < changedAt)) return true
   return changedAt !== null && first < changedAt && changedAt < last
 }
 
@@ -89,7 +91,11 @@ export const publishDecision = (
  */
 export const checkProofValidity = (context: RunContext): void => {
   const [key] = context.lateDecisionsRead
-  if (key !== undefined) context.unprovenReason = `${key} had to be decided again after a change to the cluster`
+  if (key === undefined) return
+  context.unprovenReason =
+    context.past.gapAt === null
+      ? `${key} had to be decided again after a change to the cluster`
+      : `${key} was decided after the take-over, when the cluster may have been changed already`
 }
 
 /** A value of an unexpected type. Other than a TypeError of the network, it has no cause. */

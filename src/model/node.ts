@@ -15,6 +15,23 @@ export interface TargetIdentity {
   readonly identity: string
 }
 
+/** What differs between two operators of one cluster: context and address, the user of ssh, the path of a lab. */
+const PERSONAL_IDENTITY_PARTS: Readonly<Record<string, RegExp>> = {
+  kubernetes: /^.*\|/s,
+  hosts: /^ssh |[^\s/]+@/g,
+  process: /^.*#/s,
+}
+
+/** The identity as every machine has it. */
+export const toSharedIdentity = ({ platform, identity }: Readonly<Record<'platform' | 'identity', string>>): string => {
+  const names = identity.replace(PERSONAL_IDENTITY_PARTS[platform] ?? '', '').split(', ')
+  return `${platform} ${names.sort().join(', ')}`
+}
+
+/** Whether a run that journalled this identity worked on the target, perhaps from another machine. */
+export const isSameCluster = (target: TargetIdentity, identity: string): boolean =>
+  toSharedIdentity(target) === toSharedIdentity({ ...target, identity })
+
 /** The configuration of a node by its own keys. A missing key is not set there. */
 export type NodeSettings = Readonly<Record<string, string>>
 

@@ -28,6 +28,8 @@ export const PAGE_PADDING_BYTES = 8192
 export interface BackupStoreReader {
   /** The location as people write it: `/var/kafka-backups`, `s3://bucket/prefix`. */
   readonly location: string
+  /** The time by the clock that `modified` comes from. Omitted: the store does not tell it. */
+  readonly now?: () => Instant
   /** The objects of the store, sorted by name; with `prefix` only those that begin with it. */
   list(options: { readonly prefix?: string }, signal: AbortSignal): AsyncIterable<StoredObject>
   /** null: there is no object with this name. */

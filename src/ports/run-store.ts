@@ -1,4 +1,4 @@
-// Stores the journal and the evidence of runs, and the locks on targets.
+// Stores the journal and the evidence of runs and the locks on targets, on this machine and for a team.
 import type { TargetIdentity } from '../model/node.ts'
 import type { Instant } from '../units.ts'
 
@@ -12,6 +12,8 @@ export interface RunFolder {
   readonly id: string
   /** The path that operators see. It is never parsed. */
   readonly path: string
+  /** Omitted: kdr knows of no backup store that has this run. */
+  readonly shared?: SharedRunInfo
   /** The lines so far, without line ends. An incomplete last line is omitted, and `torn` is set. */
   read(): { readonly lines: readonly string[]; readonly torn: boolean }
   /** Removes an incomplete last line before anything is appended. */
@@ -44,6 +46,8 @@ export interface LockHolder {
 
 export interface HeldLock {
   readonly holder: LockHolder
+  /** The clusters of a run that locks several. Omitted: the target of the run. */
+  readonly targets?: readonly TargetIdentity[]
   /** Throws `lock-lost` if another run has taken the lock over, or if it could not be renewed in time. */
   check(): void
   release(): Promise<void>
@@ -59,4 +63,53 @@ export interface RunLock {
   acquire(target: TargetIdentity, run: string, takeOver: string | null): Promise<HeldLock>
   /** The current holder, and whether its process is still alive (unknown on another host). */
   inspect(target: TargetIdentity): Promise<{ readonly holder: LockHolder; readonly alive: boolean | 'unknown' } | null>
+}
+
+// A team shares its runs through the backup store: see src/backup/runs.
+
+/** A lock in the backup store that a run holds. */
+export interface TeamLock {
+  /** The same for a cluster on every machine. */
+  readonly name: string
+  readonly cluster: string
+  readonly holder: LockHolder
+  readonly alive: boolean | 'unknown'
+}
+
+export interface SharedRunInfo {
+  /** The location of the store. */
+  readonly store: string
+  /** The lock that the run holds there; null: none, or the store has not answered. */
+  readonly lock: TeamLock | null
+  /** null: the journal is that of this machine. */
+  readonly copy: {
+    /** Who wrote its last part, as `user@host`. */
+    readonly by: string
+    /** False: the run may have done more than the copy shows. */
+    readonly complete: boolean
+    /** This machine has lines of the run that the copy lacks. */
+    readonly diverged: boolean
+  } | null
+}
+
+/** The second lock of a run, and the copy of its journal. Nothing here waits for a store that is slow or down. */
+export interface RunSharing {
+  /** The location of the store. */
+  readonly store: string
+  /** Call it under the cluster's own lock, after the first line of this process. */
+  begin(folder: RunFolder, targets: readonly TargetIdentity[], note: (text: string) => void): void
+  /** Aborted with `lock-lost` once the store shows that another kdr works on the cluster, or on this run. */
+  readonly lost: AbortSignal
+  /** Looks at the lock, before the first step and before each change. Throws the reason of `lost`. */
+  confirm(before: 'start' | 'change'): Promise<void>
+  end(): Promise<void>
+}
+
+/** Small JSON files in one folder of this machine. Each one is replaced as a whole. */
+export interface StateFiles<Value> {
+  list(): readonly string[]
+  /** null: there is no such file, or it cannot be read. */
+  read(name: string): Value | null
+  write(name: string, value: Value): void
+  remove(name: string): void
 }

@@ -136,7 +136,7 @@ it('leaves it to the operator whether a run on another host has ended', async ()
   const { survey, diagnosis } = await readDiagnosisView(simulation)
   const held = await simulation.lock.inspect(survey.target)
   const now = simulation.clock.now()
-  const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey.target.identity, now)
+  const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey.target, now)
   const cluster = { cluster: 'prod', config: 'my.yaml', hasPlatform: true }
   expect(buildDiagnosisView(cluster, survey, diagnosis, open && adviseWithRun(diagnosis, open, now))).toMatchObject({
     next: [],

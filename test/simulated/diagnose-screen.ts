@@ -15,7 +15,7 @@ export const readDiagnosisView = async (world: Simulation): Promise<DiagnosisVie
   const simulation = world.beside()
   const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
   const [diagnosis, now] = [diagnoseCluster(survey), simulation.clock.now()]
-  const run = findOpenRun(simulation.store, await simulation.lock.inspect(survey.target), survey.target.identity, now)
+  const run = findOpenRun(simulation.store, await simulation.lock.inspect(survey.target), survey.target, now)
   const cluster = { cluster: survey.target.cluster, config: undefined, hasPlatform: true }
   return buildDiagnosisView(cluster, survey, diagnosis, run && adviseWithRun(diagnosis, run, now))
 }

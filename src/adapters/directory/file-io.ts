@@ -283,12 +283,15 @@ export const writeObjectAtomically = async (
   path: string,
   source: ChunkSource,
   signal: AbortSignal,
+  mode?: number,
 ): Promise<{ readonly bytes: number }> => {
   const folder = dirname(path)
   await requireNoFile(path)
   const temporary = buildTemporaryPath(path)
   const handle = await open(temporary, 'wx', 0o600).catch(onFileError(folder, 'write to'))
   try {
+    // Some network file systems have no modes.
+    if (mode !== undefined) await handle.chmod(mode).catch(() => {})
     const bytes = await writeSource(handle, temporary, path, source, signal).finally(() => handle.close())
     signal.throwIfAborted()
     await linkToFinalName(temporary, path).catch(onFileError(path, 'write'))

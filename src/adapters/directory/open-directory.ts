@@ -1,7 +1,7 @@
 // A folder as a backup store: each object is a file of the same name. Names with a leading dot belong to the store
 // itself.
 import type { Dirent } from 'node:fs'
-import { mkdir, readdir, stat, unlink } from 'node:fs/promises'
+import { chmod, mkdir, readdir, stat, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { compact, inChunks } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
@@ -34,6 +34,8 @@ interface DirectoryStoreOptions {
   readonly path: string
   /** Whether the first write may create the folder; if not, it must exist. */
   readonly create?: boolean
+  /** New files and folders are as open to the group as the store's folder is. Default: only to their owner. */
+  readonly forGroup?: boolean
 }
 
 /** File systems allow 2 TiB (ext3), 16 TiB (ext4) or more for a file. */
@@ -79,6 +81,19 @@ class StoreDirectory {
     if ((await this.exists()) && folder === this.path) return
     const first = await mkdir(folder, { recursive: true, mode: 0o700 }).catch(onFileError(this.path, 'create'))
     if (first !== undefined) await fsyncDirectory(dirname(first)).catch(onFileError(dirname(first), 'write to'))
+  }
+
+  /** Creates the folders inside the store for `name`, with its permissions for the group. Returns those for a file. */
+  async makeForGroup(name: string): Promise<number> {
+    await this.exists()
+    const mode = 0o700 | ((await stat(this.path)).mode & 0o2070)
+    let folder = this.path
+    for (const part of requireObjectName(name).split('/').slice(0, -1)) {
+      folder = join(folder, part)
+      // The umask may take away what mkdir asks for.
+      await mkdir(folder, { mode }).then(() => chmod(folder, mode).catch(() => {}), onCode(null, 'EEXIST'))
+    }
+    return mode & 0o640
   }
 
   /** Entries of one folder inside it; empty where that does not exist. */
@@ -154,7 +169,7 @@ const removeTemporaryFiles = async (
 }
 
 /** Touches no file until a method is called. */
-export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptions): BackupStore => {
+export const openDirectoryStore = ({ path, create = false, forGroup = false }: DirectoryStoreOptions): BackupStore => {
   const folder = new StoreDirectory(path, create)
   const locks = createDirectoryLocks(folder.path, () => folder.exists())
   const takeLock = async (key: string, holder: string, signal: AbortSignal, lease?: Millis) => {
@@ -195,8 +210,9 @@ export const openDirectoryStore = ({ path, create = false }: DirectoryStoreOptio
     put: async (name, source, signal) => {
       signal.throwIfAborted()
       await locks.check()
+      const mode = forGroup ? await folder.makeForGroup(name).catch(onFileError(path, 'write to')) : undefined
       await folder.make(name)
-      return writeObjectAtomically(folder.at(name), source, signal)
+      return writeObjectAtomically(folder.at(name), source, signal, mode)
     },
     remove: async (names, signal) => {
       for (const name of names) {

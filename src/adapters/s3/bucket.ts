@@ -162,6 +162,8 @@ export interface S3StoreOptions {
   readonly objectLock?: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number }
   /** The socket timeout, after which a request is retried. Default: 10 s, so five attempts take about 1 min. */
   readonly socketTimeout?: Millis
+  /** For each request. Default: 5. */
+  readonly attempts?: number
 }
 
 interface S3Clients {
@@ -192,7 +194,7 @@ const createClient = async (
     ...omitUndefined({ region, endpoint: options.endpoint }),
     forcePathStyle: options.pathStyle ?? findEndpoint(options) !== undefined,
     followRegionRedirects: true,
-    maxAttempts: MAX_ATTEMPTS,
+    maxAttempts: options.attempts ?? MAX_ATTEMPTS,
     retryMode: 'standard',
     // Archives contain their own SHA-256, and answers to ranges have no checksum anyway.
     responseChecksumValidation: 'WHEN_REQUIRED',

@@ -173,6 +173,7 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
   const locks = createS3Locks(bucket)
   return {
     location: bucket.where,
+    now: () => Date.now() + bucket.clockSkew,
     partLimit: MAX_S3_OBJECT_BYTES,
     list: ({ prefix = '' }, signal) => listObjects(bucket, prefix, signal),
     head: async (name, signal) => {

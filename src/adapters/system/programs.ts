@@ -1,5 +1,5 @@
 // The one way to run another program: to its end, as a stream, or detached. execa is loaded at the first use.
-import { type ChildProcessWithoutNullStreams, execFileSync } from 'node:child_process'
+import { type ChildProcessWithoutNullStreams, execFileSync, spawn } from 'node:child_process'
 import { accessSync, constants, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { Duplex } from 'node:stream'
@@ -220,6 +220,18 @@ export const stopProcessGroup = async (pid: number): Promise<boolean> => {
     return hasCode(error, 'ESRCH')
   }
 }
+
+/**
+ * Starts a program that outlives kdr, and talks with it through its input and output. Without execa, which takes longer
+ * to load than the program takes to start.
+ */
+export const startCompanionProgram = (program: string, args: readonly string[], env: ProgramEnv) =>
+  spawn(program, args, {
+    env: withOriginalVariables(env),
+    cwd: getWorkingFolder(),
+    detached: true,
+    stdio: ['pipe', 'pipe', 'ignore'],
+  })
 
 /** A program that fails closes its pipes a moment before it exits. */
 const EXIT_WAIT_MS: Millis = 1000

@@ -4,7 +4,7 @@
 import fs from 'node:fs'
 import { basename, dirname, join, normalize, sep } from 'node:path'
 import { hasCode, KdrError, usageError } from '../../errors.ts'
-import type { JournalFile, RunFolder, RunStore } from '../../ports/run-store.ts'
+import type { JournalFile, RunFolder, RunStore, StateFiles } from '../../ports/run-store.ts'
 import { describeUnwritable, probeJournalSpace, requireJournalReserve, stateFolderError } from './state-folder.ts'
 
 /** A new name is durable only after its folder has been synced. */
@@ -194,3 +194,46 @@ export const createFileRunStore = (root: string): RunStore => {
     list: () => (fs.existsSync(runs) ? fs.readdirSync(runs).filter(hasJournal).sort().reverse() : []),
   }
 }
+
+const replaceFile = (path: string, text: string): void => {
+  makeFolderDurably(dirname(path))
+  const temporary = join(dirname(path), `.${basename(path)}.${process.pid}`)
+  try {
+    fs.writeFileSync(temporary, text, { mode: 0o600, flush: true })
+    fs.renameSync(temporary, path)
+  } finally {
+    fs.rmSync(temporary, { force: true })
+  }
+}
+
+/**
+ * Makes these lines the journal of a run on this machine. A journal with other lines stays beside it, as evidence.
+ * Throws `run-store-unwritable`.
+ */
+export const installJournal = (root: string, id: string, lines: readonly string[]): RunFolder => {
+  const store = createFileRunStore(root)
+  const folder = store.list().includes(id) ? store.find(id) : store.create(id)
+  const own = folder.read().lines
+  if (own.some((line, at) => line !== lines[at])) folder.evidence('journal-diverged.ndjson', `${own.join('\n')}\n`)
+  try {
+    replaceFile(join(folder.path, JOURNAL_FILE), `${lines.join('\n')}\n`)
+    syncFolder(folder.path)
+  } catch (error) {
+    throw stateFolderError(root, 'a journal', 'run-store-unwritable', error)
+  }
+  return folder
+}
+
+/** The first write creates the folder. */
+export const openStateFiles = <Value>(folder: string): StateFiles<Value> => ({
+  list: () => (fs.existsSync(folder) ? fs.readdirSync(folder).filter((name) => !name.startsWith('.')) : []),
+  read: (name) => {
+    try {
+      return JSON.parse(fs.readFileSync(join(folder, name), 'utf8')) as Value
+    } catch {
+      return null
+    }
+  },
+  write: (name, value) => replaceFile(join(folder, name), JSON.stringify(value)),
+  remove: (name) => fs.rmSync(join(folder, name), { force: true }),
+})

@@ -1,4 +1,5 @@
-// kdr objectives: prints the targets of every scenario, and the results of runs and drills on this machine.
+// kdr objectives: prints the targets of every scenario, and the results of runs and drills: those of this
+// machine, and the runs that colleagues share.
 import { compact } from '../../collections.ts'
 import { toRpoTargets } from '../../engine/step.ts'
 import type { ExitName } from '../../errors.ts'
@@ -9,13 +10,17 @@ import {
 } from '../../judgement/run-statistics.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
+import { STORE_FLAG } from '../flags.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { formatDurationSeconds } from '../output/run-messages.ts'
 import { formatTable, formatThousands, printLines } from '../output/text.ts'
 import { listRunSummaries, toPastRuns } from '../run/history.ts'
-import { openLocalState } from '../wiring/world.ts'
+import { openRunHistory } from '../run/team-history.ts'
 
-export const spec = defineCommand({ examples: ['kdr objectives', 'kdr objectives --cluster prod --output json'] })
+export const spec = defineCommand({
+  flags: STORE_FLAG,
+  examples: ['kdr objectives', 'kdr objectives --cluster prod --output json'],
+})
 
 interface ObjectiveRow {
   readonly scenario: string
@@ -91,8 +96,9 @@ export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string
     : []),
 ]
 
-export const run = async ({ env, globals, terminal }: Invocation): Promise<ExitName> => {
-  const all = listRunSummaries((await openLocalState(env)).store)
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { globals, terminal } = invocation
+  const all = listRunSummaries((await openRunHistory(invocation)).store)
   const past = all
     .filter(({ started }) => globals.cluster === undefined || started?.cluster === globals.cluster)
     .flatMap(toPastRuns)

@@ -3,7 +3,8 @@ import { type JournalContents, type JournalLine, readJournal } from '../../engin
 import { isRunFinal, type RunState, replayJournal } from '../../engine/run-state.ts'
 import { EXIT_CODES, errorMessage, usageError } from '../../errors.ts'
 import type { RunMeasurements } from '../../judgement/run-statistics.ts'
-import type { RunFolder, RunStore } from '../../ports/run-store.ts'
+import { toSharedIdentity } from '../../model/node.ts'
+import type { RunFolder, RunStore, SharedRunInfo } from '../../ports/run-store.ts'
 import { findDrillFailure, getRunKind, hasObjectives, type JournalLineOf } from '../../report/journal-summary.ts'
 import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
 import { hours, parseInstant } from '../../units.ts'
@@ -23,6 +24,8 @@ export interface RunSummary {
   /** The run that wrote this journal, if the folder has another name: a copy. kdr takes nothing from a copy. */
   readonly copyOf: string | null
   readonly folded: RunState | null
+  /** Omitted: kdr knows of no backup store that has this run. */
+  readonly shared?: SharedRunInfo
 }
 
 const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> =>
@@ -74,6 +77,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
     broken,
     copyOf,
     folded: state === 'unreadable' ? null : replayJournal(lines),
+    ...(folder.shared && { shared: folder.shared }),
   }
 }
 
@@ -163,11 +167,12 @@ export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
   ]
 }
 
-/** The recovery of a real incident: no drill, and no run that found the cluster healthy. */
+/** The recovery of a real incident: no drill, and no run that found the cluster healthy or locked. */
 const isIncidentRun = ({ started, finished }: RunSummary): boolean =>
   started !== null &&
   getRunKind(started) === 'recovery' &&
   started.mode !== 'drill' &&
+  finished?.exitCode !== EXIT_CODES.locked.code &&
   !(finished?.outcome === 'refused' && finished.why.includes('nothing to recover'))
 
 /** The command was given again after its recovery, and was refused because its work is done. */
@@ -178,8 +183,8 @@ const isRefusedRepeat = ({ started, finished }: RunSummary, earlier: readonly Ru
     (run) =>
       isIncidentRun(run) &&
       hasRunRecovered(run) &&
-      run.started?.identity === started.identity &&
-      run.started.scenario === started.scenario &&
+      isSameTargetOf(run.started, started) &&
+      run.started?.scenario === started.scenario &&
       parseInstant(started.at) - parseInstant(run.finished?.at ?? '') < hours(24),
   )
 
@@ -212,6 +217,9 @@ export const chooseRunToReport = (store: RunStore, named: string | undefined, cl
     ? findLatestIncident(listReportableRuns(store, cluster), cluster)
     : readRunSummary(store, resolveRunId(store, named))
 
+const isSameTargetOf = (one: RunSummary['started'], other: RunSummary['started']): boolean =>
+  one !== null && other !== null && toSharedIdentity(one) === toSharedIdentity(other)
+
 /** The same, but an open run comes first, unless it is a drill or its cluster has been recovered since. */
 export const chooseRunToHandOver = (store: RunStore, named: string | undefined, cluster?: string): RunSummary => {
   if (named !== undefined) return chooseRunToReport(store, named)
@@ -219,7 +227,7 @@ export const chooseRunToHandOver = (store: RunStore, named: string | undefined, 
   const isOutdated = ({ started }: RunSummary, at: number): boolean =>
     runs
       .slice(0, at)
-      .some((later) => isIncidentRun(later) && hasRunRecovered(later) && later.started?.identity === started?.identity)
+      .some((later) => isIncidentRun(later) && hasRunRecovered(later) && isSameTargetOf(later.started, started))
   const hasIncident = runs.some(isIncidentRun)
   return (
     runs.find(

@@ -30,8 +30,8 @@ import { openRunNotifier } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
 import { type ApprovalInvocation, parseForcedGuards, parseGrants } from './approval.ts'
 import { createLazyRecoveryStore } from './data-recovery.ts'
-import type { RunSummary } from './history.ts'
 import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunSession } from './session.ts'
+import type { ResumedRun } from './team-deps.ts'
 
 const SOURCE_LOCK_TIMEOUT_MS = seconds(5)
 
@@ -54,6 +54,7 @@ const lockBoth = (target: World, source: World, isPlanned: boolean, note: (text:
     })
     const both: HeldLock = {
       holder: own.holder,
+      targets: compact([identity, held?.other]),
       check: () => {
         own.check()
         if (isPlanned) held?.lock.check()
@@ -248,9 +249,10 @@ export const runPairMove = async (
   invocation: ApprovalInvocation,
   settings: PairSettings,
   request: PairRunRequest,
-  how: { readonly dryRun?: boolean | undefined; readonly past?: RunSummary },
+  how: { readonly dryRun?: boolean | undefined; readonly resumed?: ResumedRun },
 ): Promise<ExitName> => {
-  const { dryRun = false, past } = how
+  const { dryRun = false, resumed } = how
+  const past = resumed?.past
   parseForcedGuards(invocation)
   parseGrants(invocation)
   const pair = await openPair(invocation, settings, dryRun ? 'read' : 'write')
@@ -266,6 +268,8 @@ export const runPairMove = async (
       scenario,
       options,
       need: 'look',
+      resumed,
+      storeOf: settings.primary.cluster,
     })
     const deps = { ...built, notifier: await openRunNotifier(invocation, pair.worlds[settings.primary.alias] ?? world) }
     const { startRun, resumeRun } = await import('../../engine/runner.ts')

@@ -48,6 +48,7 @@ import { listPastRtoSeconds } from './history.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'
+import { buildTeamDeps, type ResumedRun } from './team-deps.ts'
 
 /** An API server that never answers must not keep the operator waiting. */
 const PREFLIGHT_TIMEOUT_MS = seconds(20)
@@ -223,6 +224,9 @@ interface RunRequest<Options> {
   readonly scenario: Runbook<Options>
   readonly options: Options
   readonly need: PermissionScope
+  readonly resumed?: ResumedRun | undefined
+  /** The cluster whose backup store shares the run. Default: that of the world. */
+  readonly storeOf?: string
 }
 
 /** Everything a run needs: the write half, the journal, the lock, and the operator or the flags that approve. */
@@ -230,13 +234,14 @@ export const buildRunDeps = async <Options>(
   invocation: ApprovalInvocation,
   world: World,
   session: RunSession,
-  { scenario, options, need }: RunRequest<Options>,
+  { scenario, options, need, resumed, storeOf = world.name }: RunRequest<Options>,
 ): Promise<RunDeps<Options>> => {
   const { terminal, interruption } = invocation
   const { localState, style } = session
   if (world.write === null) throw new Error('a run needs a world with a write half')
   const asks = canAskOperator(invocation)
   const grants = parseGrants(invocation)
+  const team = await buildTeamDeps(invocation, { ...world, name: storeOf }, resumed)
   const prompter = createPrompter({
     terminal,
     style,
@@ -266,7 +271,7 @@ export const buildRunDeps = async <Options>(
     failureHandler: asks ? prompter.desk : STOP_ON_FAILURE,
     mode: asks ? 'interactive' : 'scripted',
     takeOver: invocation.options.takeOver ?? null,
-    config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
+    config: world.kind === 'lab' && team.sharing === undefined ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
     formatCommand: (words) =>
       formatKdrCommand(
@@ -280,5 +285,6 @@ export const buildRunDeps = async <Options>(
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, identity),
     pace: RUN_PACE,
     timeout: world.timeout,
+    ...team,
   }
 }

@@ -131,19 +131,27 @@ const toS3Options = ({
   ...(objectLock === null ? {} : { objectLock }),
 })
 
-/** `create`: makes a missing folder; never makes a bucket. */
+/**
+ * `create`: makes a missing folder; never makes a bucket. `forRuns`: for locks and journals, which colleagues read at
+ * once and which change every second. So they get no storage class and no Object Lock, and a failure shows at once.
+ */
 export const openBackupStore = async (
-  { where, settings }: ChosenStore,
-  { create }: { readonly create: boolean },
+  { where, settings }: { readonly where: string; readonly settings: Pick<BackupSettings, 's3'> },
+  { create, forRuns = false }: { readonly create: boolean; readonly forRuns?: boolean },
 ): Promise<BackupStore> => {
   const address = parseS3Location(where)
   if (address === null)
-    return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({ path: where, create })
+    return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({
+      path: where,
+      create,
+      forGroup: forRuns,
+    })
   const { bucket, prefix } = address
   return (await import('../../adapters/s3/open-s3.ts')).openS3Store({
     bucket,
     ...(prefix === '' ? {} : { prefix }),
-    ...toS3Options(settings.s3),
+    ...toS3Options(forRuns ? { ...settings.s3, storageClass: null, objectLock: null } : settings.s3),
+    ...(forRuns && { attempts: 2 }),
   })
 }
 

@@ -230,7 +230,18 @@ export const substituteClusterFlags = (
   return flags === undefined || at < 0 ? words : [...words.slice(0, at), ...flags, ...words.slice(at + 2)]
 }
 
-const STORE_COMMANDS = ['diagnose', 'recover', 'verify', 'assess', 'drill', 'protect', 'backup', 'doctor', 'readiness']
+const STORE_COMMANDS = [
+  'diagnose',
+  'recover',
+  'verify',
+  'assess',
+  'drill',
+  'protect',
+  'backup',
+  'doctor',
+  'readiness',
+  'runs',
+]
 
 /** `config` and `store` are the values of --config and --store. */
 interface ClusterArgs {

@@ -12,10 +12,11 @@ import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from 
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
+import { type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
 import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { addClusterArgs } from '../../wiring/cluster-names.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
-import { openLocalState, withWorld } from '../../wiring/world.ts'
+import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { formatDiagnosis, formatVerdict } from './screen.ts'
 import { buildDiagnosisView, type DiagnosisView } from './view.ts'
@@ -155,26 +156,35 @@ const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal
   }
 }
 
-const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
-  const [survey, { store }, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
+const diagnoseOnce = async (
+  world: World,
+  invocation: Invocation,
+  runs: RunHistoryWatch,
+  signal: AbortSignal,
+): Promise<DiagnosisView> => {
+  const [survey, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
     world.observe(DIAGNOSIS_ASPECTS, null, signal),
-    openLocalState(invocation.env),
+    runs.read(),
     import('./open-run.ts'),
     startMirrorDiagnosis(world, invocation, signal),
   ])
   const { clock } = world.ports
-  const [general, lock] = await Promise.all([
+  const [found, lock] = await Promise.all([
     diagnoseWithStore(world, invocation, survey, signal),
-    raceAbort(world.lock.inspect(survey.target), clock.deadline(LOCK_TIMEOUT_MS, signal)).catch(
+    raceAbort(history.inspectLock(world.lock, survey.target), clock.deadline(LOCK_TIMEOUT_MS, signal)).catch(
       () => 'unreadable' as const,
     ),
   ])
   signal.throwIfAborted()
+  const unseen = history.views.flatMap(({ problem }) =>
+    problem === null ? [] : `whether a colleague works on it: ${problem.message}`,
+  )
+  const general = found.verdict === 'healthy' ? found : { ...found, notSeen: [...found.notSeen, ...unseen] }
   const hasPlatform = world.settings.platform.kind !== 'none'
   const diagnosis = hasPlatform
     ? general
     : (await import('../../wiring/no-platform.ts')).withManualRecovery(general, world.flags)
-  const run = findOpenRun(store, lock, survey.target.identity, clock.now())
+  const run = findOpenRun(history.store, lock, survey.target, clock.now())
   const naming = {
     cluster: world.name,
     config: invocation.globals.config,
@@ -189,12 +199,17 @@ const diagnoseOnce = async (world: World, invocation: Invocation, signal: AbortS
 const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName =>
   verdict === 'unknown' ? 'unknown' : 'ok'
 
-const diagnose = async (invocation: Invocation, world: World, interval: Millis | null): Promise<ExitName> => {
+const diagnose = async (
+  invocation: Invocation,
+  world: World,
+  runs: RunHistoryWatch,
+  interval: Millis | null,
+): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const screen = (view: DiagnosisView, style: TextStyle) => formatDiagnosis(view, style, terminal)
   if (interval !== null)
     return watchUntilQuit(invocation, world.ports.clock, interval, {
-      poll: (signal) => diagnoseOnce(world, invocation, signal),
+      poll: (signal) => diagnoseOnce(world, invocation, runs, signal),
       at: ({ survey }) => survey.takenAt,
       screen,
       line: formatDiagnosisLogLine,
@@ -202,7 +217,7 @@ const diagnose = async (invocation: Invocation, world: World, interval: Millis |
       key: computeDiagnosisKey,
       exit: getDiagnosisExit,
     })
-  const view = await diagnoseOnce(world, invocation, interruption.signal)
+  const view = await diagnoseOnce(world, invocation, runs, interruption.signal)
   if (terminal.format === 'text') printLines(terminal, screen(view, await loadTextStyle(terminal)))
   else terminal.json(toDiagnosisJson(view))
   return getDiagnosisExit(view)
@@ -210,5 +225,11 @@ const diagnose = async (invocation: Invocation, world: World, interval: Millis |
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const interval = getWatchInterval(invocation, WATCH_INTERVAL_MS)
-  return withWorld(invocation, 'read', (world) => diagnose(invocation, world, interval), computeSurveyTimeout)
+  const runs = await watchRunHistory(invocation, { quick: true })
+  return withWorld(
+    invocation,
+    'read',
+    (world) => diagnose(invocation, world, runs, interval),
+    computeSurveyTimeout,
+  ).finally(runs.close)
 }

@@ -2,6 +2,7 @@
 // resume it, or take its lock. kdr diagnose never advises a command that would end at the lock.
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
+import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
 import type { Diagnosis } from '../../../model/survey.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
 import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
@@ -33,30 +34,35 @@ const MAX_JOURNALS = 30
 const computeIdleTime = ({ lines }: RunSummary, now: Instant): number => now - parseInstant(lines.at(-1)?.at ?? '')
 
 /** A run that ended before it changed anything does not replace the one before it. */
-const findLatestRecovery = (store: RunStore, identity: string): RunSummary | null => {
+const findLatestRecovery = (store: RunStore, target: TargetIdentity): RunSummary | null => {
   const runs = store.list().filter((run) => !run.includes(`-${VERIFY_RUNBOOK_ID}-`))
   for (const run of runs.slice(0, MAX_JOURNALS)) {
     const summary = readRunSummary(store, run)
     const { started, finished } = summary
-    if (started?.identity !== identity || !hasObjectives(getRunKind(started))) continue
+    if (started === null || !isSameCluster(target, started.identity) || !hasObjectives(getRunKind(started))) continue
     if (isResumable(summary) || finished?.outcome === 'recovered' || summary.folded?.changed === true) return summary
   }
   return null
 }
 
 /** The holder of the lock; otherwise the latest recovery or restore of this cluster, if it can be resumed. */
-export const findOpenRun = (store: RunStore, lock: LockReading, identity: string, now: Instant): OpenRun | null => {
+export const findOpenRun = (
+  store: RunStore,
+  lock: LockReading,
+  target: TargetIdentity,
+  now: Instant,
+): OpenRun | null => {
   if (lock !== null && lock !== 'unreadable') {
     const { run, user, host } = lock.holder
     const state = { true: 'running', false: 'crashed', unknown: 'unknown' } as const
     const summary = store.list().includes(run) ? readRunSummary(store, run) : null
     return { id: run, state: state[`${lock.alive}`], by: `${user}@${host}`, hasLock: true, summary }
   }
-  const summary = findLatestRecovery(store, identity)
+  const summary = findLatestRecovery(store, target)
   const last = summary?.lines.at(-1)
   if (summary === null || last === undefined) return null
   if (!isResumable(summary) || computeIdleTime(summary, now) > MAX_IDLE_MS) return null
-  const unfinished = lock === null ? 'crashed' : 'unknown'
+  const unfinished = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
   const state = summary.finished === null ? unfinished : 'stopped'
   return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary }
 }

@@ -22,6 +22,8 @@ import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
+import { findTeamOfRun } from '../../run/team-deps.ts'
+import { openRunHistory } from '../../run/team-history.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
@@ -206,18 +208,22 @@ const checkClusterIdVisible = (clusterId: Known<string>): DoctorFinding => {
     : check.unknown(clusterId.why, 'kdr diagnose')
 }
 
-const checkLockIsFree = async (world: World, { target }: Survey): Promise<DoctorFinding> => {
+const checkLockIsFree = async (invocation: Invocation, world: World, { target }: Survey): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('lock', 'Lock', 'required')
   if (target.identity === '')
     return check.unknown(
       'kdr could not identify the cluster, so it could not look for its lock',
       PLATFORM_ACCESS_HINTS[target.platform],
     )
+  const history = await openRunHistory(invocation, { quick: true })
   // kdr's role may not allow it to read the Lease.
-  const held = await world.lock.inspect(target).catch(errorMessage)
+  const held = await history.inspectLock(world.lock, target).catch(errorMessage)
   if (typeof held === 'string')
     return check.unknown(held, 'let kdr read its Lease: the missing Role above has the permission')
-  if (held === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${world.lock.covers}`)
+  const team = findTeamOfRun(invocation, world, undefined, () => {})
+  const view = history.views.find((each) => each.team.folder === team?.folder)
+  const shared = view?.problem === null && `every kdr that shares its runs in ${view.team.where}`
+  if (held === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${shared || world.lock.covers}`)
   const { run, user, host, pid, since } = held.holder
   const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`
   const takeOver = `kdr runs resume ${shellQuote(run)}, or start a new run with --take-over ${shellQuote(run)}`
@@ -248,6 +254,6 @@ export const checkClusterAccess = async (
     checkClusterIdVisible(survey.clusterId),
     checkTopicsVisible(survey),
     onKafka,
-    await checkLockIsFree(world, survey),
+    await checkLockIsFree(invocation, world, survey),
   ]
 }

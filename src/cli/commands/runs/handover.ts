@@ -2,21 +2,30 @@
 // lock.
 import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
+import { isSameCluster } from '../../../model/node.ts'
 import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
+import type { TeamLock } from '../../../ports/run-store.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
+import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
 import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../run/history.ts'
-import { addClusterArgs, formatKdrCommand, withClusterOfRun } from '../../wiring/cluster-names.ts'
+import { listResumeWords } from '../../run/sharing.ts'
+import {
+  createRunsCommandFormatter,
+  openRunHistory,
+  type RunHistory,
+  withClusterOfSummary,
+} from '../../run/team-history.ts'
+import { addClusterArgs, formatKdrCommand } from '../../wiring/cluster-names.ts'
 import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 
-export const spec = defineCommand({ examples: ['kdr runs handover', 'kdr runs handover d990a4'] })
+export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr runs handover', 'kdr runs handover d990a4'] })
 
 /** The next shift reads the journal at once if the cluster does not answer. */
 const SURVEY_TIMEOUT_MS = seconds(20)
@@ -26,38 +35,45 @@ interface HandoverClusterState {
   readonly lock: HandoverLock | string | null
 }
 
+const toHandoverLock = ({
+  holder: { run, user, host, pid, since },
+  alive,
+}: Pick<TeamLock, 'holder' | 'alive'>): HandoverLock => ({ run, user, host, pid, since: formatInstant(since), alive })
+
 const readLockState = async (
+  history: RunHistory,
   world: World,
   target: Parameters<World['lock']['inspect']>[0],
 ): Promise<HandoverClusterState['lock']> => {
   try {
-    const held = await world.lock.inspect(target)
-    if (held === null) return null
-    const { run, user, host, pid, since } = held.holder
-    return { run, user, host, pid, since: formatInstant(since), alive: held.alive }
+    const held = await history.inspectLock(world.lock, target)
+    return held && toHandoverLock(held)
   } catch (error) {
     return errorMessage(error)
   }
 }
 
-/** Surveys the cluster of the run. If that fails, both fields have the reason. */
-const readClusterState = async (invocation: Invocation, { started }: RunSummary): Promise<HandoverClusterState> => {
-  const unavailable = (why: string): HandoverClusterState => ({ now: why, lock: why })
+/** Surveys the cluster of the run. If that fails, both fields have the reason, unless the store shows the lock. */
+const readClusterState = async (
+  invocation: Invocation,
+  history: RunHistory,
+  summary: RunSummary,
+): Promise<HandoverClusterState> => {
+  const { started, shared } = summary
+  const unavailable = (why: string): HandoverClusterState => ({
+    now: why,
+    lock: shared?.lock ? toHandoverLock(shared.lock) : why,
+  })
   if (started === null) return unavailable('the journal does not name it')
   if (started.platform === 'store') return unavailable('the run worked on a backup store, and on no cluster')
   if (started.platform === 'simulated') return unavailable('a simulated cluster ends with its run')
   try {
-    const runInvocation = withClusterOfRun(invocation, {
-      cluster: started.cluster,
-      clusterFlags: started.clusterFlags,
-      config: started.config,
-    })
-    return await withWorld(runInvocation, 'read', async (world) => {
+    return await withWorld(withClusterOfSummary(invocation, summary), 'read', async (world) => {
       const survey = await surveyAllAspects(
         world,
         world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),
       )
-      if (survey.target.identity !== started.identity)
+      if (!isSameCluster(survey.target, started.identity))
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
       const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
       const { globals, options, terminal } = invocation
@@ -69,7 +85,10 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
       // JSON keeps the released word.
       const name = terminal.format === 'json' ? verdict : nameVerdict(verdict, survey)
       const command = next.length === 0 ? instead : formatKdrCommand(words)
-      return { now: { verdict: name, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
+      return {
+        now: { verdict: name, because, next: command, doNot },
+        lock: await readLockState(history, world, survey.target),
+      }
     })
   } catch (error) {
     invocation.interruption.signal.throwIfAborted()
@@ -82,7 +101,7 @@ const describeLockHolderState = (alive: HandoverLock['alive']): string => {
   return alive ? 'it is working' : 'its process is gone'
 }
 
-/** `isShared`: the lock is a Lease in the cluster. A lock file says nothing about runs on other machines. */
+/** `isShared`: the lock is a Lease, or also in a store. A lock file says nothing about runs on other machines. */
 const formatLockState = ({ lock, lockUnknown, now }: Handover, isShared: boolean): string => {
   // The line about the cluster has the same reason.
   if (lockUnknown !== null) return now[0]?.endsWith(lockUnknown) === true ? 'not known' : `not known: ${lockUnknown}`
@@ -137,26 +156,29 @@ const formatHandover = (
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, env, terminal } = invocation
-  const { store, clock } = await openLocalState(env)
+  const { clock } = await openLocalState(env)
+  const history = await openRunHistory(invocation)
+  const { store, views } = history
   const summary = chooseRunToHandOver(store, args[0], invocation.globals.cluster)
-  const id = shellQuote(summary.run)
   const rules = SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis ?? []
+  const format = createRunsCommandFormatter(invocation)
   const handover = buildHandover({
     ...summary,
-    ...(await readClusterState(invocation, summary)),
+    ...(await readClusterState(invocation, history, summary)),
     at: formatInstant(clock.now()),
     unreadable: describeUnreadableRun(summary),
-    resumable: isResumable(summary) ? `kdr runs resume ${id}` : null,
+    resumable: isResumable(summary) ? format(...listResumeWords(summary.run, summary.shared?.lock)) : null,
     doNot: unique(rules.flatMap(({ doNot }) => doNot.map(({ text }) => text))),
-    follow: `kdr runs show ${id} --follow`,
-    report: `kdr runs report ${id}`,
+    follow: format('runs', 'show', summary.run, '--follow'),
+    report: format('runs', 'report', summary.run),
   })
   if (terminal.format === 'json') terminal.json(handover)
   else
     terminal.out(
       ...formatHandover(
         handover,
-        summary.started?.platform === 'kubernetes',
+        summary.started?.platform === 'kubernetes' ||
+          views.some(({ team, problem }) => team.where === summary.shared?.store && problem === null),
         terminal.columns,
         (await loadTextStyle(terminal)).bold,
       ),

@@ -1,23 +1,28 @@
-// kdr runs list: prints all runs, newest first.
+// kdr runs list: prints the runs of this machine and those that colleagues share, newest first.
+import { describeTeamLock } from '../../../backup/runs/team-lock.ts'
 import type { ExitName } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
 import { describeRunResult, getRunKind, hasObjectives, hasVerifiedRecovery } from '../../../report/journal-summary.ts'
+import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { formatTable, printLines, printWrapped } from '../../output/text.ts'
 import { describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
-import { openLocalState } from '../../wiring/world.ts'
+import { createRunsCommandFormatter, formatOpenRun, openRunHistory } from '../../run/team-history.ts'
 
-export const spec = defineCommand({ examples: ['kdr runs list'] })
+export const spec = defineCommand({
+  flags: STORE_FLAG,
+  examples: ['kdr runs list', 'kdr runs list --store s3://kafka-backups/prod'],
+})
 
 const formatRunResult = (summary: RunSummary): string => {
-  const { state, finished, lines } = summary
+  const { state, finished, lines, shared } = summary
+  if (state === 'unfinished' && shared?.lock?.alive === true) return 'under way'
   const text = state === 'finished' && finished !== null ? describeRunResult(lines, finished) : state
   return isResumable(summary) ? `${text}, can be resumed` : text
 }
 
 export const toRunListJson = (summary: RunSummary) => {
-  const { started, finished } = summary
+  const { started, finished, shared } = summary
   return {
     run: summary.run,
     scenario: started?.scenario ?? null,
@@ -37,6 +42,7 @@ export const toRunListJson = (summary: RunSummary) => {
     lossAccepted: finished?.lossAccepted ?? [],
     resumable: isResumable(summary),
     path: summary.path,
+    shared: shared ? { store: shared.store, alive: shared.lock?.alive ?? null, copy: shared.copy } : null,
   }
 }
 
@@ -49,14 +55,15 @@ const formatRto = ({ state, started, finished }: RunSummary): string => {
 /** The end of the id, which is enough to name the run. */
 const shortenRunId = (run: string): string => /^\d{8}-\d{6}-.+-([0-9a-f]{6})$/.exec(run)?.[1] ?? run
 
-export const run = async ({ env, terminal }: Invocation): Promise<ExitName> => {
-  const { store } = await openLocalState(env)
+export const run = async (invocation: Invocation): Promise<ExitName> => {
+  const { terminal } = invocation
+  const { store, views, encrypted, notes } = await openRunHistory(invocation)
   const runs = listRunSummaries(store)
   if (terminal.format === 'json') {
-    terminal.json({ schema: 'kdr/runs/1', runs: runs.map(toRunListJson) })
+    terminal.json({ schema: 'kdr/runs/1', runs: runs.map(toRunListJson), encrypted, notes })
     return 'ok'
   }
-  if (runs.length === 0) terminal.err('No runs yet.')
+  if (runs.length === 0) terminal.err(notes.length === 0 ? 'No runs yet.' : 'No runs that kdr can read.')
   const rows = runs.map((summary) => [
     shortenRunId(summary.run),
     summary.started?.at.slice(0, 16).replace('T', ' ') ?? '?',
@@ -72,6 +79,8 @@ export const run = async ({ env, terminal }: Invocation): Promise<ExitName> => {
     if (why !== null) printWrapped(terminal, `Skipped: ${summary.run}: ${why}`)
   }
   const open = runs.find(isResumable)
-  if (open !== undefined) terminal.err(`Unfinished: kdr runs resume ${shellQuote(open.run)}`)
+  if (open !== undefined) terminal.err(formatOpenRun(open, createRunsCommandFormatter(invocation)))
+  for (const lock of views.flatMap(({ locks }) => locks))
+    if (!runs.some((each) => each.run === lock.holder.run)) printWrapped(terminal, describeTeamLock(lock))
   return 'ok'
 }

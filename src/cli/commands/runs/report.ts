@@ -9,7 +9,7 @@ import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
 import { buildIncidentReport } from '../../../report/report.ts'
 import type { IncidentReport } from '../../../report/report-data.ts'
-import { parseTimeFlag } from '../../flags.ts'
+import { parseTimeFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
 import { formatResumeCommand } from '../../output/run-messages.ts'
@@ -21,12 +21,13 @@ import {
   type RunSummary,
   toPastRuns,
 } from '../../run/history.ts'
-import { openLocalState } from '../../wiring/world.ts'
+import { openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({
   flags: {
     '--html <file>': 'write it as one HTML file with pictures; replaces an existing file',
     '--detected <time>': { help: 'when the first alert came, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
+    ...STORE_FLAG,
   },
   examples: [
     'kdr runs report > report.md',
@@ -58,10 +59,11 @@ const summariseEarlierRuns = (store: RunStore, { run, started }: RunSummary) => 
   }
 }
 
-export const run = async ({ args, options, globals, env, terminal }: InvocationOf<typeof spec>): Promise<ExitName> => {
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { args, options, terminal } = invocation
   const { html: file, detected = null } = options
-  const { store } = await openLocalState(env)
-  const summary = chooseRunToReport(store, args[0], globals.cluster)
+  const { store } = await openRunHistory(invocation)
+  const summary = chooseRunToReport(store, args[0], invocation.globals.cluster)
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),

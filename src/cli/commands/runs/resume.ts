@@ -1,34 +1,100 @@
 // kdr runs resume [run]: continues a run. The live system decides where, not the last line of the journal.
+import { existsSync } from 'node:fs'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
-import { type ExitName, usageError } from '../../../errors.ts'
+import { type ExitName, onCode, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
+import type { RunStore } from '../../../ports/run-store.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
+import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
 import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
-import { findLatestResumableRun, readRunSummary, resolveRunId } from '../../run/history.ts'
+import {
+  findLatestResumableRun,
+  isResumable,
+  type RunSummary,
+  readRunSummary,
+  resolveRunId,
+} from '../../run/history.ts'
 import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
-import { withClusterOfRun } from '../../wiring/cluster-names.ts'
+import { teamLockedError } from '../../run/sharing.ts'
+import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
+import {
+  createRunsCommandFormatter,
+  isFromColleague,
+  openRunHistory,
+  withClusterOfSummary,
+} from '../../run/team-history.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 
 export const spec = defineCommand({
   flags: { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...CLUSTER_FLAGS },
-  examples: ['kdr runs resume', 'kdr runs resume <run> --non-interactive --allow restart'],
+  examples: [
+    'kdr runs resume',
+    'kdr runs resume <run> --non-interactive --allow restart',
+    'kdr runs resume <run> --take-over <run> --store s3://kafka-backups/prod',
+  ],
   formats: STREAMING_FORMATS,
 })
 
-export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const { store } = await openLocalState(invocation.env)
+type ResumeInvocation = InvocationOf<typeof spec>
+
+const chooseRun = (store: RunStore, named: string | undefined): RunSummary =>
+  named === undefined ? findLatestResumableRun(store) : readRunSummary(store, resolveRunId(store, named))
+
+/**
+ * A run of this machine comes first, and kdr waits only a moment for the store, to see whether a colleague has gone on
+ * with it.
+ */
+const findRunToResume = async (invocation: ResumeInvocation): Promise<ResumedRun> => {
   const [named] = invocation.args
-  const past = named === undefined ? findLatestResumableRun(store) : readRunSummary(store, resolveRunId(store, named))
+  const own = await openLocalState(invocation.env)
+    .then(({ store }) => chooseRun(store, named))
+    .catch(onCode(null, 'run-not-found', 'no-unfinished-run'))
+  const also =
+    own?.started &&
+    findTeamOfRun(withClusterOfSummary(invocation, own), { name: own.started.cluster, kind: 'found' }, own, () => {})
+  const history = await openRunHistory(invocation, { quick: own !== null, also: also ?? null })
+  const current = own && readRunSummary(history.store, own.run)
+  if (current !== null && (named !== undefined || isResumable(current))) return { past: current, history }
+  if (current !== null) invocation.terminal.err(`note: ${current.shared?.copy?.by} has ended run ${current.run}`)
+  return { past: chooseRun(history.store, named), history }
+}
+
+/** Before the journal gets a line. The run itself checks again. Throws `locked`. */
+const requireTeamLock = (invocation: ResumeInvocation, { past: { run, started }, history }: ResumedRun): void => {
+  if (started === null || started.platform === 'store' || started.mode === 'drill') return
+  const { platform, identity } = started
+  const lock = history.views
+    .flatMap(({ locks }) => locks)
+    .find(({ name }) => name === toTeamLockName({ platform, identity }))
+  if (lock !== undefined && !mayTakeTeamLock(lock, { run, platform, takeOver: invocation.options.takeOver ?? null }))
+    throw teamLockedError(lock, createRunsCommandFormatter(invocation))
+}
+
+/** The deployment files of a colleague are elsewhere on this machine: its own configuration names them. */
+const relocateDeployment =
+  ({ settings }: World) =>
+  (options: RecoveryOptions): RecoveryOptions => {
+    const { rebuild } = options
+    const deployment = settings.rebuild?.deployment ?? []
+    const isMoved = rebuild !== undefined && deployment.length > 0 && !rebuild.deployment.every(existsSync)
+    return isMoved ? { ...options, rebuild: { ...rebuild, deployment } } : options
+  }
+
+export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
+  const resumed = await findRunToResume(invocation)
+  const { past, history } = resumed
   if (past.copyOf !== null)
     throw usageError(
       `${past.run} is a copy of run ${past.copyOf}`,
@@ -61,24 +127,21 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     )
   const { resumeRun, loadRunState } = await import('../../../engine/runner.ts')
   // Throws `journal-corrupt` before kdr connects to a cluster.
-  const { cluster, scenario: id, options } = loadRunState(store.find(past.run))
+  const { cluster, scenario: id, options } = loadRunState(history.store.find(past.run))
   const { cluster: requested = cluster } = invocation.globals
-  if (requested !== cluster)
+  if (requested !== cluster && !isFromColleague(past))
     throw usageError(
       `run ${past.run} recovers ${cluster}, not ${requested}`,
       'remove --cluster: the journal has the name of the cluster',
       'other-cluster',
     )
-  const runInvocation = withClusterOfRun(invocation, {
-    cluster,
-    clusterFlags: past.started?.clusterFlags,
-    config: past.started?.config,
-  })
+  requireTeamLock(invocation, resumed)
+  const runInvocation = withClusterOfSummary(invocation, past)
   if (id === RESTORE_RUNBOOK_ID)
-    return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
+    return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
   if (isPairRunKind(id)) {
     const request = { ...(decodeJournalValue(options) as PairRunOptions), kind: id }
-    return runPairMove(runInvocation, await selectPair(runInvocation, cluster), request, { past })
+    return runPairMove(runInvocation, await selectPair(runInvocation, cluster), request, { resumed })
   }
   const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
@@ -91,8 +154,9 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     const need = entry.need(given)
     return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) => {
       const result = await resumeRun(
-        await buildRunDeps(runInvocation, world, session, { scenario, options: given, need }),
+        await buildRunDeps(runInvocation, world, session, { scenario, options: given, need, resumed }),
         past.run,
+        isFromColleague(past) ? relocateDeployment(world) : undefined,
       )
       return session.finish(report?.applyStatus(result) ?? result)
     })

@@ -4,6 +4,7 @@ import type { JournalLine } from '../../../engine/journal.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import { poll } from '../../../ports/retry.ts'
+import type { RunStore } from '../../../ports/run-store.ts'
 import {
   describeDrillScore,
   findDrillFailure,
@@ -11,8 +12,8 @@ import {
   hasRunSucceeded,
   type JournalLineOf,
 } from '../../../report/journal-summary.ts'
-import { formatDuration, plural } from '../../../units.ts'
-import { STREAMING_FORMATS } from '../../flags.ts'
+import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'
+import { STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import {
   formatClusterSample,
@@ -23,14 +24,16 @@ import {
   formatRtoUsage,
   formatRunEnding,
 } from '../../output/run-messages.ts'
-import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import { type RunSummary, readRunSummary, resolveRunId } from '../../run/history.ts'
+import { joinWithLimit, loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../../output/text.ts'
+import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../run/history.ts'
+import { type CommandFormatter, listResumeWords } from '../../run/sharing.ts'
+import { createRunsCommandFormatter, formatOpenRun, type RunHistory, watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
 import { isProcessRunning, type LocalState, openLocalState } from '../../wiring/world.ts'
 import { toRunListJson } from './list.ts'
 
 export const spec = defineCommand({
-  flags: { '-f, --follow': 'print new lines until the run has ended or crashed' },
+  flags: { '-f, --follow': 'print new lines until the run has ended or crashed', ...STORE_FLAG },
   examples: ['kdr runs show', 'kdr runs show d990a4 --follow', 'kdr runs show <run> --output json'],
   formats: STREAMING_FORMATS,
 })
@@ -127,24 +130,47 @@ const printTimeline = (terminal: Terminal, lines: readonly JournalLine[], from =
   }
 }
 
-const printRun = (terminal: Terminal, style: TextStyle, summary: RunSummary, following: boolean): void => {
+const describeRunPlace = ({ path, shared }: RunSummary): string =>
+  shared?.copy
+    ? `a copy from ${shared.store}; the evidence stays with ${shared.copy.by}`
+    : `journal and evidence: ${path}`
+
+const formatResumeHint = (summary: RunSummary, format: CommandFormatter): string =>
+  summary.started === null || isResumable(summary)
+    ? format(...listResumeWords(summary.run, summary.shared?.lock))
+    : formatResumeCommand(summary.started)
+
+const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary, following: boolean): void => {
+  const { terminal } = invocation
   const { started, finished, torn, broken } = summary
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
-  terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); journal and evidence: ${summary.path}`)
+  terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
   printTimeline(terminal, summary.lines)
   if (torn)
     terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
   if (broken !== null) terminal.out(style.red(`The journal is damaged from here on: ${broken}.`))
+  if (summary.shared?.copy?.diverged === true)
+    printWrapped(
+      terminal,
+      'note: this machine has lines of the run that this copy lacks; they stay in its state folder',
+    )
   if (finished !== null) printLines(terminal, formatRunSummary(summary))
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following)
-    terminal.out(`Unfinished: ${formatResumeCommand(started)}`)
+    terminal.out(
+      isResumable(summary)
+        ? formatOpenRun(summary, createRunsCommandFormatter(invocation))
+        : `Unfinished: ${formatResumeCommand(started)}`,
+    )
 }
 
 const POLL_INTERVAL_MS = 500
+/** How long the worker of a process that has ended may take to send its last lines. */
+const LAST_LINES_TIMEOUT_MS: Millis = seconds(10)
 
-/** The process that last worked on the run is gone. On another host, kdr cannot tell. */
-const hasCrashed = async ({ lines }: RunSummary, { actor: own }: LocalState): Promise<boolean> => {
+/** The process that last worked on the run is gone. On another host, only the store can tell. */
+const hasCrashed = async ({ lines, shared }: RunSummary, { actor: own }: LocalState): Promise<boolean> => {
+  if (shared?.copy) return shared.copy.complete || shared.lock?.alive === false
   const actor = lines
     .flatMap((line) => (line.type === 'run.started' || line.type === 'run.resumed' ? line.actor : []))
     .at(-1)
@@ -154,35 +180,51 @@ const hasCrashed = async ({ lines }: RunSummary, { actor: own }: LocalState): Pr
 /** Prints new lines of the journal until the run has ended or crashed. */
 const followJournal = async (
   from: RunSummary,
-  { terminal, interruption }: Invocation,
-  state: LocalState,
+  { terminal, interruption, env }: Invocation,
+  readHistory: () => Promise<RunHistory>,
 ): Promise<RunSummary> => {
+  const state = await openLocalState(env)
   let summary = from
+  let aliveAt = state.clock.monotonic()
+  let wasSilent = false
   const printNewLines = async (): Promise<boolean> => {
     // Checked before the journal is read: a run writes its last line and then exits.
     const crashed = await hasCrashed(summary, state)
-    const printed = summary.lines.length
-    summary = readRunSummary(state.store, from.run)
-    if (terminal.format === 'ndjson') for (const line of summary.lines.slice(printed)) terminal.json(line)
-    else printTimeline(terminal, summary.lines, printed)
-    return summary.state !== 'unfinished' || (crashed && summary.lines.length === printed)
+    const before = summary.lines
+    // The store is asked only about the run of another machine, and when the local one ends: a colleague may have it.
+    if (!summary.shared?.copy) summary = readRunSummary(state.store, from.run)
+    if (summary.shared?.copy || crashed || summary.state !== 'unfinished')
+      summary = readRunSummary((await readHistory()).store, from.run)
+    const { lines, shared } = summary
+    // After a take-over, other lines may follow than those of the former holder.
+    const printed = lines.findLastIndex(({ prev, at }, seq) => before[seq]?.prev === prev && before[seq].at === at) + 1
+    if (terminal.format === 'ndjson') for (const line of lines.slice(printed)) terminal.json(line)
+    else printTimeline(terminal, lines, printed)
+    const isSilent = shared?.lock?.alive === 'unknown'
+    if (isSilent && !wasSilent)
+      printWrapped(terminal, `note: ${shared.copy?.by} is silent: its kdr may have stopped, or work without the store`)
+    wasSilent = isSilent
+    if (!crashed || lines.length > printed) aliveAt = state.clock.monotonic()
+    const mayGetMore = shared?.copy?.complete === false && state.clock.monotonic() - aliveAt < LAST_LINES_TIMEOUT_MS
+    return summary.state !== 'unfinished' || (crashed && lines.length === printed && !mayGetMore)
   }
   await poll(state.clock, printNewLines, { until: Boolean, every: POLL_INTERVAL_MS, signal: interruption.signal })
   return summary
 }
 
-export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const { args, env, terminal } = invocation
-  const state = await openLocalState(env)
-  const { store } = state
+/** The run that works now, even if a later one was refused; else the latest. */
+const chooseLatestRun = (store: RunStore): string | undefined =>
+  store.list().find((run) => store.find(run).shared?.lock?.alive === true) ??
+  store.list().find((run) => readRunSummary(store, run).copyOf === null)
+
+const showRun = async (
+  invocation: InvocationOf<typeof spec>,
+  readHistory: () => Promise<RunHistory>,
+): Promise<ExitName> => {
+  const { args, terminal } = invocation
   const following = invocation.options.follow === true
-  if (following && terminal.format === 'json')
-    throw usageError(
-      '--follow cannot be used with --output json',
-      'use --output ndjson: it prints a line for each event',
-    )
-  const id = args[0] === undefined ? undefined : resolveRunId(store, args[0])
-  const chosen = id ?? store.list().find((run) => readRunSummary(store, run).copyOf === null)
+  const { store } = await readHistory()
+  const chosen = args[0] === undefined ? chooseLatestRun(store) : resolveRunId(store, args[0])
   if (chosen === undefined) throw usageError('there are no runs yet', 'kdr diagnose, then kdr recover', 'run-not-found')
   const summary = readRunSummary(store, chosen)
   if (terminal.format === 'ndjson') for (const line of summary.lines) terminal.json(line)
@@ -194,17 +236,27 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       broken: summary.broken,
       timeline: summary.lines,
     })
-  else printRun(terminal, await loadTextStyle(terminal), summary, following)
+  else printRun(invocation, await loadTextStyle(terminal), summary, following)
   if (following && summary.state === 'unfinished') {
-    const ended = await followJournal(summary, invocation, state)
+    const ended = await followJournal(summary, invocation, readHistory)
     if (ended.state === 'unfinished' && ended.started !== null)
       throw new KdrError(`the process of run ${chosen} has ended, but the run is unfinished`, {
         code: 'run-crashed',
         exit: 'stopped',
-        hint: formatResumeCommand(ended.started),
+        hint: formatResumeHint(ended, createRunsCommandFormatter(invocation)),
       })
     if (terminal.format === 'text') printLines(terminal, formatRunSummary(ended))
     return ended.broken === null ? 'ok' : 'corrupt'
   }
   return summary.broken === null ? 'ok' : 'corrupt'
+}
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  if (invocation.options.follow === true && invocation.terminal.format === 'json')
+    throw usageError(
+      '--follow cannot be used with --output json',
+      'use --output ndjson: it prints a line for each event',
+    )
+  const { read, close } = await watchRunHistory(invocation)
+  return showRun(invocation, read).finally(close)
 }

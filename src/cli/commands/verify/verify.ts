@@ -38,6 +38,7 @@ import { combineSinks } from '../../output/renderers.ts'
 import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
+import { openRunHistory } from '../../run/team-history.ts'
 import { formatClusterCommand, loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -219,12 +220,13 @@ const NEVER_ASKED_APPROVER: Approver = { ask: () => Promise.reject(new Error('a 
  * A verification waits for a recovery, but never holds one up: it takes no lock. Its topics have names that other runs
  * leave alone, or may delete.
  */
-const createReadOnlyLock = (lock: RunLock, actor: LocalState['actor']): RunLock => ({
+const createReadOnlyLock = (lock: RunLock, invocation: Invocation, actor: LocalState['actor']): RunLock => ({
   covers: lock.covers,
   inspect: (target) => lock.inspect(target),
   acquire: async (target, run) => {
     // Without permission to read the lock, kdr verifies anyway: it harms no recovery.
-    const found = await lock.inspect(target).catch(() => null)
+    const history = await openRunHistory(invocation, { quick: true })
+    const found = await history.inspectLock(lock, target).catch(() => null)
     if (found?.alive === true)
       throw new KdrError(`run ${found.holder.run} works on ${target.cluster}`, {
         code: 'locked',
@@ -275,7 +277,7 @@ const runVerification = async (
     force: [],
     write: world.write,
     store: localState.store,
-    lock: createReadOnlyLock(world.lock, localState.actor),
+    lock: createReadOnlyLock(world.lock, invocation, localState.actor),
     approver: NEVER_ASKED_APPROVER,
     failureHandler: STOP_ON_FAILURE,
     mode: 'scripted',

@@ -42,6 +42,7 @@ import {
   openRunSession,
   type RunResultReport,
 } from '../../../run/session.ts'
+import type { ResumedRun } from '../../../run/team-deps.ts'
 import {
   type ChosenStore,
   chooseBackupStore,
@@ -334,16 +335,17 @@ const startRestore = (
 export const resumeRestore = async (
   invocation: CoordinatorInvocation,
   options: RestoreOptions,
-  past: RunSummary,
+  resumed: ResumedRun,
 ): Promise<ExitName> =>
   coordinateRestore(
     invocation,
     { chosen: chooseStoreByLocation(invocation, options.store), options, dryRun: false },
     async ({ world, session, scenario }) => {
+      const { past } = resumed
       if (past.started !== null) session.recall(past.started)
       const { resumeRun } = await import('../../../../engine/runner.ts')
       return resumeRun(
-        await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED }),
+        await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED, resumed }),
         past.run,
       )
     },

@@ -32,7 +32,13 @@ it('a damaged journal causes no error', async () => {
     err: () => {},
     json: () => {},
   }
-  const invocation = { args: [RUN], options: {}, env: { XDG_STATE_HOME: home }, terminal } as unknown as Invocation
+  const invocation = {
+    args: [RUN],
+    options: {},
+    globals: {},
+    env: { XDG_STATE_HOME: home },
+    terminal,
+  } as unknown as Invocation
   const parse = async (bytes: Buffer) => {
     fs.writeFileSync(path, bytes)
     await run(invocation)

@@ -1,0 +1,166 @@
+// The copy of a journal in the backup store: a header of one line, then the whole journal, compressed, and encrypted
+// where backups are. The header stays readable, so a machine without the key can still compare its own journal.
+//
+// A turn is the part of a journal that one process wrote: it begins with `run.started` or `run.resumed`.
+import { gunzipSync, gzipSync } from 'node:zlib'
+import * as v from 'valibot'
+import { hashJournalLine, type JournalLine } from '../../engine/journal.ts'
+import { isRunFinal } from '../../engine/run-state.ts'
+import { EXIT_CODES, KdrError } from '../../errors.ts'
+import type { TargetIdentity } from '../../model/node.ts'
+import type { RunStore } from '../../ports/run-store.ts'
+import type { ProcessIdentity } from '../../ports/workers.ts'
+import { MIB } from '../../units.ts'
+import type { ArchiveEncrypter, ArchiveKeyring } from '../format/encryption.ts'
+import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
+
+export const JOURNAL_COPIES_FOLDER = 'runs/journals/'
+
+const COPY_FORMAT = 'kdr/journal-copy/1'
+const MAX_JOURNAL_BYTES = 500 * MIB
+
+const lineSchema = v.object({ seq: v.number(), sha256: v.string() })
+type JournalPosition = v.InferOutput<typeof lineSchema>
+
+const headerSchema = v.object({
+  format: v.literal(COPY_FORMAT, 'a later kdr may have written it'),
+  /** Who wrote the last turn, as `user@host`. */
+  by: v.string(),
+  turn: lineSchema,
+  last: lineSchema,
+  /** The process of the last turn has ended, and wrote no more than this. */
+  complete: v.boolean(),
+  /** Nothing is left to resume. */
+  final: v.boolean(),
+  /** As in a manifest; empty without encryption. */
+  recipients: v.array(v.string()),
+  /** The identity that the passphrase opens, in base64. */
+  key: v.nullable(v.string()),
+})
+export type JournalCopyHeader = v.InferOutput<typeof headerSchema>
+
+/** One process of one run. It stays in the state folder until the store has its journal and its lock is free. */
+export interface RunTurn {
+  readonly run: string
+  readonly process: ProcessIdentity
+  readonly begins: JournalPosition
+  readonly targets: readonly TargetIdentity[]
+  readonly takeOver: string | null
+}
+
+export const toTurnFileName = ({ run, begins }: RunTurn): string => `${run}.${begins.sha256.slice(0, 16)}`
+
+/** Empty if this machine has no such run. */
+export const readLocalLines = (runs: RunStore, run: string): readonly string[] => {
+  try {
+    return runs.find(run).read().lines
+  } catch {
+    return []
+  }
+}
+
+/** A line may have megabytes; its type is among its first fields. */
+const isLineOf = (types: RegExp) => (text: string) => types.test(text.slice(0, 200))
+const isTurnLine = isLineOf(/"type":"run\.(started|resumed)"/)
+const isEndLine = isLineOf(/"type":"run\.finished"/)
+
+const toPosition = (lines: readonly string[], seq: number): JournalPosition => ({
+  seq,
+  sha256: hashJournalLine(lines[seq] ?? ''),
+})
+
+/** By the hash chain, the journal then also has every line before it. */
+export const hasJournalLine = (lines: readonly string[], { seq, sha256 }: JournalPosition): boolean =>
+  seq < lines.length && toPosition(lines, seq).sha256 === sha256
+
+export const findLastTurn = (lines: readonly string[]): JournalPosition =>
+  toPosition(lines, lines.findLastIndex(isTurnLine))
+
+/** The journal up to the end of this turn; empty if it does not have the turn. */
+export const cutAfterTurn = (lines: readonly string[], turn: JournalPosition): readonly string[] => {
+  if (!hasJournalLine(lines, turn)) return []
+  const next = lines.findIndex((text, seq) => seq > turn.seq && isTurnLine(text))
+  return next < 0 ? lines : lines.slice(0, next)
+}
+
+/** null: the last turn has no end. */
+export const findTurnEnd = (lines: readonly string[]) => {
+  const text = lines.slice(lines.findLastIndex(isTurnLine) + 1).findLast(isEndLine)
+  return text === undefined ? null : (JSON.parse(text) as Extract<JournalLine, { readonly type: 'run.finished' }>)
+}
+
+/** The lock has refused the last turn, before it changed anything. */
+export const isRefusedTurn = (lines: readonly string[]): boolean =>
+  findTurnEnd(lines)?.exitCode === EXIT_CODES.locked.code
+
+/**
+ * `ahead`: the store should get this journal. That includes one that took the run over and lacks the last lines of the
+ * former holder, unless that holder has finished the run. `behind`: the store's journal counts. A turn that the lock
+ * has refused is never ahead.
+ */
+export const compareWithCopy = (
+  lines: readonly string[],
+  copy: JournalCopyHeader | null,
+): 'same' | 'ahead' | 'behind' => {
+  const turn = lines.findLastIndex(isTurnLine)
+  if (turn < 0) return 'behind'
+  if (turn > (copy?.turn.seq ?? -1) && isRefusedTurn(lines)) return compareWithCopy(lines.slice(0, turn), copy)
+  if (copy === null) return 'ahead'
+  if (hasJournalLine(lines, copy.last)) return lines.length === copy.last.seq + 1 ? 'same' : 'ahead'
+  return hasJournalLine(lines, copy.turn) && turn > copy.turn.seq && !copy.final ? 'ahead' : 'behind'
+}
+
+export const encodeJournalCopy = async (
+  lines: readonly string[],
+  { by, complete }: Pick<JournalCopyHeader, 'by' | 'complete'>,
+  encrypter: ArchiveEncrypter | null,
+): Promise<{ readonly header: JournalCopyHeader; readonly content: Buffer }> => {
+  const end = findTurnEnd(lines)
+  const header: JournalCopyHeader = {
+    format: COPY_FORMAT,
+    by,
+    turn: findLastTurn(lines),
+    last: toPosition(lines, lines.length - 1),
+    complete,
+    final: end !== null && isRunFinal(end),
+    recipients: [...(encrypter?.recipients ?? [])],
+    key: encrypter?.keys[0]?.content.toString('base64') ?? null,
+  }
+  const packed = gzipSync(`${lines.join('\n')}\n`)
+  const body = (await encrypter?.encrypt(packed)) ?? packed
+  return { header, content: Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), body]) }
+}
+
+const damagedCopyError = (why: string): KdrError =>
+  new KdrError(`the copy of the journal is damaged: ${why}`, { code: 'journal-corrupt', exit: 'corrupt' })
+
+/** Throws `journal-corrupt`. */
+export const parseCopyHeader = (content: Buffer): JournalCopyHeader => {
+  const text = content.toString('utf8', 0, Math.max(0, content.indexOf('\n')))
+  return validateStoredJson(headerSchema, parseJsonOrThrow(text, damagedCopyError), damagedCopyError)
+}
+
+/** Throws `wrong-key`, `journal-corrupt`. */
+export const decodeJournalCopy = async (
+  content: Buffer,
+  openKeyring: () => Promise<ArchiveKeyring>,
+): Promise<readonly string[]> => {
+  const { recipients, key, last } = parseCopyHeader(content)
+  const body = content.subarray(content.indexOf('\n') + 1)
+  const identity = key === null ? null : Buffer.from(key, 'base64')
+  const packed = recipients.length === 0 ? body : await (await (await openKeyring()).unlock(identity)).decrypt(body)
+  const lines = unpackLines(packed)
+  if (lines.length !== last.seq + 1 || !hasJournalLine(lines, last))
+    throw damagedCopyError('its lines do not match its header')
+  return lines
+}
+
+const unpackLines = (packed: Buffer | null): readonly string[] => {
+  try {
+    return String(gunzipSync(packed ?? '', { maxOutputLength: MAX_JOURNAL_BYTES }))
+      .split('\n')
+      .slice(0, -1)
+  } catch {
+    return []
+  }
+}

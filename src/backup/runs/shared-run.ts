@@ -1,0 +1,135 @@
+// One run in the backup store while its process works: claims and renews its locks, sends its journal, and notices
+// when another kdr has taken over.
+import { createSerialQueue, raceAbort } from '../../ports/async.ts'
+import type { TeamLock } from '../../ports/run-store.ts'
+import { compareWithCopy, type JournalCopyHeader, type RunTurn } from './journal-copy.ts'
+import {
+  isSameProcess,
+  mayTakeTeamLock,
+  parseTeamLock,
+  TEAM_LOCK_RENEWAL_MS,
+  type TeamLockRecord,
+  toTeamLockName,
+} from './team-lock.ts'
+import type { TeamStore } from './team-store.ts'
+import { findLatestVersion, readVersion, type VersionContent, writeNextVersion } from './versions.ts'
+
+/** What stands against the run. */
+export type RunConflict =
+  | { readonly kind: 'locked'; readonly lock: TeamLock }
+  /** Another run has the lock, but gives no sign of life. That refuses a run, but stops none that makes changes. */
+  | { readonly kind: 'stale-lock'; readonly lock: TeamLock }
+  | { readonly kind: 'taken-over'; readonly run: string; readonly by: string }
+  /** The store has lines of this run that this machine lacks. */
+  | { readonly kind: 'continued'; readonly by: string }
+
+const toContinued = (header: JournalCopyHeader | null): RunConflict | null =>
+  header && { kind: 'continued', by: header.by }
+
+export class SharedRun {
+  readonly #team: TeamStore
+  readonly #turn: RunTurn
+  readonly #since: number
+  /** The locks that this run has had, with their version and the time of that write. */
+  readonly #claimed = new Map<string, { readonly version: number; readonly at: number }>()
+  /** The version of each foreign lock when this run first saw it: a later one is a sign of life, by any clock. */
+  readonly #firstSeen = new Map<string, number>()
+  readonly #lockQueue = createSerialQueue()
+  readonly #journalQueue = createSerialQueue()
+  #maySend = false
+  /** Another process works on this very run, and its journal counts. */
+  #hasRival = false
+  #sentLines = 0
+  #isEnding = false
+
+  constructor(team: TeamStore, turn: RunTurn) {
+    this.#team = team
+    this.#turn = turn
+    this.#since = team.parts.clock.now()
+  }
+
+  /** Claims, checks or renews the locks. `isChanging`: the run has begun its changes. */
+  hold(isChanging: boolean, signal: AbortSignal): Promise<RunConflict | null> {
+    return this.#lockQueue(async () => {
+      if (this.#isEnding) return null
+      const conflict = await raceAbort(this.#holdLocks(isChanging, signal), signal)
+      this.#maySend = conflict === null || (conflict.kind === 'stale-lock' && isChanging)
+      this.#hasRival ||= conflict?.kind === 'locked' && conflict.lock.holder.run === this.#turn.run
+      return conflict
+    })
+  }
+
+  async #holdLocks(isChanging: boolean, signal: AbortSignal): Promise<RunConflict | null> {
+    if (this.#claimed.size === 0 && this.#turn.begins.seq > 0) {
+      const header = (await this.#team.readCopy(this.#turn.run, signal))?.header ?? null
+      if (header !== null && compareWithCopy(this.#team.readTurn(this.#turn), header) === 'behind')
+        return toContinued(header)
+    }
+    let stale: RunConflict | null = null
+    // In one order, so that two runs on the same clusters do not get one lock each.
+    for (const target of this.#turn.targets.toSorted((a, b) => (toTeamLockName(a) < toTeamLockName(b) ? -1 : 1))) {
+      const conflict = await this.#holdLock(target, isChanging, signal)
+      if (conflict?.kind === 'stale-lock' && isChanging) stale = conflict
+      else if (conflict !== null) return conflict
+    }
+    return stale
+  }
+
+  async #holdLock(
+    target: RunTurn['targets'][number],
+    isChanging: boolean,
+    signal: AbortSignal,
+  ): Promise<RunConflict | null> {
+    const { store, clock } = this.#team.parts
+    const { run, process } = this.#turn
+    const name = toTeamLockName(target)
+    const record: TeamLockRecord = { run, cluster: target.cluster, process, since: this.#since, state: 'held' }
+    for (;;) {
+      const listed = await findLatestVersion(store, name, signal)
+      const claim = this.#claimed.get(name)
+      const isFresh = claim !== undefined && clock.monotonic() - claim.at < TEAM_LOCK_RENEWAL_MS
+      if (isFresh && listed?.version === claim.version) return null
+      const found = await readVersion(store, listed, signal)
+      const conflict = found && this.#judgeHolder(found, target.platform, isChanging)
+      if (conflict !== null) return conflict
+      const written = await writeNextVersion(store, name, found, JSON.stringify(record), signal)
+      if (written === null) continue
+      this.#claimed.set(name, { version: written.version, at: clock.monotonic() })
+      return null
+    }
+  }
+
+  /** null: this run may write the lock. */
+  #judgeHolder(found: VersionContent, platform: string, isChanging: boolean): RunConflict | null {
+    const { name, version } = found
+    const { run, process } = parseTeamLock(this.#team.parts.store, found)
+    if (run === this.#turn.run && isSameProcess(process, this.#turn.process)) return null
+    if (this.#claimed.has(name)) return { kind: 'taken-over', run, by: `${process.user}@${process.host}` }
+    const judged = this.#team.judgeLock(found)
+    if (judged === null) return null
+    const first = this.#firstSeen.get(name) ?? version
+    this.#firstSeen.set(name, first)
+    const lock = judged.alive === 'unknown' && version > first ? { ...judged, alive: true } : judged
+    if (mayTakeTeamLock(lock, { ...this.#turn, platform }) || (isChanging && lock.alive === false)) return null
+    return { kind: lock.alive === true || run === this.#turn.run ? 'locked' : 'stale-lock', lock }
+  }
+
+  /** Sends the journal if it has new lines. */
+  send(signal: AbortSignal): Promise<RunConflict | null> {
+    return this.#journalQueue(async () => {
+      const { length } = this.#team.readTurn(this.#turn)
+      if (!this.#maySend || this.#isEnding || length === this.#sentLines) return null
+      const other = await raceAbort(this.#team.sendJournal(this.#turn, false, signal), signal)
+      this.#sentLines = length
+      return toContinued(other)
+    })
+  }
+
+  /** The run has written its last line, or its process is gone. May be repeated. */
+  end(signal: AbortSignal): Promise<void> {
+    this.#isEnding = true
+    return this.#lockQueue(() =>
+      this.#journalQueue(() => raceAbort(this.#team.closeTurn(this.#turn, !this.#hasRival, signal), signal)),
+    )
+  }
+}

@@ -1,0 +1,86 @@
+// The lock of a cluster in the backup store. It never expires: its holder goes on when it cannot reach the store, so
+// silence proves nothing. Times only choose the words; a lock changes hands by proof, or by --take-over.
+import { createHash } from 'node:crypto'
+import * as v from 'valibot'
+import { KdrError } from '../../errors.ts'
+import { type TargetIdentity, toSharedIdentity } from '../../model/node.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { TeamLock } from '../../ports/run-store.ts'
+import type { ProcessIdentity, ProcessLiveness } from '../../ports/workers.ts'
+import { formatInstant, type Instant, isInstant, type Millis, seconds } from '../../units.ts'
+import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
+import type { VersionContent } from './versions.ts'
+
+export const TEAM_LOCKS_FOLDER = 'runs/locks/'
+
+export const TEAM_LOCK_RENEWAL_MS: Millis = seconds(15)
+/** After three missing renewals, kdr no longer says that the holder runs. */
+const SILENCE_MS: Millis = 4 * TEAM_LOCK_RENEWAL_MS
+
+export const toTeamLockName = (target: Pick<TargetIdentity, 'platform' | 'identity'>): string =>
+  `${TEAM_LOCKS_FOLDER}${createHash('sha256').update(toSharedIdentity(target)).digest('hex').slice(0, 32)}`
+
+const recordSchema = v.object({
+  run: v.string(),
+  cluster: v.string(),
+  process: v.object({
+    user: v.string(),
+    host: v.string(),
+    machine: v.string(),
+    namespace: v.string(),
+    boot: v.string(),
+    pid: v.number(),
+    processStart: v.string(),
+  }),
+  since: v.custom<Instant>(isInstant),
+  /** `crashed`: the process has ended, but the run has not. */
+  state: v.picklist(['held', 'crashed', 'released']),
+})
+export type TeamLockRecord = v.InferOutput<typeof recordSchema>
+
+/** Throws `lock-unreadable`. */
+export const parseTeamLock = (store: BackupStoreReader, { object, content }: VersionContent): TeamLockRecord => {
+  const toError = (why: string) =>
+    new KdrError(`${object.name} in ${store.location} is not a lock (${why}); remove it`, { code: 'lock-unreadable' })
+  return validateStoredJson(recordSchema, parseJsonOrThrow(String(content), toError), toError)
+}
+
+export const isSameProcess = (one: ProcessIdentity, other: ProcessIdentity): boolean =>
+  (['host', 'namespace', 'pid', 'processStart'] as const).every((field) => one[field] === other[field])
+
+/** `age`: the time since the last renewal. null: the lock is free. */
+export const toTeamLock = (
+  name: string,
+  { run, cluster, process, since, state }: TeamLockRecord,
+  age: Millis,
+  processes: ProcessLiveness,
+): TeamLock | null => {
+  if (state === 'released') return null
+  const { user, host, pid, processStart } = process
+  const isGone = state === 'crashed' || processes.isGone(process)
+  const alive = !isGone && (Math.abs(age) < SILENCE_MS || 'unknown')
+  return { name, cluster, holder: { run, user, host, pid, processStart, since, fence: 0 }, alive }
+}
+
+interface TeamLockRequest {
+  readonly run: string
+  readonly takeOver: string | null
+  readonly platform: string
+}
+
+/**
+ * A run gets its own lock back once its old process has ended. On Kubernetes the run has the Lease, which says more
+ * than a lock that is no longer renewed.
+ */
+export const mayTakeTeamLock = ({ holder, alive }: TeamLock, { run, takeOver, platform }: TeamLockRequest): boolean =>
+  holder.run === takeOver || (holder.run === run && alive === false) || (platform === 'kubernetes' && alive !== true)
+
+export const describeTeamLock = ({ cluster, holder, alive }: TeamLock): string => {
+  const states = {
+    true: 'it is running',
+    false: 'its process is gone',
+    unknown: 'it is silent, but may still work without the store',
+  }
+  const who = `${holder.user}@${holder.host}, pid ${holder.pid}, since ${formatInstant(holder.since)}`
+  return `${cluster} is locked by run ${holder.run} (${who}; ${states[`${alive}`]})`
+}

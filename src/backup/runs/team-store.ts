@@ -1,0 +1,249 @@
+// The runs of a team in a backup store, as one machine sees them. It fetches the journals of others into a local
+// cache, and sends the journals that this machine still owes. Every function here may wait for the store, so only the
+// worker process calls them: see src/cli/wiring/team-worker.ts.
+import { compact } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError, onCode, unlessAborted } from '../../errors.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { RunStore, StateFiles, TeamLock } from '../../ports/run-store.ts'
+import type { ProcessLiveness } from '../../ports/workers.ts'
+import { type ArchiveEncrypter, createArchiveEncrypter, createArchiveKeyring } from '../format/encryption.ts'
+import { findBackup } from '../read/catalog.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import {
+  compareWithCopy,
+  cutAfterTurn,
+  decodeJournalCopy,
+  encodeJournalCopy,
+  findTurnEnd,
+  isRefusedTurn,
+  JOURNAL_COPIES_FOLDER,
+  type JournalCopyHeader,
+  parseCopyHeader,
+  type RunTurn,
+  readLocalLines,
+  toTurnFileName,
+} from './journal-copy.ts'
+import { isSameProcess, parseTeamLock, TEAM_LOCKS_FOLDER, toTeamLock, toTeamLockName } from './team-lock.ts'
+import {
+  findLatestVersion,
+  listLatestVersions,
+  type ObjectVersion,
+  readVersion,
+  type VersionContent,
+  writeNextVersion,
+} from './versions.ts'
+
+/** What this machine last saw of a run in the store. */
+export interface CachedJournal {
+  /** The object, and when it was written. */
+  readonly source: string
+  /** null: it cannot be read. */
+  readonly header: JournalCopyHeader | null
+  /** null: the local journal has them, or `error` says why not. */
+  readonly lines: readonly string[] | null
+  readonly error: { readonly message: string; readonly isEncrypted: boolean } | null
+}
+
+export interface JournalKeys {
+  readonly recipients: readonly string[]
+  readonly identities: readonly string[]
+  readonly passphrase: string | null
+  /** Why a configured key could not be read; null: all could. */
+  readonly missing: string | null
+}
+
+export interface TeamStoreParts {
+  readonly store: BackupStore
+  readonly keys: JournalKeys
+  readonly runs: RunStore
+  readonly cache: StateFiles<CachedJournal>
+  readonly owed: StateFiles<RunTurn>
+  readonly clock: Clock
+  readonly processes: ProcessLiveness
+}
+
+export interface StoredJournalCopy {
+  readonly found: ObjectVersion
+  readonly header: JournalCopyHeader
+}
+
+const FETCH_CONCURRENCY = 8
+
+const describeSource = ({ object }: ObjectVersion): string => `${object.name} ${object.modified}`
+
+export class TeamStore {
+  readonly parts: TeamStoreParts
+  /** The last copy of each journal that this process has seen or written. */
+  readonly #copies = new Map<string, StoredJournalCopy>()
+  #encrypter: ArchiveEncrypter | null | undefined
+
+  constructor(parts: TeamStoreParts) {
+    this.parts = parts
+  }
+
+  /** The locks that are held. */
+  async listLocks(signal: AbortSignal): Promise<readonly TeamLock[]> {
+    const { store } = this.parts
+    const found = await listLatestVersions(store, TEAM_LOCKS_FOLDER, signal)
+    const all = await mapConcurrently(found, FETCH_CONCURRENCY, (each) => readVersion(store, each, signal))
+    return compact(all).flatMap((each) => {
+      try {
+        return this.judgeLock(each) ?? []
+      } catch (error) {
+        // A run on its cluster reports it. It must not hide the other locks.
+        return onCode([], 'lock-unreadable')(error)
+      }
+    })
+  }
+
+  /** null: it is free, or its run has ended on this machine without reaching the store. */
+  judgeLock(found: VersionContent): TeamLock | null {
+    const { store, clock, processes } = this.parts
+    const record = parseTeamLock(store, found)
+    const own = this.#listOwedTurns().find((turn) => isSameProcess(turn.process, record.process))
+    if (own !== undefined && findTurnEnd(this.readTurn(own)) !== null) return null
+    return toTeamLock(found.name, record, (store.now?.() ?? clock.now()) - found.object.modified, processes)
+  }
+
+  /** Brings the cache up to date, newest runs first. */
+  async fetchJournals(signal: AbortSignal): Promise<void> {
+    const { store, cache } = this.parts
+    const found = (await listLatestVersions(store, JOURNAL_COPIES_FOLDER, signal)).toReversed()
+    const fetched = await mapConcurrently(found, FETCH_CONCURRENCY, async (each) => {
+      const run = each.name.slice(JOURNAL_COPIES_FOLDER.length)
+      if (!this.#isCached(run, each)) cache.write(run, await this.#fetchJournal(run, each, signal))
+      return run
+    })
+    for (const run of cache.list()) if (!fetched.includes(run)) cache.remove(run)
+  }
+
+  #isCached(run: string, found: ObjectVersion): boolean {
+    const { cache, runs, keys } = this.parts
+    const cached = cache.read(run)
+    if (cached?.source !== describeSource(found)) return false
+    if (cached.error !== null)
+      return cached.error.isEncrypted && keys.identities.length === 0 && keys.passphrase === null
+    return cached.lines !== null || compareWithCopy(readLocalLines(runs, run), cached.header) !== 'behind'
+  }
+
+  /** One copy that cannot be read does not hide the others. */
+  async #fetchJournal(run: string, listed: ObjectVersion, signal: AbortSignal): Promise<CachedJournal> {
+    const { store, runs, keys } = this.parts
+    let cached: CachedJournal = { source: describeSource(listed), header: null, lines: null, error: null }
+    try {
+      const found = await readVersion(store, listed, signal)
+      if (found === null) throw new KdrError('it was deleted', { code: 'no-such-object' })
+      cached = { ...cached, source: describeSource(found), header: parseCopyHeader(found.content) }
+      if (compareWithCopy(readLocalLines(runs, run), cached.header) !== 'behind') return cached
+      const openKeyring = () =>
+        createArchiveKeyring({ identities: keys.identities, passphrases: compact([keys.passphrase]) })
+      return { ...cached, lines: await decodeJournalCopy(found.content, openKeyring) }
+    } catch (error) {
+      if (signal.aborted || hasCode(error, 'store-unreachable')) throw error
+      const isEncrypted = hasCode(error, 'wrong-key', 'bad-key')
+      return { ...cached, error: { message: errorMessage(error), isEncrypted } }
+    }
+  }
+
+  #listOwedTurns(): readonly RunTurn[] {
+    const { owed } = this.parts
+    return compact(owed.list().map((name) => owed.read(name)))
+  }
+
+  readTurn({ run, begins }: RunTurn): readonly string[] {
+    return cutAfterTurn(readLocalLines(this.parts.runs, run), begins)
+  }
+
+  /** Sends the journals of runs that have ended without the store. Returns their ids. */
+  async catchUp(signal: AbortSignal): Promise<readonly string[]> {
+    const ended = this.#listOwedTurns().filter(
+      (turn) => this.parts.processes.isGone(turn.process) || findTurnEnd(this.readTurn(turn)) !== null,
+    )
+    for (const turn of ended) await this.closeTurn(turn, true, signal)
+    return [...new Set(ended.map(({ run }) => run))]
+  }
+
+  /**
+   * The journal goes first: a free lock must not show before the lines that explain it. The lock is freed even if the
+   * journal cannot be sent.
+   */
+  async closeTurn(turn: RunTurn, sendsJournal: boolean, signal: AbortSignal): Promise<void> {
+    const { store, owed } = this.parts
+    const sending = sendsJournal ? this.sendJournal(turn, true, signal) : null
+    await sending?.catch(unlessAborted(signal, () => {}))
+    const state = findTurnEnd(this.readTurn(turn)) === null ? 'crashed' : 'released'
+    for (const name of turn.targets.map(toTeamLockName))
+      for (let isDone = false; !isDone; ) {
+        const found = await readVersion(store, await findLatestVersion(store, name, signal), signal)
+        const record = found && parseTeamLock(store, found)
+        if (record?.state !== 'held' || record.run !== turn.run || !isSameProcess(record.process, turn.process)) break
+        isDone = (await writeNextVersion(store, name, found, JSON.stringify({ ...record, state }), signal)) !== null
+      }
+    await sending
+    owed.remove(toTurnFileName(turn))
+  }
+
+  /** null: the store does not have the run. */
+  async readCopy(run: string, signal: AbortSignal): Promise<StoredJournalCopy | null> {
+    const { store } = this.parts
+    const listed = await findLatestVersion(store, `${JOURNAL_COPIES_FOLDER}${run}`, signal)
+    const known = this.#copies.get(run)
+    if (listed !== null && known !== undefined && describeSource(listed) === describeSource(known.found)) return known
+    const found = await readVersion(store, listed, signal)
+    return found && { found, header: parseCopyHeader(found.content) }
+  }
+
+  /** Returns the header of the store's journal if another kdr has continued the run; else null. */
+  async sendJournal(turn: RunTurn, complete: boolean, signal: AbortSignal): Promise<JournalCopyHeader | null> {
+    const { run, process } = turn
+    for (;;) {
+      const copy = await this.readCopy(run, signal)
+      const lines = this.readTurn(turn)
+      const order = compareWithCopy(lines, copy?.header ?? null)
+      if (order === 'behind') return copy?.header ?? null
+      const isOwnTurn = copy?.header.turn.sha256 === turn.begins.sha256
+      if (!isOwnTurn && isRefusedTurn(lines)) return null
+      if (order === 'same' && (!complete || copy?.header.complete === true)) return null
+      const about = { by: `${process.user}@${process.host}`, complete }
+      const { header, content } = await encodeJournalCopy(lines, about, await this.#chooseEncrypter(copy, signal))
+      const name = `${JOURNAL_COPIES_FOLDER}${run}`
+      const found = await writeNextVersion(this.parts.store, name, copy?.found ?? null, content, signal)
+      if (found === null) continue
+      this.#copies.set(run, { found, header })
+      return null
+    }
+  }
+
+  /**
+   * A machine that names no recipient takes those of the run's last copy, or of the newest backup. Throws `no-key`
+   * instead of writing plain text beside encrypted backups.
+   */
+  async #chooseEncrypter(copy: StoredJournalCopy | null, signal: AbortSignal): Promise<ArchiveEncrypter | null> {
+    const { keys } = this.parts
+    const before = copy?.header.recipients ?? []
+    if (this.#encrypter || (this.#encrypter === null && before.length === 0)) return this.#encrypter
+    if (keys.recipients.length > 0 || keys.passphrase !== null) {
+      this.#encrypter = await createArchiveEncrypter(keys)
+      return this.#encrypter
+    }
+    const used = before.length > 0 ? before : await this.#readBackupRecipients(signal)
+    const recipients = used.filter((each) => each !== 'passphrase')
+    if (recipients.length === 0 && (used.length > 0 || keys.missing !== null))
+      throw new KdrError(`its journal must be encrypted, but ${keys.missing ?? 'kdr has no passphrase'}`, {
+        code: 'no-key',
+        exit: 'wrongKey',
+        hint: 'set backup.encryption in the configuration',
+      })
+    this.#encrypter = recipients.length === 0 ? null : await createArchiveEncrypter({ recipients, passphrase: null })
+    return this.#encrypter
+  }
+
+  async #readBackupRecipients(signal: AbortSignal): Promise<readonly string[]> {
+    const { store } = this.parts
+    const newest = await findBackup(store, 'latest', signal).catch(onCode(null, 'no-such-backup'))
+    if (newest?.encrypted !== true) return []
+    return (await loadManifestPair(store, newest.name, signal)).manifest.encryption?.recipients ?? []
+  }
+}

@@ -1,0 +1,51 @@
+// What a kdr may ask of its worker process. Arguments and results are JSON.
+import { hasCode, KdrError } from '../../errors.ts'
+import { raceAbort } from '../../ports/async.ts'
+import { retry } from '../../ports/retry.ts'
+import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import type { RunTurn } from './journal-copy.ts'
+import { SharedRun } from './shared-run.ts'
+import { TeamStore, type TeamStoreParts } from './team-store.ts'
+
+const LOCK_TIMEOUT_MS: Millis = seconds(20)
+const JOURNAL_TIMEOUT_MS: Millis = minutes(2)
+const END_RETRY_MS: Millis = seconds(2)
+
+export type TeamCalls = ReturnType<typeof createTeamCalls>['calls']
+
+export const createTeamCalls = (parts: TeamStoreParts) => {
+  const { clock, store } = parts
+  const team = new TeamStore(parts)
+  let run: SharedRun | null = null
+  let isEnded = false
+  const within = <T>(timeout: Millis, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+    const signal = clock.deadline(timeout)
+    return raceAbort(work(signal), signal).catch((error: unknown) => {
+      if (!signal.aborted) throw error
+      throw new KdrError(`${store.location} did not answer within ${formatDuration(timeout)}`, {
+        code: 'store-unreachable',
+      })
+    })
+  }
+  const calls = {
+    listLocks: () => within(LOCK_TIMEOUT_MS, (signal) => team.listLocks(signal)),
+    fetchJournals: () => within(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
+    catchUp: () => within(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
+    begin: async (turn: RunTurn): Promise<void> => {
+      run = new SharedRun(team, turn)
+    },
+    hold: (isChanging: boolean) => within(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
+    send: () => within(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),
+    end: async (): Promise<void> => {
+      await within(JOURNAL_TIMEOUT_MS, async (signal) => run?.end(signal))
+      isEnded = true
+    },
+  }
+  /** After the end of its kdr, also by a kill. It tries for as long as the worker lives. */
+  const finish = (): Promise<void> =>
+    retry(clock, () => (isEnded ? undefined : calls.end()), {
+      when: (error) => hasCode(error, 'store-unreachable', 'store-failed'),
+      every: END_RETRY_MS,
+    })
+  return { calls, finish }
+}

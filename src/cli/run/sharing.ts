@@ -1,0 +1,198 @@
+// Shares a run with the team while it goes on, and decides how long the run may wait for that: the worker process makes
+// the requests. A run waits for a store only while that answers at once. The exception is its first answer, without
+// which no second run could be refused: that gets a second, beside the preflight.
+import { findLastTurn, type RunTurn, toTurnFileName } from '../../backup/runs/journal-copy.ts'
+import type { RunConflict } from '../../backup/runs/shared-run.ts'
+import { describeTeamLock } from '../../backup/runs/team-lock.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { createSharedSignal, raceAbort } from '../../ports/async.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { poll } from '../../ports/retry.ts'
+import type { RunSharing, TeamLock } from '../../ports/run-store.ts'
+import type { ProcessIdentity } from '../../ports/workers.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { Team } from '../wiring/team.ts'
+import type { TeamWorker } from '../wiring/team-worker.ts'
+
+/** A store answers at once if one of its last three answers took less than this. */
+const PROMPT_MS: Millis = 300
+const WAIT_MS = { worker: seconds(10), lock: seconds(1), end: seconds(2), beforeNote: seconds(4) } as const
+const INTERVAL_MS = { lock: seconds(1), journal: seconds(0.5), afterFailure: seconds(3) } as const
+
+/** Whether the work has ended within the time, also with an error. It goes on either way. */
+export const endsWithin = (
+  clock: Clock,
+  work: Promise<unknown>,
+  limit: Millis,
+  signal?: AbortSignal,
+): Promise<boolean> =>
+  raceAbort(
+    work.catch(() => {}),
+    clock.deadline(limit, signal),
+  ).then(
+    () => true,
+    () => false,
+  )
+
+export type CommandFormatter = (...words: readonly string[]) => string
+
+/** Without --take-over, a run gets only the lock of a process that is proven gone. */
+export const listResumeWords = (run: string, lock: TeamLock | null | undefined): readonly string[] => [
+  'runs',
+  'resume',
+  run,
+  ...(lock?.alive === 'unknown' ? ['--take-over', run] : []),
+]
+
+export const teamLockedError = (lock: TeamLock, format: CommandFormatter, code = 'locked'): KdrError => {
+  const { run, user } = lock.holder
+  const takeOver = `--take-over ${shellQuote(run)}`
+  const verb = lock.alive === false ? 'continue that run' : `make sure that the kdr of ${user} has stopped, then`
+  const hint =
+    lock.alive === true
+      ? `follow it: ${format('runs', 'show', run, '--follow')}; to stop it and go on here, add ${takeOver}`
+      : `${verb}: ${format(...listResumeWords(run, lock))}; or start a new run with ${takeOver}`
+  return new KdrError(describeTeamLock(lock), { code, exit: 'locked', hint })
+}
+
+const toLostError = (conflict: RunConflict, run: string, format: CommandFormatter): KdrError => {
+  if ('lock' in conflict) return teamLockedError(conflict.lock, format, 'lock-lost')
+  const other = conflict.kind === 'taken-over' ? conflict.run : run
+  const why =
+    other === run
+      ? `${conflict.by} has taken this run over`
+      : `run ${other} (${conflict.by}) has taken the cluster over`
+  return new KdrError(why, { code: 'lock-lost', hint: format('runs', 'show', other, '--follow') })
+}
+
+interface RunSharingSetup {
+  readonly team: Pick<Team, 'where' | 'owed'>
+  readonly worker: TeamWorker
+  readonly clock: Clock
+  readonly process: ProcessIdentity
+  readonly takeOver: string | null
+  /** The store has already failed to answer this command. */
+  readonly isSilent: boolean
+  readonly format: CommandFormatter
+  /** Prints a note after the last line of the journal. */
+  readonly warn: (text: string) => void
+}
+
+export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
+  const { team, worker, clock, format } = setup
+  const { calls } = worker
+  const [lost, ended] = [new AbortController(), new AbortController()]
+  const stopped = AbortSignal.any([lost.signal, ended.signal])
+  let begun: { readonly run: string; readonly note: (text: string) => void } | null = null
+  let firstAnswer: Promise<unknown> = Promise.resolve()
+  let isChanging = false
+  /** How long the last answers about the lock took; empty after a failure or a silence. */
+  let answerTimes: readonly Millis[] = []
+  const isPrompt = (): boolean => answerTimes.some((time) => time < PROMPT_MS)
+  const problems = new Map<'lock' | 'journal', string>()
+  let staleRun: string | null = null
+
+  /** Says when the run becomes local, and when it is shared again. */
+  const report = (part: 'lock' | 'journal', problem: string | null): void => {
+    const wasLocal = problems.size > 0
+    if (problem === null) problems.delete(part)
+    else problems.set(part, problem)
+    if (stopped.aborted || wasLocal === problems.size > 0) return
+    const local = `this run is local, and colleagues cannot follow it until kdr catches up: ${problem}`
+    begun?.note(wasLocal ? `${team.where} answers: colleagues can follow this run` : local)
+  }
+
+  const onConflict = (conflict: RunConflict | null): void => {
+    if (conflict === null || begun === null || stopped.aborted) return
+    if (conflict.kind !== 'stale-lock' || !isChanging) lost.abort(toLostError(conflict, begun.run, format))
+    else if (staleRun !== conflict.lock.holder.run) {
+      staleRun = conflict.lock.holder.run
+      begun.note(`${describeTeamLock(conflict.lock)}; this run goes on without the lock in ${team.where}`)
+    }
+  }
+
+  const holdLock = async (): Promise<void> => {
+    const asked = clock.monotonic()
+    try {
+      onConflict(await calls.hold(isChanging))
+      answerTimes = [...answerTimes.slice(-2), clock.monotonic() - asked]
+      report('lock', null)
+    } catch (error) {
+      answerTimes = []
+      report('lock', errorMessage(error))
+    }
+  }
+
+  const awaitAnswer = async (asking: Promise<void>): Promise<boolean> => {
+    const hasAnswered = await endsWithin(clock, asking, WAIT_MS.lock)
+    if (!hasAnswered) answerTimes = []
+    return hasAnswered
+  }
+
+  const watchLock = async (asking = holdLock()): Promise<void> => {
+    if (!(await awaitAnswer(asking)) && !(await endsWithin(clock, asking, WAIT_MS.beforeNote)))
+      report('lock', `${team.where} does not answer`)
+    await asking
+  }
+
+  const sendJournal = async (): Promise<void> => {
+    const problem = await calls.send().then((conflict) => void onConflict(conflict), errorMessage)
+    report('journal', problem ?? null)
+  }
+
+  const repeat = (work: (attempt: number) => Promise<void>, part: 'lock' | 'journal'): void => {
+    const every = () => INTERVAL_MS[problems.has(part) ? 'afterFailure' : part]
+    poll(clock, work, { until: () => stopped.aborted, every, signal: stopped }).catch(() => {})
+  }
+
+  const start = async (): Promise<void> => {
+    await endsWithin(clock, worker.ready, WAIT_MS.worker)
+    const claiming = holdLock()
+    repeat((attempt) => watchLock(attempt === 1 ? claiming : undefined), 'lock')
+    void claiming.then(() => {
+      repeat(sendJournal, 'journal')
+      if (!stopped.aborted) calls.catchUp().catch(() => {})
+    })
+    // A claim takes several requests.
+    if ((await awaitAnswer(claiming)) && answerTimes.length > 0) answerTimes = [0]
+  }
+
+  return {
+    store: team.where,
+    lost: createSharedSignal(lost.signal),
+    begin: (folder, targets, note) => {
+      const { process, takeOver } = setup
+      const turn: RunTurn = { run: folder.id, process, begins: findLastTurn(folder.read().lines), targets, takeOver }
+      begun = { run: folder.id, note }
+      try {
+        team.owed.write(toTurnFileName(turn), turn)
+      } catch {
+        // A full disk must not stop the run. Only a later command could not catch up.
+      }
+      calls.begin(turn).catch(() => {})
+      firstAnswer = start()
+    },
+    confirm: async (before) => {
+      if (before === 'start' && !setup.isSilent) await firstAnswer
+      else if (before === 'change' && isPrompt()) await awaitAnswer(holdLock())
+      lost.signal.throwIfAborted()
+      isChanging ||= before === 'change'
+    },
+    end: async () => {
+      ended.abort()
+      let isSent = false
+      const ending = calls.end().then(() => {
+        isSent = true
+      })
+      // In a container, the worker ends with this process.
+      if (isPrompt()) await endsWithin(clock, ending, WAIT_MS.end)
+      else ending.catch(() => {})
+      worker.close()
+      if (begun !== null && !isSent && !lost.signal.aborted)
+        setup.warn(
+          `${team.where} lacks the end of this run. kdr keeps trying for 30 s; later, ${format('runs', 'sync')} sends it`,
+        )
+    },
+  }
+}

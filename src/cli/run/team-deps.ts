@@ -1,0 +1,87 @@
+// What a run needs to be shared with the team: its worker, and a lock that knows of runs that colleagues have finished.
+import type { RunDeps } from '../../engine/interaction.ts'
+import { hasCode, KdrError } from '../../errors.ts'
+import { createSharedSignal } from '../../ports/async.ts'
+import type { RunLock } from '../../ports/run-store.ts'
+import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
+import { openTeamOfCluster, type Team } from '../wiring/team.ts'
+import { loadLocalProcesses } from '../wiring/world.ts'
+import type { World } from '../wiring/world-type.ts'
+import type { ApprovalInvocation } from './approval.ts'
+import type { RunSummary } from './history.ts'
+import { createRunSharing } from './sharing.ts'
+import { createRunsCommandFormatter, isContinuedElsewhere, openRunHistory, type RunHistory } from './team-history.ts'
+
+/** A run to resume, and the history that has it. */
+export interface ResumedRun {
+  readonly past: RunSummary
+  readonly history: RunHistory
+}
+
+/** A wrong store must not block the recovery of a broker. null: there is none, and drills have none. */
+export const findTeamOfRun = (
+  invocation: Invocation,
+  cluster: Pick<World, 'name' | 'kind'>,
+  past: RunSummary | undefined,
+  onError: (error: KdrError) => void,
+): Team | null => {
+  if (past?.started?.mode === 'drill') return null
+  const earlier = past?.lines.flatMap((line) => ('sharedIn' in line ? (line.sharedIn ?? []) : [])).at(-1)
+  try {
+    return openTeamOfCluster(invocation, cluster, earlier)
+  } catch (error) {
+    if (!(error instanceof KdrError)) throw error
+    onError(error)
+    return null
+  }
+}
+
+/** A killed run leaves its lock on this machine, also after a colleague has finished it. */
+const skipLeftLock = (lock: RunLock, readHistory: () => Promise<RunHistory>): RunLock => ({
+  covers: lock.covers,
+  inspect: (target) => lock.inspect(target),
+  acquire: (target, run, takeOver) =>
+    lock.acquire(target, run, takeOver).catch(async (error: unknown) => {
+      const held = hasCode(error, 'locked') ? await lock.inspect(target) : null
+      if (held?.alive !== false || !isContinuedElsewhere(await readHistory(), held.holder.run)) throw error
+      return lock.acquire(target, run, held.holder.run)
+    }),
+})
+
+/** Starts the worker. Call it early: it loads while kdr checks its permissions. */
+export const buildTeamDeps = async (
+  invocation: ApprovalInvocation,
+  world: World,
+  resumed: ResumedRun | undefined,
+): Promise<Partial<Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'interrupt'>>> => {
+  const { terminal, interruption } = invocation
+  const { lock, ports } = world
+  const warn = (text: string): void => printWrapped(terminal, `note: ${text}`)
+  const { views = [], store } = resumed?.history ?? {}
+  const team =
+    views.find((view) => view.team.where === resumed?.past.shared?.store)?.team ??
+    findTeamOfRun(invocation, world, resumed?.past, ({ message }) => warn(`this run is local: ${message}`))
+  if (team === null) {
+    const unused =
+      world.kind === 'lab' && !resumed && findTeamOfRun(invocation, { ...world, kind: 'found' }, undefined, () => {})
+    if (unused) warn(`a run on a lab is not shared in ${unused.where}; --store shares it`)
+    return {}
+  }
+  const sharing = createRunSharing({
+    team,
+    worker: team.startWorker(),
+    clock: ports.clock,
+    process: (await loadLocalProcesses()).own,
+    takeOver: invocation.options.takeOver ?? null,
+    isSilent: views.some((view) => view.team.folder === team.folder && view.problem !== null),
+    format: createRunsCommandFormatter(invocation),
+    warn,
+  })
+  return {
+    ...(store && { store }),
+    lock: skipLeftLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
+    sharing,
+    interrupt: { signal: createSharedSignal(interruption.signal, sharing.lost), cause: () => interruption.cause() },
+  }
+}

@@ -1,0 +1,272 @@
+// The runs of this machine and those that colleagues share, as one store of runs. Where both have a run, the journal
+// that is further counts; if they have diverged, that of the backup store.
+import { existsSync } from 'node:fs'
+import { compareWithCopy, readLocalLines } from '../../backup/runs/journal-copy.ts'
+import { toTeamLockName } from '../../backup/runs/team-lock.ts'
+import type { CachedJournal } from '../../backup/runs/team-store.ts'
+import { compact, unique } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import type { TargetIdentity } from '../../model/node.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { RunFolder, RunLock, RunStore, SharedRunInfo, TeamLock } from '../../ports/run-store.ts'
+import { type Millis, plural, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { openBusyLine } from '../output/progress.ts'
+import { loadTextStyle, printWrapped } from '../output/text.ts'
+import {
+  addClusterArgs,
+  formatKdrCommand,
+  hasClusterFlags,
+  loadCommandConfig,
+  withClusterOfRun,
+} from '../wiring/cluster-names.ts'
+import { openTeams, type Team } from '../wiring/team.ts'
+import type { TeamWorker } from '../wiring/team-worker.ts'
+import { openLocalState } from '../wiring/world.ts'
+import type { RunSummary } from './history.ts'
+import { type CommandFormatter, endsWithin, listResumeWords } from './sharing.ts'
+
+/** How long kdr waits for the first answer of a store, and then for its journals. */
+const PATIENCE_MS = {
+  usual: { locks: seconds(5), journals: seconds(60) },
+  quick: { locks: seconds(1), journals: seconds(3) },
+} as const
+const WORKER_START_MS: Millis = seconds(10)
+
+/** One store, as it last answered. */
+export interface TeamView {
+  readonly team: Team
+  readonly locks: readonly TeamLock[]
+  /** Why the cache may be out of date; null: it is not. */
+  readonly problem: KdrError | null
+  /** The runs that kdr has sent just now, or why it could not. */
+  readonly sent: readonly string[] | KdrError
+}
+
+export interface RunHistory {
+  /** Opening the journal of a shared run makes it a run of this machine. */
+  readonly store: RunStore
+  readonly views: readonly TeamView[]
+  /** Runs in a store that no key of this machine opens, newest first. `store` does not list them. */
+  readonly encrypted: readonly string[]
+  /** What the operator should know of this history, as sentences. */
+  readonly notes: readonly string[]
+  /** The holder of a cluster by its own lock or by the store's. Throws what `lock` throws. */
+  inspectLock(lock: RunLock, target: TargetIdentity): ReturnType<RunLock['inspect']>
+}
+
+/** A `kdr runs` command that sees the same runs as this one. */
+export const createRunsCommandFormatter =
+  ({ globals: { config }, options: { store } }: Invocation): CommandFormatter =>
+  (...words) =>
+    formatKdrCommand(addClusterArgs(words, { config, store }))
+
+const toKdrError = (error: unknown): KdrError =>
+  error instanceof KdrError ? error : new KdrError(errorMessage(error), { code: 'store-failed' })
+
+/** What does not end in time goes on in the worker, and serves the next command. */
+export const readTeamView = async (
+  team: Team,
+  { ready, calls }: TeamWorker,
+  { clock, signal, quick }: { readonly clock: Clock; readonly signal: AbortSignal; readonly quick: boolean },
+): Promise<TeamView> => {
+  const patience = PATIENCE_MS[quick ? 'quick' : 'usual']
+  const silence = (what: string) => new KdrError(`${team.where} ${what}`, { code: 'store-unreachable' })
+  let view: TeamView = { team, locks: [], problem: silence('does not answer'), sent: silence('does not answer') }
+  const update = (fields: Partial<TeamView>): void => {
+    view = { ...view, ...fields }
+  }
+  await endsWithin(clock, ready, WORKER_START_MS, signal)
+  const sending = calls
+    .catchUp()
+    .catch(toKdrError)
+    .then((sent) => update({ sent }))
+  // Locks first: a journal is then at least as new as the lock says.
+  const locks = calls
+    .listLocks()
+    .then((found) => update({ locks: found, problem: silence('has not sent all runs yet') }))
+  const journals = locks
+    .then(calls.fetchJournals)
+    .then(() => null, toKdrError)
+    .then((problem) => update({ problem }))
+  if (await endsWithin(clock, locks, patience.locks, signal))
+    await endsWithin(clock, Promise.all([journals, quick ? null : sending]), patience.journals, signal)
+  signal.throwIfAborted()
+  return view
+}
+
+const openCopyFolder = (id: string, { team }: TeamView, cached: CachedJournal, shared: SharedRunInfo): RunFolder => {
+  let local: RunFolder | null = null
+  const readLines = (): readonly string[] => {
+    if (cached.lines !== null) return cached.lines
+    throw new Error(cached.error?.message ?? `kdr has not fetched it from ${team.where} yet`)
+  }
+  const install = (): RunFolder => {
+    local ??= team.installJournal(id, readLines())
+    return local
+  }
+  return {
+    id,
+    shared,
+    get path() {
+      return local?.path ?? `${team.where}/runs/journals/${id}`
+    },
+    read: () => local?.read() ?? { lines: readLines(), torn: false },
+    open: () => install().open(),
+    evidence: (name, content) => install().evidence(name, content),
+    keep: (name, source) => install().keep(name, source),
+  }
+}
+
+/** undefined: the store does not have the run. null: it is encrypted. */
+const findSharedFolder = (local: RunStore, view: TeamView, id: string): RunFolder | null | undefined => {
+  const cached = view.team.cache.read(id)
+  if (cached === null) return undefined
+  const { header, lines, error } = cached
+  const own = readLocalLines(local, id)
+  const lock = view.locks.find(({ holder }) => holder.run === id) ?? null
+  const shared = { store: view.team.where, lock, copy: null }
+  if (own.length > 0 && (header === null || compareWithCopy(own, header) !== 'behind'))
+    return { ...local.find(id), shared }
+  if (error?.isEncrypted === true) return null
+  const diverged = own.some((line, at) => line !== lines?.[at])
+  const complete = header?.complete === true && view.problem === null && !diverged
+  return openCopyFolder(id, view, cached, { ...shared, copy: { by: header?.by ?? 'unknown', complete, diverged } })
+}
+
+const encryptedRunError = (run: string): KdrError =>
+  new KdrError(`the journal of run ${run} is encrypted, and no key of this machine opens it`, {
+    code: 'wrong-key',
+    exit: 'wrongKey',
+    hint: 'set backup: { encryption: { identity: { file: … } } }, or passphrase, in the configuration',
+  })
+
+export const mergeRunHistory = (
+  local: RunStore,
+  views: readonly TeamView[],
+  problems: readonly string[] = [],
+): RunHistory => {
+  const folders = new Map<string, RunFolder | null>()
+  for (const view of views)
+    for (const id of view.team.cache.list()) {
+      const folder = folders.has(id) ? undefined : findSharedFolder(local, view, id)
+      if (folder !== undefined) folders.set(id, folder)
+    }
+  const encrypted = [...folders]
+    .flatMap(([id, folder]) => (folder === null ? [id] : []))
+    .sort()
+    .reverse()
+  const find = (id: string): RunFolder => {
+    const hidden = id === '' ? undefined : encrypted.find((run) => run.startsWith(id) || run.endsWith(id))
+    if (hidden !== undefined) throw encryptedRunError(hidden)
+    return folders.get(id) ?? local.find(id)
+  }
+  const list = () =>
+    unique([...local.list(), ...folders.keys()])
+      .filter((id) => folders.get(id) !== null)
+      .sort()
+      .reverse()
+  const inspectLock: RunHistory['inspectLock'] = async (lock, target) => {
+    const own = await lock.inspect(target)
+    const shared = views.flatMap(({ locks }) => locks).find(({ name }) => name === toTeamLockName(target)) ?? null
+    if (own === null || (own.alive === false && isContinuedElsewhere(history, own.holder.run))) return shared
+    return own.alive !== true && shared?.alive === true ? shared : own
+  }
+  const notes = compact([
+    ...problems,
+    ...views.map(({ problem }) => problem && `runs of colleagues may be missing or out of date: ${problem.message}`),
+    ...views.map(
+      ({ problem, sent }) =>
+        problem === null && sent instanceof KdrError && `a run of this machine is still local: ${sent.message}`,
+    ),
+    encrypted.length > 0 &&
+      `no key of this machine opens ${plural(encrypted.length, 'encrypted run')} in the store; the latest is ${encrypted[0]}`,
+  ])
+  const history: RunHistory = { store: { create: local.create, find, list }, views, encrypted, notes, inspectLock }
+  return history
+}
+
+/** A colleague has gone on with this run, so the lock that it left on this machine means nothing. */
+export const isContinuedElsewhere = ({ store, encrypted }: RunHistory, run: string): boolean =>
+  encrypted.includes(run) || (store.list().includes(run) && Boolean(store.find(run).shared?.copy))
+
+interface RunHistoryOptions {
+  /** For a command in an incident: waits about a second for a store, and prints nothing. */
+  readonly quick?: boolean
+  /** A store to read beside those of the command. */
+  readonly also?: Team | null
+}
+
+export interface RunHistoryWatch {
+  readonly read: () => Promise<RunHistory>
+  readonly close: () => void
+}
+
+/** Keeps the workers, so that `read` can be repeated. A store never makes it throw. */
+export const watchRunHistory = async (
+  invocation: Invocation,
+  { quick = false, also = null }: RunHistoryOptions = {},
+): Promise<RunHistoryWatch> => {
+  const { terminal, interruption, env } = invocation
+  const { store, clock } = await openLocalState(env)
+  const problems: string[] = []
+  let teams = compact([also])
+  try {
+    teams = [...new Map([...openTeams(invocation), ...teams].map((team) => [team.folder, team])).values()]
+  } catch (error) {
+    if (!(error instanceof KdrError) || invocation.options.store !== undefined) throw error
+    problems.push(`kdr shows only the runs of this machine: ${error.message}`)
+  }
+  const workers = teams.map((team) => ({ team, worker: team.startWorker() }))
+  let said: readonly string[] | null = null
+  const read = async (): Promise<RunHistory> => {
+    const busy =
+      quick || said !== null || teams.length === 0 ? null : openBusyLine(terminal, await loadTextStyle(terminal))
+    busy?.update(`reading the runs in ${teams.map(({ where }) => where).join(', ')}`)
+    const how = { clock, signal: interruption.signal, quick }
+    const views = await Promise.all(workers.map(({ team, worker }) => readTeamView(team, worker, how))).finally(() =>
+      busy?.close(),
+    )
+    const history = mergeRunHistory(store, views, problems)
+    for (const note of quick ? [] : history.notes) if (!said?.includes(note)) printWrapped(terminal, `note: ${note}`)
+    said = history.notes
+    return history
+  }
+  const close = (): void => {
+    for (const { worker } of workers) worker.close()
+  }
+  return { read, close }
+}
+
+export const openRunHistory = async (invocation: Invocation, options: RunHistoryOptions = {}): Promise<RunHistory> => {
+  const { read, close } = await watchRunHistory(invocation, options)
+  return read().finally(close)
+}
+
+/** What to do about a run that can be resumed, as a line. */
+export const formatOpenRun = ({ run, shared }: RunSummary, format: CommandFormatter): string => {
+  const lock = shared?.lock
+  return lock?.alive === true
+    ? `Under way, by ${lock.holder.user}@${lock.holder.host}: ${format('runs', 'show', run, '--follow')}`
+    : `Unfinished: ${format(...listResumeWords(run, lock))}`
+}
+
+/** The run was begun on another machine, or has been there since. */
+export const isFromColleague = ({ shared, lines }: RunSummary): boolean =>
+  Boolean(shared?.copy) || lines.some((line) => line.type === 'run.resumed' && line.copy !== undefined)
+
+/**
+ * The command for the cluster of a run. A colleague's paths and names may mean nothing here, so this machine's flags and
+ * configuration come first. The identity of the cluster is checked later. Throws `other-cluster`.
+ */
+export const withClusterOfSummary = <Options extends Invocation['options']>(
+  invocation: Invocation<Options>,
+  summary: RunSummary,
+): Invocation<Options> => {
+  if (summary.started === null) return invocation
+  const { cluster, clusterFlags, config } = summary.started
+  if (!isFromColleague(summary)) return withClusterOfRun(invocation, { cluster, clusterFlags, config })
+  if (invocation.globals.cluster !== undefined || hasClusterFlags(invocation)) return invocation
+  const usesTheirs = config !== undefined && existsSync(config) && loadCommandConfig(invocation).path === null
+  return withClusterOfRun(invocation, { cluster, clusterFlags, config: usesTheirs ? config : undefined })
+}

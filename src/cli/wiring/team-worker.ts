@@ -1,0 +1,133 @@
+// The worker: a second process, `kdr runs sync --worker`, that makes every request to the store for shared runs.
+//
+// A thread would not do. A folder on a dead NFS server, or a name server that does not answer, blocks threads that Node
+// needs for all files and waits for at its exit. The worker also outlives a kill -9 of its kdr: it then sends the last
+// lines of the journal, and marks the lock. It gets its settings and calls as lines of JSON, and ends with its input.
+import { join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { systemClock } from '../../adapters/system/clock.ts'
+import { openSystemProcesses } from '../../adapters/system/process-mark.ts'
+import { startCompanionProgram } from '../../adapters/system/programs.ts'
+import { createFileRunStore, openStateFiles } from '../../adapters/system/run-store.ts'
+import type { RunTurn } from '../../backup/runs/journal-copy.ts'
+import type { CachedJournal, JournalKeys } from '../../backup/runs/team-store.ts'
+import type { TeamCalls } from '../../backup/runs/worker-calls.ts'
+import { parseJsonObject } from '../../collections.ts'
+import type { BackupSettings } from '../../config/backup.ts'
+import { type ExitName, errorCode, errorMessage, KdrError } from '../../errors.ts'
+import { INSTALL_PATHS } from '../../lab/installed.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { openBackupStore } from './backup-store.ts'
+
+export interface TeamWorkerSettings {
+  readonly where: string
+  readonly settings: Pick<BackupSettings, 's3'>
+  readonly keys: JournalKeys
+  /** The state folder, and the folder in it for this store. */
+  readonly root: string
+  readonly folder: string
+}
+
+export interface TeamWorker {
+  /** The worker has started. That needs no answer of the store. */
+  readonly ready: Promise<unknown>
+  readonly calls: TeamCalls
+  /** The worker finishes its calls and its run, and ends. */
+  close(): void
+}
+
+interface WorkerReply {
+  readonly id: number
+  readonly result?: unknown
+  readonly error?: { readonly message: string; readonly code: string; readonly exit: ExitName; readonly hint?: string }
+}
+
+/** How long the worker goes on after its kdr has ended. */
+const LINGER_MS: Millis = seconds(30)
+
+export const openTeamFiles = ({ folder }: Pick<TeamWorkerSettings, 'folder'>) => ({
+  cache: openStateFiles<CachedJournal>(join(folder, 'cache')),
+  owed: openStateFiles<RunTurn>(join(folder, 'owed')),
+})
+
+/** Keys go through the pipe, never through arguments. */
+export const startTeamWorker = (settings: TeamWorkerSettings, env: Invocation['env']): TeamWorker => {
+  const args = [join(INSTALL_PATHS.root, 'bin', 'kdr.js'), 'runs', 'sync', '--worker']
+  const child = startCompanionProgram(process.execPath, args, { ...env, KDR_OUTPUT: 'json' })
+  const waiting = new Map<number, (reply: WorkerReply) => void>()
+  let ended: WorkerReply['error']
+  const fail = (why: string): void => {
+    ended ??= { message: `the process that copies runs ${why}`, code: 'worker-ended', exit: 'failed' }
+    for (const [id, settle] of waiting) settle({ id, error: ended })
+  }
+  child.on('error', (error) => fail(`did not start: ${errorMessage(error)}`)).on('close', () => fail('has ended'))
+  child.stdin.on('error', () => {})
+  createInterface(child.stdout).on('line', (line) => {
+    // A library may print something of its own.
+    if (!line.startsWith('{"id":')) return
+    const reply = JSON.parse(line) as WorkerReply
+    waiting.get(reply.id)?.(reply)
+  })
+  let lastId = 0
+  const call = (name: string, argument?: unknown): Promise<never> =>
+    new Promise((resolve, reject) => {
+      const id = ++lastId
+      waiting.set(id, ({ result = null, error }) => {
+        waiting.delete(id)
+        if (error === undefined) resolve(result as never)
+        else reject(new KdrError(error.message, error))
+      })
+      if (ended === undefined) child.stdin.write(`${JSON.stringify({ id, name, argument })}\n`)
+      else fail('')
+    })
+  const names = ['listLocks', 'fetchJournals', 'catchUp', 'begin', 'hold', 'send', 'end'] as const
+  const calls = Object.fromEntries(names.map((name) => [name, (argument?: unknown) => call(name, argument)]))
+  return {
+    ready: suppressUnhandledRejection(call('open', settings)),
+    calls: calls as Record<(typeof names)[number], () => Promise<never>>,
+    close: () => void child.stdin.end(),
+  }
+}
+
+const openCalls = async (settings: TeamWorkerSettings) => {
+  const [store, { createTeamCalls }] = await Promise.all([
+    openBackupStore(settings, { create: false, forRuns: true }),
+    import('../../backup/runs/worker-calls.ts'),
+  ])
+  const runs = createFileRunStore(settings.root)
+  const machine = { runs, ...openTeamFiles(settings), clock: systemClock, processes: openSystemProcesses() }
+  return createTeamCalls({ store, keys: settings.keys, ...machine })
+}
+
+/** The worker's side. Returns when its kdr has ended and nothing is left to do. */
+export const serveTeamWorker = async (host: NodeJS.Process): Promise<void> => {
+  let opening: ReturnType<typeof openCalls> | undefined
+  const running = new Set<Promise<unknown>>()
+  const answer = async (name: keyof TeamCalls | 'open', argument: never): Promise<unknown> => {
+    opening ??= openCalls(argument)
+    const { calls } = await opening
+    return name === 'open' ? null : calls[name](argument)
+  }
+  const toReply = (error: unknown): Pick<WorkerReply, 'error'> => {
+    const { exit = 'failed', hint } = error instanceof KdrError ? error : {}
+    return {
+      error: { message: errorMessage(error), code: errorCode(error) ?? 'store-failed', exit, ...(hint && { hint }) },
+    }
+  }
+  host.stdout.on('error', () => {})
+  for await (const line of createInterface(host.stdin)) {
+    // A kill may cut the last line.
+    const request = parseJsonObject(Buffer.from(line))
+    if (request === null) continue
+    const work = answer(request['name'] as 'open', request['argument'] as never)
+      .then((result) => ({ result }), toReply)
+      .then((reply) => host.stdout.write(`${JSON.stringify({ id: request['id'], ...reply })}\n`))
+      .finally(() => running.delete(work))
+    running.add(work)
+  }
+  // Only a kill ends a process whose threads hang.
+  setTimeout(() => host.kill(host.pid, 'SIGKILL'), LINGER_MS)
+  await Promise.allSettled([opening?.then(({ finish }) => finish()), ...running])
+}

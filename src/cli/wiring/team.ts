@@ -1,0 +1,102 @@
+// Chooses the backup stores in which a team shares its runs, and opens what this machine keeps of each.
+import { createHash } from 'node:crypto'
+import { join } from 'node:path'
+import { installJournal } from '../../adapters/system/run-store.ts'
+import { parseAgeIdentities } from '../../backup/format/encryption.ts'
+import type { JournalKeys } from '../../backup/runs/team-store.ts'
+import { compact } from '../../collections.ts'
+import {
+  readBackupSecrets,
+  resolveBackupSettings,
+  resolveConfiguredStore,
+  resolveStoreLocation,
+} from '../../config/backup.ts'
+import { resolveStateDir } from '../../config/load.ts'
+import { errorMessage } from '../../errors.ts'
+import type { Invocation } from '../invocation.ts'
+import {
+  buildConfigRequest,
+  type ChosenCluster,
+  findConfiguredClusterName,
+  loadCommandConfig,
+} from './cluster-names.ts'
+import { openTeamFiles, startTeamWorker } from './team-worker.ts'
+
+export type Team = NonNullable<ReturnType<typeof openTeam>>
+
+/** A machine may have the team's configuration without its secret key. */
+const readJournalKeys = (
+  recipients: readonly string[],
+  read: () => ReturnType<typeof readBackupSecrets>,
+): JournalKeys => {
+  try {
+    const { identity, passphrase } = read()
+    return { recipients, identities: parseAgeIdentities(identity ?? ''), passphrase, missing: null }
+  } catch (error) {
+    return { recipients, identities: [], passphrase: null, missing: errorMessage(error) }
+  }
+}
+
+/** `choose` gets the configured store. null: there is no store, or runs are not shared. */
+const openTeam = (
+  invocation: Invocation,
+  cluster: string | null,
+  choose: (configured: () => string | null) => string | null,
+) => {
+  const { env } = invocation
+  const request = buildConfigRequest(invocation)
+  const config = loadCommandConfig(invocation)
+  const settings = resolveBackupSettings(config, cluster)
+  const where = settings.shareRuns ? choose(() => resolveConfiguredStore(config, cluster, request.cwd)) : null
+  if (where === null) return null
+  const root = resolveStateDir(env)
+  // Two servers may have a bucket of the same name.
+  const server =
+    where.startsWith('s3://') && (settings.s3.endpoint ?? env['AWS_ENDPOINT_URL_S3'] ?? env['AWS_ENDPOINT_URL'])
+  const folder = join(root, 'team', createHash('sha256').update(`${where} ${server}`).digest('hex').slice(0, 16))
+  return {
+    where,
+    folder,
+    ...openTeamFiles({ folder }),
+    installJournal: (run: string, lines: readonly string[]) => installJournal(root, run, lines),
+    startWorker: () => {
+      const keys = readJournalKeys(settings.recipients, () => readBackupSecrets(config, cluster, request))
+      return startTeamWorker({ where, settings: { s3: settings.s3 }, keys, root, folder }, env)
+    },
+  }
+}
+
+const resolveStoreFlag = ({ options: { store } }: Invocation): string | null =>
+  store === undefined ? null : resolveStoreLocation(store, process.cwd())
+
+/**
+ * Where a run on this cluster is shared. The configured store comes first: colleagues look there, even if the run reads
+ * a backup from elsewhere. Practice on a lab stays out of the store of configured clusters. `earlier`: where a resumed
+ * run was shared. Throws the errors of the configuration.
+ */
+export const openTeamOfCluster = (
+  invocation: Invocation,
+  { name, kind }: Pick<ChosenCluster, 'name' | 'kind'>,
+  earlier: string | null = null,
+): Team | null => {
+  const isPractice = kind === 'lab' && Object.keys(loadCommandConfig(invocation).settings.clusters ?? {}).length > 0
+  return openTeam(
+    invocation,
+    name,
+    (configured) => (isPractice ? null : configured()) ?? resolveStoreFlag(invocation) ?? earlier,
+  )
+}
+
+/**
+ * The store of --store, and those where runs are shared by the configuration: all, or that of --cluster. Throws its
+ * errors.
+ */
+export const openTeams = (invocation: Invocation): readonly Team[] => {
+  const config = loadCommandConfig(invocation)
+  const { cluster } = invocation.globals
+  const clusters = cluster === undefined ? [...Object.keys(config.settings.clusters ?? {}), null] : [cluster]
+  return compact([
+    openTeam(invocation, findConfiguredClusterName(invocation, config), () => resolveStoreFlag(invocation)),
+    ...clusters.map((name) => openTeam(invocation, name, (configured) => configured())),
+  ])
+}

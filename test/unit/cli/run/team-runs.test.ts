@@ -1,0 +1,401 @@
+// Two machines and one backup store: the second lock, the copy of the journal, and every way in which they can part.
+import { chmodSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { describe, expect, it, vi } from 'vitest'
+import { readRunSummary } from '../../../../src/cli/run/history.ts'
+import type { Gate } from '../../../../src/engine/events.ts'
+import { decide, inspect } from '../../../../src/engine/step.ts'
+import { toEvidence } from '../../../../src/model/evidence.ts'
+import { known } from '../../../../src/model/known.ts'
+import { isSameCluster, type PlatformKind } from '../../../../src/model/node.ts'
+import type { OwnStep, OwnStepAnswer } from '../../../../src/model/own-steps.ts'
+import type { OwnStepExecutor } from '../../../../src/ports/services.ts'
+import { createRoom, makeLampRunbook, switchOn, verifyLight } from '../../../helpers/lamps.ts'
+import { createTeamFolder, createTeamMachine } from '../../../helpers/team.ts'
+
+type Machine = ReturnType<typeof createTeamMachine>
+
+const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 30_000, interval: 5 })
+
+const setUp = () => {
+  const folder = createTeamFolder()
+  const room = createRoom('hall', 'stairs')
+  const runbook = makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs'), verifyLight('stairs'))
+  const [ana, bob] = [createTeamMachine(folder, 'ana'), createTeamMachine(folder, 'bob')]
+  const see = async (machine: Machine, run: string) => readRunSummary((await machine.readHistory()).store, run)
+  /** A run that has switched the first lamp, and waits at its second question. */
+  const startWaiting = async (machine: Machine, options: Parameters<Machine['run']>[2] = {}) => {
+    let [isAsked, reply] = [false, (_: boolean) => {}]
+    const replied = new Promise<boolean>((resolve) => {
+      reply = resolve
+    })
+    const answer = (gate: Gate) => {
+      isAsked = gate.text[0]?.includes('stairs') === true
+      return isAsked ? replied : true
+    }
+    const started = await machine.run(room, runbook, { ...options, answer })
+    await eventually(() => expect(isAsked).toBe(true))
+    await started.worker.calls.send().catch(() => {})
+    return { ...started, id: machine.runs.list()[0] ?? '', reply }
+  }
+  const listObjects = (kind: string) =>
+    readdirSync(join(folder.where, 'runs', kind)).map((name) => join(folder.where, 'runs', kind, name))
+  const finish = async (machine: Machine, options: Parameters<Machine['run']>[2] = {}) =>
+    (await machine.run(room, runbook, options)).result
+  return { folder, room, runbook, ana, bob, see, startWaiting, listObjects, finish }
+}
+
+describe('a colleague', () => {
+  it('sees a run live, is refused a run of their own, and sees the end', async () => {
+    const { ana, bob, room, see, startWaiting, finish, listObjects } = setUp()
+    const first = await startWaiting(ana)
+    const live = await see(bob, first.id)
+    expect(live.lines.at(-1)).toMatchObject({ type: 'gate.asked', step: 'switch-stairs' })
+    expect(live.shared).toMatchObject({ lock: { alive: true }, copy: { by: 'ana@ana-pc', complete: false } })
+    expect(await finish(bob)).toMatchObject({
+      outcome: 'refused',
+      exit: 'locked',
+      why: expect.stringContaining(`locked by run ${first.id} (ana@ana-pc`),
+    })
+    expect(room.switched).toEqual(['hall'])
+    first.reply(true)
+    expect(await first.result).toMatchObject({ outcome: 'recovered' })
+    expect(await see(bob, first.id)).toMatchObject({ state: 'finished', shared: { lock: null } })
+    // The refused run is not the team's, and only the last version of each object is left.
+    expect((await ana.readHistory()).store.list()).toEqual([first.id])
+    expect([listObjects('journals').length, listObjects('locks').length]).toEqual([1, 1])
+    expect([...first.listNotes(), ...ana.state.warnings]).toEqual([])
+  })
+
+  it('finishes a killed run without --take-over, but may not start another', async () => {
+    const { ana, bob, room, see, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana)
+    await first.kill()
+    expect((await see(bob, first.id)).shared).toMatchObject({ lock: { alive: false }, copy: { complete: true } })
+    expect(await finish(bob)).toMatchObject({ exit: 'locked', hint: expect.stringContaining(`resume ${first.id};`) })
+    expect(await finish(bob, { resume: first.id })).toMatchObject({ outcome: 'recovered' })
+    expect(room.switched).toEqual(['hall', 'stairs'])
+    await expect(finish(ana, { resume: first.id })).rejects.toMatchObject({ code: 'run-finished' })
+    first.reply(false)
+    await first.result
+  })
+
+  it.each([0, 86_400_000, -86_400_000])(
+    'needs --take-over from a silent holder, with a clock %i ms ahead',
+    async (skew) => {
+      const { folder, ana, room, runbook, see, startWaiting, finish, listObjects } = setUp()
+      const bob = createTeamMachine(folder, 'bob', { skew })
+      const first = await startWaiting(ana)
+      ana.state.link = 'down'
+      for (const file of listObjects('locks')) utimesSync(file, 1e9, 1e9)
+      expect(await finish(bob, { resume: first.id })).toMatchObject({
+        exit: 'locked',
+        hint: expect.stringContaining(`resume ${first.id} --take-over ${first.id}`),
+      })
+      const second = await bob.run(room, runbook, { resume: first.id, takeOver: first.id, answer: () => false })
+      expect(await second.result).toMatchObject({ outcome: 'stopped', why: expect.stringContaining('declined') })
+      ana.state.link = 'up'
+      await eventually(() => expect(first.sharing.lost.aborted).toBe(true))
+      first.reply(true)
+      expect(await first.result).toMatchObject({ exit: 'stopped', why: 'bob@bob-pc has taken this run over' })
+      expect(room.switched).toEqual(['hall'])
+      expect((await see(ana, first.id)).shared?.copy).toMatchObject({ by: 'bob@bob-pc', diverged: true })
+    },
+  )
+
+  it('stops a holder that wakes up and gets its yes before it has looked at the lock', async () => {
+    const { folder, bob, room, startWaiting, finish } = setUp()
+    const first = await startWaiting(createTeamMachine(folder, 'ana', { sleeps: true }))
+    await finish(bob, { takeOver: first.id, answer: () => false })
+    expect(first.sharing.lost.aborted).toBe(false)
+    first.reply(true)
+    expect(await first.result).toMatchObject({ exit: 'stopped' })
+    expect(room.switched).toEqual(['hall'])
+  })
+
+  it('ends a change under way with a take-over', async () => {
+    const { ana, bob, room, runbook, finish } = setUp()
+    let isActing = false
+    room.hooks.before = () => {
+      isActing = true
+      room.hooks = {}
+      return new Promise(() => {})
+    }
+    const first = await ana.run(room, runbook)
+    await eventually(() => expect(isActing).toBe(true))
+    const second = await finish(bob, { takeOver: ana.runs.list()[0] ?? '' })
+    expect(second.outcome).toBe('recovered')
+    expect((await first.result).why).toBe(`run ${second.run} (bob@bob-pc) has taken the cluster over`)
+  })
+
+  it('is refused by the lock of either cluster of a run on two', async () => {
+    const { ana, bob, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana)
+    const other = { platform: 'docker', cluster: 'standby', identity: 'other' } as const
+    const both = await finish(bob, {
+      more: ({ lock }) => ({
+        lock: {
+          ...lock,
+          acquire: async (...given) => ({ ...(await lock.acquire(...given)), targets: [other, given[0]] }),
+        },
+      }),
+    })
+    expect(both.exit).toBe('locked')
+    expect((await bob.readHistory()).views[0]?.locks.map(({ holder }) => holder.run)).toEqual([first.id])
+    first.reply(true)
+    await first.result
+  })
+})
+
+describe('a store that fails', () => {
+  it.each(['down', 'hanging', 'read-only'] as const)(
+    '%s: the run is local, and a later command catches up',
+    async (link) => {
+      const { ana, bob, room, runbook, see } = setUp()
+      ana.state.link = link
+      const first = await ana.run(room, runbook)
+      const { run, outcome } = await first.result
+      expect(outcome).toBe('recovered')
+      expect(ana.state.warnings).toEqual([expect.stringContaining('lacks the end of this run')])
+      expect((await bob.readHistory()).store.list()).toEqual([])
+      ana.state.link = 'up'
+      expect((await ana.readHistory()).views[0]?.sent).toEqual([run])
+      expect(await see(bob, run)).toMatchObject({ state: 'finished' })
+      expect((await ana.readHistory()).views[0]?.sent).toEqual([])
+    },
+  )
+
+  it('says so once, and catches up during the run', async () => {
+    const { ana, bob, see, startWaiting } = setUp()
+    ana.state.link = 'down'
+    const first = await startWaiting(ana)
+    ana.state.link = 'up'
+    await eventually(async () => expect((await see(bob, first.id)).lines.at(-1)?.type).toBe('note'))
+    first.reply(true)
+    await first.result
+    expect(first.listNotes()).toEqual([
+      expect.stringMatching(/^this run is local.*it is down$/),
+      expect.stringContaining('answers'),
+    ])
+  })
+
+  it('still refuses by a lock that it can only read', async () => {
+    const { ana, bob, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana)
+    bob.state.link = 'read-only'
+    expect(await finish(bob)).toMatchObject({ exit: 'locked' })
+    first.reply(true)
+    await first.result
+  })
+
+  it('stops a local run that finds a colleague at work', async () => {
+    const { ana, bob, room, startWaiting } = setUp()
+    bob.state.link = 'down'
+    const local = await startWaiting(bob)
+    const shared = await startWaiting(ana)
+    bob.state.link = 'up'
+    await eventually(() => expect(local.sharing.lost.aborted).toBe(true))
+    local.reply(true)
+    expect(await local.result).toMatchObject({ exit: 'stopped' })
+    expect(room.switched).toEqual(['hall'])
+    shared.reply(true)
+    expect(await shared.result).toMatchObject({ outcome: 'recovered' })
+  })
+
+  it('does not let a stale journal replace the run that a colleague has finished', async () => {
+    const { ana, bob, room, see, finish } = setUp()
+    const { run } = await finish(ana, { answer: (gate) => gate.text[0]?.includes('hall') === true })
+    await finish(bob, { resume: run })
+    ana.state.link = 'down'
+    await finish(ana, { resume: run })
+    expect(room.switched).toEqual(['hall', 'stairs'])
+    ana.state.link = 'up'
+    for (const machine of [ana, bob]) {
+      const turns = (await see(machine, run)).lines.flatMap((line) => ('actor' in line ? line.actor.user : []))
+      expect(turns).toEqual(['ana', 'bob'])
+    }
+  })
+
+  it('keeps the lines of this machine when it goes on from a journal that has diverged', async () => {
+    const { ana, bob, see, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana)
+    ana.state.link = 'down'
+    first.reply(false)
+    await first.result
+    const own = ana.runs.find(first.id).read().lines
+    await finish(bob, { resume: first.id, takeOver: first.id, answer: () => false })
+    ana.state.link = 'up'
+    expect(await finish(ana, { resume: first.id })).toMatchObject({ outcome: 'recovered' })
+    const kept = readFileSync(join(ana.runs.find(first.id).path, 'evidence', 'journal-diverged.ndjson'), 'utf8')
+    expect(kept).toBe(`${own.join('\n')}\n`)
+    const resumes = (await see(bob, first.id)).lines.filter(({ type }) => type === 'run.resumed')
+    expect(resumes).toMatchObject([{ copy: 'incomplete' }, { copy: 'incomplete' }])
+  })
+
+  it('claims no loss of 0 against a baseline from after changes that the copy lacks', async () => {
+    const { ana, bob, room } = setUp()
+    const common = { why: '', aspects: [], budget: { expected: 1000, deadline: 5000 } }
+    const preview = () => ({ sentence: '', changes: [], commands: [] })
+    const build = (pause: () => Promise<unknown>) => {
+      const resolve = async () => {
+        await pause()
+        return { target: { lit: room.switched.length } }
+      }
+      const baseline = decide({
+        id: 'baseline',
+        title: 'Count',
+        ...common,
+        preview,
+        resolve,
+        expect: (now) => now,
+        done: () => ({ state: 'done', detail: '' }),
+      })
+      const proof = inspect({
+        id: 'proof',
+        title: 'Prove',
+        ...common,
+        preview,
+        proves: 'recovery',
+        resolve: async () => ({ target: baseline.value().lit }),
+        expect: (now) => now,
+        done: () => ({ state: 'done', detail: '' }),
+        examined: () => toEvidence(1, 'lamp'),
+        loss: () => known(0, 'toy'),
+      })
+      return makeLampRunbook(baseline.step, switchOn(room, 'hall'), proof)
+    }
+    const cutOff = async () => {
+      await first.worker.calls.send()
+      ana.state.link = 'down'
+    }
+    const first = await ana.run(room, build(cutOff))
+    const { run } = await first.result
+    const second = await bob.run(
+      room,
+      build(async () => {}),
+      { resume: run, takeOver: run },
+    )
+    expect(await second.result).toMatchObject({ outcome: 'unverified', rpoRecords: null })
+    expect(second.listNotes()).toEqual([expect.stringContaining('may lack the last steps of ana@ana-pc')])
+    expect(room.switched).toEqual(['hall'])
+  })
+})
+
+describe('steps of your own', () => {
+  const withSteps = (ran: string[], answers: readonly (readonly [string, OwnStepAnswer])[] = []) => {
+    const usual = { why: '', effect: 'notify', optional: false, digest: '1', timeout: 5000, position: 'after' } as const
+    const makeStep = (id: string, anchor: string, when: OwnStep['when']): OwnStep => {
+      const action = { sentence: id, commands: [], prepare: () => ({ command: [id], cwd: '/', env: {} }) }
+      return { ...usual, id, title: id, anchor, when, action }
+    }
+    const steps = [makeStep('dns', 'switch-stairs', 'success'), makeStep('unmute', 'run', 'always')]
+    const execute: OwnStepExecutor['execute'] = async (_, { step }) => {
+      ran.push(step)
+      return { state: 'done', detail: '', output: '' }
+    }
+    const ownStepExecutor = { check: () => {}, isRunning: () => false, stop: async () => true, execute }
+    return { more: () => ({ ownSteps: { steps, answers: new Map(answers) }, ownStepExecutor }) }
+  }
+
+  it('are not repeated if they may have run without a line in the store', async () => {
+    const { ana, bob, startWaiting, finish } = setUp()
+    const ran: string[] = []
+    const first = await startWaiting(ana, withSteps(ran))
+    ana.state.link = 'down'
+    first.reply(true)
+    await first.result
+    const resume = { resume: first.id, takeOver: first.id }
+    expect(await finish(bob, { ...resume, ...withSteps(ran) })).toMatchObject({
+      exit: 'unknown',
+      why: expect.stringContaining('dns: the former holder may have run it'),
+    })
+    const answers = [
+      ['dns', 'done'],
+      ['unmute', 'done'],
+    ] as const
+    expect(await finish(bob, { ...resume, ...withSteps(ran, answers) })).toMatchObject({ exit: 'ok' })
+    expect(ran).toEqual(['dns', 'unmute'])
+  })
+
+  it('run after a take-over where the former holder cannot have been, and no longer on its machine', async () => {
+    const { ana, bob, startWaiting, finish } = setUp()
+    const [byAna, byBob] = [[] as string[], [] as string[]]
+    const first = await startWaiting(ana, withSteps(byAna))
+    expect(await finish(bob, { resume: first.id, takeOver: first.id, ...withSteps(byBob) })).toMatchObject({
+      exit: 'ok',
+    })
+    first.reply(true)
+    await first.result
+    expect([byAna, byBob]).toEqual([[], ['dns', 'unmute']])
+  })
+})
+
+describe('the objects', () => {
+  it('are encrypted, also by a machine with only the public key, which still sees the lock', async () => {
+    const { folder, see, startWaiting, finish, listObjects } = setUp()
+    const identity = await generateX25519Identity()
+    const recipients = [await identityToRecipient(identity)]
+    const [ana, bob] = ['ana', 'bob'].map((user) => createTeamMachine(folder, user, { keys: { recipients } })) as [
+      Machine,
+      Machine,
+    ]
+    const cleo = createTeamMachine(folder, 'cleo', { keys: { identities: [identity] } })
+    const first = await startWaiting(ana)
+    const blind = await bob.readHistory()
+    expect(blind).toMatchObject({ encrypted: [first.id], views: [{ locks: [{ alive: true }] }] })
+    expect(() => blind.store.find(first.id.slice(-6))).toThrow(expect.objectContaining({ exit: 'wrongKey' }))
+    expect(await finish(bob)).toMatchObject({ exit: 'locked' })
+    first.reply(false)
+    await first.result
+    expect(await see(ana, first.id)).toMatchObject({ state: 'finished', shared: { copy: null } })
+    // Cleo's configuration names no recipient.
+    expect(await finish(cleo, { resume: first.id })).toMatchObject({ outcome: 'recovered' })
+    const [, body] = readFileSync(listObjects('journals')[0] ?? '', 'latin1').split('\n')
+    expect(body).toBe('age-encryption.org/v1')
+    expect((await ana.readHistory()).encrypted).toEqual([first.id])
+  })
+
+  it('are not written as plain text when the passphrase is missing', async () => {
+    const { folder, bob, finish } = setUp()
+    const ana = createTeamMachine(folder, 'ana', { keys: { missing: 'BACKUP_PASSPHRASE is not set' } })
+    expect(await finish(ana)).toMatchObject({ outcome: 'recovered' })
+    expect((await ana.readHistory()).notes).toEqual([expect.stringContaining('BACKUP_PASSPHRASE is not set')])
+    expect((await bob.readHistory()).store.list()).toEqual([])
+    expect(await finish(bob)).toMatchObject({ outcome: 'recovered' })
+  })
+
+  it('stay in one folder, are as open to the group as the store, and stay deleted', async () => {
+    const { folder, ana, bob, finish, listObjects } = setUp()
+    chmodSync(folder.where, 0o770)
+    await finish(ana)
+    const [journal = ''] = listObjects('journals')
+    expect(readdirSync(folder.where)).toEqual(['runs'])
+    expect([join(journal, '..'), journal].map((path) => statSync(path).mode & 0o777)).toEqual([0o770, 0o640])
+    expect((await bob.readHistory()).store.list()).toHaveLength(1)
+    rmSync(journal)
+    await ana.readHistory()
+    expect((await bob.readHistory()).store.list()).toEqual([])
+  })
+
+  it('hide no other run when one is damaged', async () => {
+    const { ana, bob, see, finish, listObjects } = setUp()
+    const { run: damaged } = await finish(ana)
+    const [journal = ''] = listObjects('journals')
+    writeFileSync(journal, readFileSync(journal).subarray(0, -20))
+    const { run } = await finish(ana)
+    expect([(await see(bob, damaged)).state, (await see(bob, run)).state]).toEqual(['unreadable', 'finished'])
+  })
+})
+
+it.each<[PlatformKind, string, string, boolean]>([
+  ['kubernetes', 'prod|https://a|uid-1', 'arn:aws:eks:prod|https://127.0.0.1:6443|uid-1', true],
+  ['kubernetes', 'prod|https://a|uid-1', 'prod|https://a|uid-2', false],
+  ['hosts', 'ssh ana@kafka-2, root@kafka-1', 'ssh kafka-1, kafka-2', true],
+  ['hosts', 'ssh kafka-1, kafka-2', 'ssh kafka-1, kafka-3', false],
+  ['process', '/home/ana/lab.json#1', '/mnt/lab.json#1', true],
+  ['process', 'kafka a:1', 'kafka b:1', false],
+  ['docker', 'compose project a on engine 1', 'compose project a on engine 2', false],
+])('%s: %s is the cluster of %s: %s', (platform, identity, other, isSame) => {
+  expect(isSameCluster({ platform, cluster: 'prod', identity }, other)).toBe(isSame)
+})

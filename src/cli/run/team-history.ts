@@ -89,8 +89,11 @@ export const readTeamView = async (
     .then(calls.fetchJournals)
     .then(() => null, toKdrError)
     .then((problem) => update({ problem }))
-  if (await endsWithin(clock, locks, patience.locks, signal))
-    await endsWithin(clock, Promise.all([journals, quick ? null : sending]), patience.journals, signal)
+  if (await endsWithin(clock, locks, patience.locks, signal)) {
+    // In an incident, only a run that holds a lock is worth a longer wait.
+    const limit = quick && view.locks.length === 0 ? patience.locks : patience.journals
+    await endsWithin(clock, Promise.all([journals, quick ? null : sending]), limit, signal)
+  }
   signal.throwIfAborted()
   return view
 }

@@ -12,7 +12,7 @@ import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from 
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
-import { type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
+import { type RunHistory, type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
 import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { addClusterArgs } from '../../wiring/cluster-names.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
@@ -110,7 +110,8 @@ const computeSurveyTimeout = (): Millis =>
   Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
 const WATCH_INTERVAL_MS: Millis = seconds(5)
 
-const STORE_TIMEOUT_MS: Millis = seconds(3)
+/** `slow`: the store has not sent its runs in time either. */
+const STORE_TIMEOUT_MS = { usual: seconds(3), slow: seconds(1) } as const
 
 /**
  * A cluster that forgot everything looks like a new one, so `healthy` is compared with the configured store. A store
@@ -120,6 +121,7 @@ const diagnoseWithStore = async (
   world: World,
   invocation: Invocation,
   survey: Survey,
+  history: Promise<RunHistory>,
   signal: AbortSignal,
 ): Promise<Diagnosis> => {
   const diagnosis = diagnoseCluster(survey)
@@ -128,9 +130,17 @@ const diagnoseWithStore = async (
     const chosen = findBackupStore(invocation)
     if (chosen === null) return diagnosis
     const { readEarlierTopics } = await import('../../../backup/earlier-topics.ts')
-    const timeout = world.ports.clock.deadline(STORE_TIMEOUT_MS, signal)
+    const { clock } = world.ports
+    const [timeout, short] = [
+      clock.deadline(STORE_TIMEOUT_MS.usual, signal),
+      clock.deadline(STORE_TIMEOUT_MS.slow, signal),
+    ]
     const reading = withStore(chosen, (store) => readEarlierTopics(store, world.name, survey, timeout))
-    return diagnoseCluster(survey, { earlier: await raceAbort(reading, timeout) })
+    const earlier = await raceAbort(reading, short).catch(async (error: unknown) => {
+      if ((await history).views.some(({ problem }) => problem !== null)) throw error
+      return raceAbort(reading, timeout)
+    })
+    return diagnoseCluster(survey, { earlier })
   } catch (error) {
     signal.throwIfAborted()
     const open = `whether saved surveys know topics that the cluster lacks: ${errorMessage(error)}`
@@ -162,19 +172,19 @@ const diagnoseOnce = async (
   runs: RunHistoryWatch,
   signal: AbortSignal,
 ): Promise<DiagnosisView> => {
-  const [survey, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
-    world.observe(DIAGNOSIS_ASPECTS, null, signal),
-    runs.read(),
+  const [surveying, reading] = [world.observe(DIAGNOSIS_ASPECTS, null, signal), runs.read()]
+  const [survey, found, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
+    surveying,
+    surveying.then((taken) => diagnoseWithStore(world, invocation, taken, reading, signal)),
+    reading,
     import('./open-run.ts'),
     startMirrorDiagnosis(world, invocation, signal),
   ])
   const { clock } = world.ports
-  const [found, lock] = await Promise.all([
-    diagnoseWithStore(world, invocation, survey, signal),
-    raceAbort(history.inspectLock(world.lock, survey.target), clock.deadline(LOCK_TIMEOUT_MS, signal)).catch(
-      () => 'unreadable' as const,
-    ),
-  ])
+  const lock = await raceAbort(
+    history.inspectLock(world.lock, survey.target),
+    clock.deadline(LOCK_TIMEOUT_MS, signal),
+  ).catch(() => 'unreadable' as const)
   signal.throwIfAborted()
   const unseen = history.views.flatMap(({ problem }) =>
     problem === null ? [] : `whether a colleague works on it: ${problem.message}`,

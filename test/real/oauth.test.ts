@@ -92,6 +92,6 @@ it('diagnoses and backs up a cluster with the client.properties of its tools', a
 it('says that the token server refuses the client', async () => {
   const refused = await lab.sandbox.kdr(['diagnose', '--bootstrap', address, '--command-config', clientOf('guessed')])
   expect(refused.code).toBe(7)
-  expect(refused.out + refused.err).toContain('answered 401')
+  expect((refused.out + refused.err).replaceAll(/\s+/g, ' ')).toContain('answered 401')
   expect(refused.out + refused.err).not.toContain('guessed')
 })

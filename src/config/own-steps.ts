@@ -146,11 +146,13 @@ export const resolveOwnSteps = (
   config: LoadedConfig,
   name: string | null,
   request: ConfigRequest,
+  pair = name,
 ): readonly ConfiguredStep[] => {
   const { settings } = config
   const steps = ([null, 'clusters', 'pairs'] as const).flatMap((owner) => {
-    const sections = owner === null ? settings.steps : settings[owner]?.[name ?? '']?.steps
-    const path = owner === null ? 'steps' : `${owner}.${name}.steps`
+    const key = (owner === 'pairs' ? pair : name) ?? ''
+    const sections = owner === null ? settings.steps : settings[owner]?.[key]?.steps
+    const path = owner === null ? 'steps' : `${owner}.${key}.steps`
     return (sections ?? []).map((section, at) => ({
       ...resolveOwnStep(section, `${path}.${at}`, config, request),
       owner,

@@ -21,8 +21,8 @@ import type { FailureChoice } from './interaction.ts'
 import { type JournalLine, readJournal } from './journal.ts'
 import { recordIntent } from './live.ts'
 import { RunHalt, StepFailure, throwIfInterrupted, toRunHalt } from './outcome.ts'
-import { describeOwnAction, isAnchorOf, NO_OWN_STEPS, toRunbookStep } from './own-steps.ts'
-import { isHarmlessEffect, type RunbookPart, type Step, type WriteStep } from './step.ts'
+import { describeOwnAction, NO_OWN_STEPS, toRunbookStep } from './own-steps.ts'
+import { isHarmlessEffect, type Step, type WriteStep } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 
 /** How the run has ended, for the steps after it. */
@@ -138,11 +138,11 @@ export class OwnStepRunner {
   }
 
   /** After a crash, the item of a repeated step may be gone from its list, because it is repaired. */
-  async runLeftovers(parts: readonly RunbookPart[]): Promise<void> {
+  async runLeftovers(): Promise<void> {
     for (const own of this.steps.filter((each) => !isAfterRun(each))) {
       const passed = this.readLines().flatMap((line) => {
         if (!('key' in line) || line.key === line.step) return []
-        const isOwed = own.position === 'after' && isAnchorOf(own.anchor, { kind: 'step', id: line.step }, parts)
+        const isOwed = own.position === 'after' && own.anchor === line.step
         return isOwed || line.step === getKey(own) ? [getKey(own, line.key.slice(line.step.length))] : []
       })
       for (const key of unique(passed)) if (isPending(readState(this.readLines(), key))) await this.run(own, key)

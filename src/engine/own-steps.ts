@@ -61,22 +61,6 @@ export const toRunbookStep = (own: OwnStep, answer?: OwnStepAnswer): Step => {
   return { ...step, effect: own.effect, own } as Step
 }
 
-const STEP_ANCHOR_PREFIX = 'step:'
-
-/** The anchor that names this step. A phase with the same id comes first. */
-export const toStepAnchor = (id: string, parts: readonly RunbookPart[]): string =>
-  parts.some((part) => part.kind === 'phase' && part.id === id) ? `${STEP_ANCHOR_PREFIX}${id}` : id
-
-/** Whether `anchor` names this phase or step of the runbook `parts`. */
-export const isAnchorOf = (
-  anchor: string,
-  { kind, id }: Pick<RunbookPart, 'kind' | 'id'>,
-  parts: readonly RunbookPart[],
-): boolean =>
-  kind === 'step'
-    ? anchor === toStepAnchor(id, parts) || anchor === `${STEP_ANCHOR_PREFIX}${id}`
-    : kind === 'phase' && anchor === id
-
 const isOwn = (part: RunbookPart): boolean => getOwnStep(part) !== undefined
 
 /**
@@ -107,9 +91,9 @@ export const weaveOwnSteps = (
   { steps, answers } = NO_OWN_STEPS,
 ): readonly RunbookPart[] => {
   if (steps.length === 0) return all
-  const select = (position: OwnStep['position'], matches: (anchor: string) => boolean) =>
+  const select = (position: OwnStep['position'], anchor: string) =>
     steps
-      .filter((own) => own.position === position && matches(own.anchor))
+      .filter((own) => own.position === position && own.anchor === anchor)
       .map((own) => toRunbookStep(own, answers.get(own.id)))
   const inside = <T extends { readonly parts: readonly RunbookPart[] }>(group: T): T => ({
     ...group,
@@ -124,15 +108,11 @@ export const weaveOwnSteps = (
         Object.defineProperty(items, 'length', { value: part.items.length })
         return [{ ...part, items, sample: () => weave(part.sample()) }]
       }
-      const matches = (anchor: string) => isAnchorOf(anchor, part, all)
-      const [before, after] = [select('before', matches), select('after', matches)]
+      const [before, after] = [select('before', part.id), select('after', part.id)]
       if (part.kind === 'step') return [...before, part, ...after]
       return [{ ...part, parts: [...before, ...weave(part.parts), ...after] }]
     })
-  return placeOpeningSteps(
-    weave(all),
-    select('before', (anchor) => anchor === RUN_ANCHOR),
-  )
+  return placeOpeningSteps(weave(all), select('before', RUN_ANCHOR))
 }
 
 export const buildClosingPhase = (steps: readonly Step[]): RunbookPhase =>

@@ -292,7 +292,7 @@ const executeRun = async (
       weaveOwnSteps(parts, deps.ownSteps),
       createLiveInterpreter(context, (step, key) => own.run(step, key)),
     )
-    await own.runLeftovers(parts)
+    await own.runLeftovers()
     noteOpenIntents(context)
   }).finally(stopRtoWatch)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })

@@ -26,7 +26,7 @@ export interface OwnStepOutline {
   readonly title: string
   readonly effect: (typeof OWN_STEP_EFFECTS)[number]
   readonly position: 'before' | 'after'
-  /** `run`, or the id of a phase or a step. `step:ID` means the step where a phase has the same id. */
+  /** `run`, or the id of a phase or a step. */
   readonly anchor: string
   readonly when: (typeof OWN_STEP_ENDINGS)[number]
   /** The run goes on if the step fails or is declined. */

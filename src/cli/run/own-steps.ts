@@ -4,7 +4,6 @@ import { unique } from '../../collections.ts'
 import { DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { type ConfiguredStep, resolveOwnSteps } from '../../config/own-steps.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
-import { isAnchorOf, toStepAnchor } from '../../engine/own-steps.ts'
 import type { RunbookPart } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
@@ -71,7 +70,7 @@ export const listPlaces = (parts: readonly RunbookPart[]): readonly RunbookPart[
   })
 
 const hasAnchor = ({ parts }: RunbookOutline, anchor: string): boolean =>
-  anchor === RUN_ANCHOR || listPlaces(parts).some((place) => isAnchorOf(anchor, place, parts))
+  anchor === RUN_ANCHOR || listPlaces(parts).some(({ id }) => id === anchor)
 
 const isMeantFor = ({ owner, scenarios }: ConfiguredStep, { names, isForPair = false }: RunbookOutline): boolean =>
   (owner === null || isForPair === (owner === 'pairs')) && (scenarios?.some((name) => names.includes(name)) ?? true)
@@ -94,9 +93,7 @@ export const findPlacementProblem = (step: ConfiguredStep, all: readonly Runbook
     return `${path}.scenarios: ${foreign} takes its steps from ${step.owner === 'pairs' ? 'the cluster' : 'the pair'}`
   const lacking = listLackingRunbooks(step, all)
   if (lacking.length === 0) return null
-  const anchors = lacking.flatMap(({ parts }) =>
-    listPlaces(parts).map(({ kind, id }) => (kind === 'step' ? toStepAnchor(id, parts) : id)),
-  )
+  const anchors = lacking.flatMap(({ parts }) => listPlaces(parts).map(({ id }) => id))
   const where = scenarios === null ? 'no scenario has a' : `${lacking.map(({ names }) => names[0]).join(', ')} has no`
   const suggestion = formatDidYouMean(anchor, unique([RUN_ANCHOR, ...anchors]))
   return `${path}.${position}: ${where} phase or step ${anchor}${suggestion}; kdr config steps lists the ids`
@@ -131,11 +128,13 @@ const selectOwnSteps = (steps: readonly ConfiguredStep[], id: string, all: reado
 export const openOwnSteps = async (
   invocation: Invocation,
   { name, kind }: { readonly name: string; readonly kind: ChosenCluster['kind'] | 'page' },
+  pair = name,
 ): Promise<(runbook: string) => readonly OwnStep[]> => {
   const configured = resolveOwnSteps(
     loadCommandConfig(invocation),
     kind === 'found' ? null : name,
     buildConfigRequest(invocation),
+    pair,
   )
   if (configured.length === 0) return () => []
   const [all, executor] = await Promise.all([listRunbookOutlines(), loadOwnStepExecutor(invocation)])
@@ -149,9 +148,11 @@ export const openOwnSteps = async (
     })
 }
 
-/** For pages without a cluster: the general steps, and those of the cluster or pair that is named or the default. */
-export const openOwnStepsOffline = (invocation: Invocation) =>
-  openOwnSteps(invocation, {
-    name: findConfiguredClusterName(invocation, loadCommandConfig(invocation)) ?? '',
-    kind: 'page',
-  })
+/** For pages without a cluster: the general steps, and those of the cluster and the pair that are named, or the only ones. */
+export const openOwnStepsOffline = async (invocation: Invocation) => {
+  const config = loadCommandConfig(invocation)
+  const name = findConfiguredClusterName(invocation, config) ?? ''
+  const pairs = Object.entries(config.settings.pairs ?? {})
+  const named = pairs.find(([pair, { clusters }]) => pair === name || Object.values(clusters).includes(name))
+  return openOwnSteps(invocation, { name, kind: 'page' }, (named ?? (pairs.length === 1 ? pairs[0] : undefined))?.[0])
+}

@@ -65,7 +65,7 @@ const createHouse = (steps: readonly OwnStep[]) => {
             .map((lamp) => ({ key: lamp, title: lamp, parts: [{ ...switchOn(room, lamp), id: 'switch' }] })),
       }),
     ),
-    phase('verify', 'Verify', verifyLight('b')),
+    phase('check', 'Verify', verifyLight('b')),
   ]
   const prepare = ({ steps: own = steps, answers = {}, deps, ...options }: OwnRunOptions = {}) => {
     const run = prepareLampRun(room, { ...makeLampRunbook(), steps: listParts }, { ...options, simulation })
@@ -105,8 +105,8 @@ const createHouse = (steps: readonly OwnStep[]) => {
 describe('the places of own steps', () => {
   const everywhere = [
     makeStep('end', 'after run'),
-    makeStep('phase', 'after verify'),
-    makeStep('proof', 'after step:verify'),
+    makeStep('phase', 'after check'),
+    makeStep('proof', 'after verify'),
     makeStep('pre', 'before switch'),
     makeStep('post', 'after switch'),
     makeStep('light', 'before light'),

@@ -1,7 +1,7 @@
 // kdr config steps [scenario]: lists the ids of phases and steps for `before` and `after`, with the team's own steps in
 // their places. Needs no cluster.
 import { formatDidYouMean } from '../../../config/suggest.ts'
-import { toStepAnchor, withOwnSteps } from '../../../engine/own-steps.ts'
+import { withOwnSteps } from '../../../engine/own-steps.ts'
 import { getOwnStep, type RunbookPart } from '../../../engine/step.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
@@ -33,7 +33,7 @@ const outlinePlaces = (
       return [{ kind: 'phase', id: isAnchor ? id : null, title, repeated }, ...outlinePlaces(part.parts, runbook)]
     }
     const own = getOwnStep(part)
-    return [{ kind: own ? 'own' : 'step', id: own?.id ?? toStepAnchor(id, runbook), title, repeated }]
+    return [{ kind: own ? 'own' : 'step', id: own?.id ?? id, title, repeated }]
   })
 
 /** Branches and repetitions share steps: a phase lists each one once. */

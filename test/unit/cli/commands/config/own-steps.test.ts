@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { readProcessStart } from '../../../../../src/adapters/system/actor.ts'
 import { openOwnStepExecutor } from '../../../../../src/adapters/system/own-steps.ts'
+import { listPlaces, listRunbookOutlines } from '../../../../../src/cli/run/own-steps.ts'
 import { loadConfig } from '../../../../../src/config/load.ts'
 import { resolveOwnSteps } from '../../../../../src/config/own-steps.ts'
 import { createRedactor } from '../../../../../src/engine/redact.ts'
@@ -133,6 +134,17 @@ it.each([
   ['manual: a\n  - { title: Try it, after: run, effect: read, manual: b }', 'an id of its own'],
 ])('the configuration rejects %s', (action, message) => expect(() => read(action)).toThrow(message))
 
+it('no id of a runbook means two things', async () => {
+  for (const { names, parts } of await listRunbookOutlines()) {
+    const phases = ['run', ...parts.flatMap(({ kind, id }) => (kind === 'phase' ? [id] : []))]
+    const places = listPlaces(parts).filter(({ id }) => phases.includes(id))
+    expect(
+      places.map(({ id }) => id),
+      names[0],
+    ).toEqual(phases.slice(1))
+  }
+})
+
 describe('commands', () => {
   const configure = (place: string) =>
     writeFileSync(file, `steps:\n  - { title: Drain it, effect: change, command: [./drain], ${place} }\n`)
@@ -147,6 +159,12 @@ describe('commands', () => {
     expect((await kdr(['config', 'check'])).err).toContain('steps.0.before: restore-backup has no phase')
     configure('before: start-broker')
     expect(await kdr(['config', 'check'])).toMatchObject({ code: 0, err: expect.stringContaining('would fail') })
+  })
+
+  it("the page of a failover has the only pair's steps", async () => {
+    const steps = [{ title: 'Switch DNS', after: 'redirect', effect: 'change', manual: 'Do it.' }]
+    writeFileSync(file, JSON.stringify({ pairs: { shop: { clusters: { a: 'x', b: 'y' }, mirror: 'manual', steps } } }))
+    expect((await kdr(['show', 'failover', '--offline'])).out).toMatch(/## Redirect the clients\n\n.*Switch DNS/)
   })
 
   it('config steps and show have the step in its place', async () => {

@@ -89,7 +89,7 @@ it('says in a resumed run what was not said before, and nothing twice', async ()
   const first: LampRun = prepareLampRun(room, slow(8000))
   warmingFor(60_000, () => first)
   // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted, rto.used.
-  first.simulation.crashAfterLine(6)
+  first.simulation.crashAfterLine(7)
   await expect(startRun(first.deps)).rejects.toThrow('killed')
   const again = prepareLampRun(room, slow(8000), { simulation: first.simulation.reboot() })
   const [run = ''] = again.simulation.store.list()

@@ -42,6 +42,7 @@ describe('a run', () => {
     expect(listEntryTypes(readRunJournal(at, result.run))).toEqual([
       'run.started',
       'phase.started',
+      'cluster.sampled',
       'gate.asked',
       'gate.answered',
       'step.intent',
@@ -420,7 +421,7 @@ describe('a run whose ports misbehave', () => {
     const room = createRoom('hunter2-hall')
     const scenario = makeLampRunbook(switchOn(room, 'hunter2-hall'), verifyLight('hunter2-hall'))
     const at = prepareLampRun(room, scenario)
-    at.simulation.crashAfterLine(4)
+    at.simulation.crashAfterLine(5)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
     const again = prepareLampRun(room, scenario, { simulation: at.simulation.reboot() })
     expect(await resumeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({ outcome: 'recovered' })
@@ -500,8 +501,8 @@ describe('a resumed run', () => {
     const room = createRoom('hall')
     const scenario = makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'))
     const at = prepareLampRun(room, scenario)
-    // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted.
-    at.simulation.crashAfterLine(after === 'step.intent' ? 4 : 5)
+    // Lines: run.started, cluster.sampled, gate.asked, gate.answered, step.intent, step.acted.
+    at.simulation.crashAfterLine(after === 'step.intent' ? 5 : 6)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
     room.lamps.set('hall', state)
     const again = prepareLampRun(room, scenario, { simulation: at.simulation.reboot() })
@@ -555,7 +556,7 @@ describe('a resumed run', () => {
         ...folder,
         read: () => ({
           torn: false,
-          lines: folder.read().lines.map((line, at) => (at === 1 ? line.replace('restart', 'read') : line)),
+          lines: folder.read().lines.map((line, at) => (at === 2 ? line.replace('restart', 'read') : line)),
         }),
       }
     }

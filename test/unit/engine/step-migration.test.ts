@@ -47,10 +47,10 @@ const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Step => {
   return { ...step, resolve } as unknown as Step
 }
 
-/** One life with `first`, killed after `line` lines, and the next with `second`. */
+/** One life with `first`, killed after `line` lines and a sample, and the next with `second`. */
 const lives = async (room: LampRoom, first: readonly RunbookPart[], line: number, second: readonly RunbookPart[]) => {
   const at = prepareLampRun(room, makeLampRunbook(...first))
-  at.simulation.crashAfterLine(line)
+  at.simulation.crashAfterLine(line + 1)
   await expect(startRun(at.deps)).rejects.toThrow('killed')
   return goOn(room, at.simulation.reboot(), second)
 }
@@ -108,7 +108,7 @@ describe('steps that changed between two lives of a run', () => {
     const room = createRoom('hall')
     const first = [switchOn(room, 'hall'), verifyLight('hall')]
     const at = prepareLampRun(room, makeLampRunbook(...first))
-    at.simulation.crashAfterLine(6)
+    at.simulation.crashAfterLine(7)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
     room.lamps.set('hall', 'off')
     const { result, again } = await goOn(room, at.simulation.reboot(), [
@@ -201,11 +201,11 @@ describe('a decision of another kdr', () => {
     const light = verifyLight('hall')
     const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
     const at = prepareLampRun(room, makeLampRunbook(which<unknown>({}).step, switchOn(room, 'hall')))
-    at.simulation.crashAfterLine(7)
+    at.simulation.crashAfterLine(8)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
     const second = at.simulation.reboot()
-    // run.resumed, two notes, and the decision that was taken again.
-    second.crashAfterLine(4)
+    // run.resumed, a sample, two notes, and the decision that was taken again.
+    second.crashAfterLine(5)
     const parts = [now.step, switchOn(room, 'hall'), proof]
     await expect(goOn(room, second, parts)).rejects.toThrow('killed')
     const { result, notes } = await goOn(room, second.reboot(), parts)

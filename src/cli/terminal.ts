@@ -213,14 +213,15 @@ const getErrorHint = (error: unknown): string | null => {
   return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT
 }
 
+/** With the id of its run, if it has one. */
+const STORE_ADVICE_PATTERN =
+  /\bkdr (?:backup (?:create|list|show|verify|restore|prune|seal)|assess|runs (?:list|show|report|resume)(?: \d{8}-[\w-]+)?)\b/g
+
 /** After --store, a command of the advice would find no store or another one without the flag. */
 export const addStoreToAdvice = (advice: string | null, store: string | undefined): string | null =>
   advice === null || store === undefined || advice.includes('--store')
     ? advice
-    : advice.replaceAll(
-        /\bkdr (?:backup (?:create|list|show|verify|restore|prune|seal)|assess)\b/g,
-        (command) => `${command} --store ${shellQuote(store)}`,
-      )
+    : advice.replaceAll(STORE_ADVICE_PATTERN, (command) => `${command} --store ${shellQuote(store)}`)
 
 /**
  * Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns

@@ -241,6 +241,8 @@ const STORE_COMMANDS = [
   'doctor',
   'readiness',
   'runs',
+  'failover',
+  'failback',
 ]
 
 /** `config` and `store` are the values of --config and --store. */

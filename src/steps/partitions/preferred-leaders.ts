@@ -126,7 +126,9 @@ const describeLeading = (broker: number | null): string =>
 
 const describePreferredElection = ({ broker, partitions }: PreferredElectionTarget): string => {
   const scope =
-    partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`
+    partitions.length === 0
+      ? 'the partitions that other brokers lead at that time'
+      : plural(partitions.length, 'partition')
   return `elect ${describePreferred(broker)} as leader of ${scope}`
 }
 

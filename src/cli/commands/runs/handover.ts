@@ -127,7 +127,8 @@ const formatHandover = (
   bold: (text: string) => string,
 ): readonly string[] => {
   const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
-    fitTexts(texts.slice(0, rows), rows, columns - 11)
+    // A command stays on one line, so that it can be copied.
+    fitTexts(texts.slice(0, rows), rows, name === 'Next' && texts[0]?.startsWith('kdr ') ? Infinity : columns - 11)
       .flat()
       .map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
   const { title, cluster, result, startedAt } = handover

@@ -2,7 +2,6 @@
 import { mapStrings } from '../../../engine/journal-values.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
-import { shellQuote } from '../../../model/escaping.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import { renderHtmlReport } from '../../../report/html.ts'
 import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
@@ -21,7 +20,9 @@ import {
   type RunSummary,
   toPastRuns,
 } from '../../run/history.ts'
-import { openRunHistory } from '../../run/team-history.ts'
+import { type CommandFormatter, listResumeWords } from '../../run/sharing.ts'
+import { createRunsCommandFormatter, openRunHistory } from '../../run/team-history.ts'
+import { addStoreToAdvice } from '../../terminal.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -37,11 +38,13 @@ export const spec = defineCommand({
 })
 
 /** What is left to do, with its command; null: nothing. */
-export const formatNextAction = (summary: RunSummary): string | null => {
-  const { started, finished, run } = summary
+const formatNextAction = (summary: RunSummary, format: CommandFormatter): string | null => {
+  const { started, finished, run, shared } = summary
   // Another failure has ended the run.
   if (finished?.hint?.startsWith('kdr recover ')) return finished.hint
-  if (isResumable(summary)) return `Finish the recovery: kdr runs resume ${shellQuote(run)}`
+  if (finished === null && shared?.lock?.alive === true)
+    return `Wait for the recovery: ${format('runs', 'show', run, '--follow')}`
+  if (isResumable(summary)) return `Finish the recovery: ${format(...listResumeWords(run, shared?.lock))}`
   if (started?.platform === 'store' && getRunKind(started) !== 'call' && finished?.exitCode !== 0)
     return formatResumeCommand(started)
   return finished?.hint ?? null
@@ -69,7 +72,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     unreadable: describeUnreadableRun(summary),
     detected,
     earlier: summariseEarlierRuns(store, summary),
-    next: formatNextAction(summary),
+    next: addStoreToAdvice(formatNextAction(summary, createRunsCommandFormatter(invocation)), options.store),
   })
   // Before any markup is added: that could split a secret, which would then no longer be found.
   const report = mapStrings(drafted, terminal.redact) as IncidentReport

@@ -29,6 +29,7 @@ import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../.
 import { type CommandFormatter, listResumeWords } from '../../run/sharing.ts'
 import { createRunsCommandFormatter, formatOpenRun, type RunHistory, watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
+import { addStoreToAdvice } from '../../terminal.ts'
 import { isProcessRunning, type LocalState, openLocalState } from '../../wiring/world.ts'
 import { toRunListJson } from './list.ts'
 
@@ -56,13 +57,16 @@ const formatSettledLine = ({ key, seconds, detail, proves }: JournalLineOf<'step
   `${key} done in ${formatDurationSeconds(seconds)}: ${detail}${proves === null ? '' : ` [proves ${proves}]`}`
 
 /** Nothing if the journal is damaged: its last good line may be the one that was changed. */
-const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
+const formatRunSummary = (
+  { started, finished, broken, lines }: RunSummary,
+  store: string | undefined,
+): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
   return compact([
     '',
     failure !== null && `${describeDrillScore(failure)}. The run itself said:`,
-    ...formatRunEnding(finished, started),
+    ...formatRunEnding(finished, started).map((line) => addStoreToAdvice(line, store)),
   ])
 }
 
@@ -154,7 +158,7 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
       terminal,
       'note: this machine has lines of the run that this copy lacks; they stay in its state folder',
     )
-  if (finished !== null) printLines(terminal, formatRunSummary(summary))
+  if (finished !== null) printLines(terminal, formatRunSummary(summary, invocation.options.store))
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following)
     terminal.out(
@@ -245,7 +249,7 @@ const showRun = async (
         exit: 'stopped',
         hint: formatResumeHint(ended, createRunsCommandFormatter(invocation)),
       })
-    if (terminal.format === 'text') printLines(terminal, formatRunSummary(ended))
+    if (terminal.format === 'text') printLines(terminal, formatRunSummary(ended, invocation.options.store))
     return ended.broken === null ? 'ok' : 'corrupt'
   }
   return summary.broken === null ? 'ok' : 'corrupt'

@@ -272,6 +272,8 @@ export interface ClusterSettings {
    * all passwords.
    */
   readonly scramPassword?: (user: string) => Known<string>
+  /** The dedicated MirrorMakers of its pairs; undefined if it has none. */
+  readonly mirrors?: readonly string[]
   readonly notes: string | null
 }
 

@@ -5,6 +5,7 @@ import { errorMessage, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { type Known, known, unknown } from '../model/known.ts'
+import { listMirrorServices } from '../model/pair/pair.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import { type Millis, minutes } from '../units.ts'
@@ -21,6 +22,7 @@ import {
   type RestServiceSettings,
   type SchemaRegistrySettings,
 } from './load.ts'
+import { resolvePairSettings } from './pairs.ts'
 import { createReferenceResolver, type ReferenceResolver, resolveConfigPath } from './references.ts'
 import type { ClusterSection, SaslSection, SecretReference } from './schema.ts'
 import type { ChannelSection } from './section-schemas.ts'
@@ -203,6 +205,9 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
   const kafka =
     resolveCommandConfig(cluster, `${path}.kafka`, request, absolute) ??
     resolveKafkaSection(cluster.kafka ?? {}, `${path}.kafka`, resolver)
+  const mirrors = Object.entries(config.settings.pairs ?? {}).flatMap(([pair, section]) =>
+    Object.values(section.clusters).includes(name) ? listMirrorServices(resolvePairSettings(pair, section)) : [],
+  )
   return {
     name,
     platform: resolvePlatform(cluster.platform ?? {}, absolute),
@@ -216,6 +221,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
     rebuild: resolveRebuild(cluster, absolute),
     scramPassword: createScramPasswordLookup(cluster, kafka.sasl, path, resolver),
+    ...(mirrors.length > 0 && { mirrors }),
     notes: cluster.notes ?? null,
   }
 }

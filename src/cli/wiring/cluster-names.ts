@@ -16,7 +16,7 @@ import { resolveClusterSettings } from '../../config/resolve-cluster.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { hasCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import type { PairSettings } from '../../model/pair/pair.ts'
+import { listMirrorServices, type PairSettings } from '../../model/pair/pair.ts'
 import { seconds } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
@@ -114,7 +114,7 @@ export const DEFAULT_CLUSTER_SETTINGS = {
 
 export const buildLabSettings = (
   name: string,
-  { settings: platform, bootstrap, zookeeper, tls }: NonNullable<ReturnType<LabLookup['find']>>,
+  { settings: platform, bootstrap, zookeeper, tls, pair }: NonNullable<ReturnType<LabLookup['find']>>,
 ): ClusterSettings => {
   return {
     ...DEFAULT_CLUSTER_SETTINGS,
@@ -123,6 +123,7 @@ export const buildLabSettings = (
     bootstrap,
     zookeeper,
     ...(tls && { bootstrap: tls.bootstrap, tls: { ca: tls.ca, cert: null, key: null } }),
+    ...(pair && { mirrors: listMirrorServices(pair) }),
     stabilityInterval: LAB_STABILITY_INTERVAL_MS,
   }
 }

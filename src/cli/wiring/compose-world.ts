@@ -21,7 +21,8 @@ import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, formatToolInput } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
-import type { NodeRole } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
+import { isNodeOfService } from '../../model/pair/pair.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
@@ -94,6 +95,19 @@ const cacheFirstNodeList = (
     return kept ?? reader.members(signal)
   }
   return { first: { ...reader, members: first }, platform: { ...reader, members: nodes } }
+}
+
+/**
+ * One direction of a pair is always stopped. As a failed application, kdr would advise to restart it, and records would
+ * go round. Heartbeats show whether the other direction works.
+ */
+const withoutStoppedMirrors = (ports: ReadPorts, { mirrors }: Pick<ClusterSettings, 'mirrors'>): ReadPorts => {
+  if (mirrors === undefined) return ports
+  const isStoppedMirror = (node: ClusterNode) =>
+    node.roles.includes('service') && isNodeDown(node) && mirrors.some((name) => isNodeOfService(node.name, name))
+  const members: PlatformReader['members'] = async (signal) =>
+    (await ports.platform.members(signal)).filter((node) => !isStoppedMirror(node))
+  return { ...ports, platform: { ...ports.platform, members } }
 }
 
 /** If kdr knows no such file, the operator has to write one. */
@@ -319,7 +333,11 @@ export const composeWorld = async (
   }
   // The first survey gets less time: the search for addresses is part of the same wait.
   const firstDeadline = surveyTimeout - Math.max(0, clock.monotonic() - began - ADDRESS_LOOKUP_TIME.usual)
-  const observe: SurveyTaker = createSurveyTaker(ports, { ...surveySettings, deadline: surveyTimeout, firstDeadline })
+  const observe: SurveyTaker = createSurveyTaker(withoutStoppedMirrors(ports, settings), {
+    ...surveySettings,
+    deadline: surveyTimeout,
+    firstDeadline,
+  })
   const write =
     access === 'read'
       ? null

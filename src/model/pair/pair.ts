@@ -47,6 +47,17 @@ export interface PairSettings {
   readonly objectives: { readonly rto: Millis; readonly rpo: Millis }
 }
 
+/** The names of its dedicated MirrorMakers on their platforms. */
+export const listMirrorServices = ({ forward, reverse }: PairSettings): readonly string[] =>
+  [forward, reverse].flatMap((control) => (control?.kind === 'service' ? [control.name] : []))
+
+/** A node may have its project or host before the name of its service, and a number or `.service` after it. */
+export const isNodeOfService = (node: string, service: string): boolean => {
+  const own = service.split('/').at(-1)
+  const names = [node, node.replace(/(?:[-_]\d+|\.service)$/, '')]
+  return names.some((name) => name === own || ['-', '_', '/'].some((joint) => name.endsWith(`${joint}${own}`)))
+}
+
 export const DEFAULT_PAIR_SETTINGS = {
   policy: null,
   reverse: null,

@@ -45,10 +45,11 @@ const CI = [
   { name: 'slow', minutes: 6, workers: 2, files: SLOW_FILES },
   {
     name: 'real',
-    minutes: 9,
+    minutes: 10,
     workers: 2,
     ...NEEDS_KAFKA,
     files: take(
+      'real/failover-drill',
       'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-transactions-4|backup-stores|released-4)',
       'real/(manual|installed|alerts|printed-commands|terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),

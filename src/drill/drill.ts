@@ -8,13 +8,14 @@ import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, listSurveyedBrokerIds, nameVerdict, type Survey } from '../model/survey.ts'
+import type { Clock } from '../ports/clock.ts'
 import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
-import { type DrillLedger, openLedger, removeOldLedgers } from './ledger.ts'
+import { type DrillLedger, type LedgerScore, openLedger, removeOldLedgers } from './ledger.ts'
 import { type BackedUpDrill, DRILL_SURVEY_TIMEOUT_MS, type PreparedDrill } from './prepare.ts'
 import { buildDrillReport, type DrillDiagnoses, type DrillReport, type DrillSetup } from './report.ts'
 
@@ -43,13 +44,9 @@ const VERDICT_SETTLE_MS: Millis = seconds(10)
 /** How long the drill writes records before the fault. */
 const WARM_UP_MS: Millis = seconds(3)
 
-/** Throws `not-healthy` (exit 5) if the cluster is not healthy before the fault. */
-export const runDrill = async <Options>(request: DrillRequest<Options>): Promise<DrillReport> => {
-  const { deps, onPhase, prepare, save } = request
-  const { clock } = deps.ports
-  const { signal } = deps.interrupt
-  const phases = [...request.before]
-  // Scripts read these names in the JSON report, so released ones must not change.
+/** Scripts read the names of phases in the JSON report, so released ones must not change. */
+export const createPhaseTimer = (clock: Clock, onPhase: (line: string) => void, before: DrillReport['phases'] = []) => {
+  const phases = [...before]
   const timed = async <T>(name: string, work: () => Promise<T>): Promise<T> => {
     onPhase(name)
     const start = clock.monotonic()
@@ -57,6 +54,15 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     phases.push({ name, seconds: (clock.monotonic() - start) / 1000 })
     return result
   }
+  return { phases, timed }
+}
+
+/** Throws `not-healthy` (exit 5) if the cluster is not healthy before the fault. */
+export const runDrill = async <Options>(request: DrillRequest<Options>): Promise<DrillReport> => {
+  const { deps, onPhase, prepare, save } = request
+  const { clock } = deps.ports
+  const { signal } = deps.interrupt
+  const { phases, timed } = createPhaseTimer(clock, onPhase, request.before)
   const ports = { clock, kafka: deps.ports.kafka, probe: deps.write.probe }
   const healthy = await timed('check that it is healthy', () => waitUntilHealthy(deps))
   await removeOldLedgers(ports, signal, onPhase)
@@ -98,7 +104,7 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     )
     const findings = (await saved?.check?.(clock.deadline(seconds(30), signal))) ?? []
     const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases, findings })
-    recordScore(deps, report)
+    recordDrillScore(deps, report)
     return report
   } finally {
     if (!recovered) await scaleUp()
@@ -115,9 +121,13 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
 }
 
 /** Without this entry, later readers of the journal would judge a failed drill by the outcome of its run. */
-const recordScore = <Options>(
-  { store, ports, redact }: RunDeps<Options>,
-  { run, ledger, problems }: DrillReport,
+export const recordDrillScore = (
+  { store, ports, redact }: Pick<RunDeps<never>, 'store' | 'redact'> & { readonly ports: Pick<ReadPorts, 'clock'> },
+  {
+    run,
+    ledger,
+    problems,
+  }: Pick<DrillReport, 'run' | 'problems'> & { ledger: Pick<LedgerScore, 'acknowledged' | 'lost'> },
 ): void => {
   const journal = new Journal(store.find(run), { clock: ports.clock, redact, events: () => {}, check: () => {} })
   try {

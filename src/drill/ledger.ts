@@ -5,7 +5,7 @@ import { groupBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { unknown } from '../model/known.ts'
 import type { Clock } from '../ports/clock.ts'
-import type { KafkaProbe, KafkaReader } from '../ports/kafka.ts'
+import type { KafkaProbe, KafkaReader, KafkaRecord } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import { type Instant, MIB, type Millis, seconds } from '../units.ts'
 
@@ -51,19 +51,21 @@ const isFullyRead = ({ next, end }: LedgerReadPosition): boolean => end !== null
 const MAX_STALLED_FETCHES = 20
 const READ_RETRY_MS: Millis = seconds(1)
 
-/** Reads until every partition is complete or the time is up. `copies` counts how often each record exists. */
-const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitions: number, signal: AbortSignal) => {
-  const copies = new Map<string, number>()
+/** Reads until every partition is complete or the time is up. Returns the incomplete partitions, with the reason. */
+export const readTopicRecords = async (
+  { clock, kafka }: Pick<LedgerPorts, 'clock' | 'kafka'>,
+  topic: string,
+  partitions: number,
+  onRecord: (record: KafkaRecord) => void,
+  signal: AbortSignal,
+): Promise<LedgerScore['unread']> => {
   const positions = Array.from({ length: partitions }, (): LedgerReadPosition => ({ next: 0n, end: null, why: '' }))
 
   const readPartition = async (partition: number, position: LedgerReadPosition, end: bigint): Promise<void> => {
     position.end = end
     for (let stalled = 0; !isFullyRead(position); ) {
       const page = await kafka.fetch({ topic, partition }, position.next, { maxBytes: 4 * MIB, maxWait: 500 }, signal)
-      for (const { key } of page.records) {
-        const id = key?.toString() ?? ''
-        copies.set(id, (copies.get(id) ?? 0) + 1)
-      }
+      for (const record of page.records) onRecord(record)
       stalled = page.next > position.next ? 0 : stalled + 1
       if (stalled > MAX_STALLED_FETCHES)
         throw new Error(`${topic}-${partition} is not readable after offset ${position.next} of ${position.end}`)
@@ -92,7 +94,19 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
     every: READ_RETRY_MS,
     signal,
   }).catch(() => {})
-  return { copies, positions }
+  return Object.fromEntries(
+    positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])),
+  )
+}
+
+/** `copies` counts how often each record exists. */
+const readLedger = async (ports: LedgerPorts, topic: string, partitions: number, signal: AbortSignal) => {
+  const copies = new Map<string, number>()
+  const count = ({ key }: KafkaRecord) => {
+    const id = key?.toString() ?? ''
+    copies.set(id, (copies.get(id) ?? 0) + 1)
+  }
+  return { copies, unread: await readTopicRecords(ports, topic, partitions, count, signal) }
 }
 
 /** `times` is in the order of the acknowledgements. */
@@ -105,14 +119,11 @@ const measureLostSeconds = (times: ReadonlyMap<string, Instant>, lost: ReadonlyS
 /** `saved`: the acknowledged records that a backup has. */
 const scoreLedger = (
   topic: string,
-  { copies, positions }: Awaited<ReturnType<typeof readLedger>>,
+  { copies, unread }: Awaited<ReturnType<typeof readLedger>>,
   acknowledged: ReadonlySet<string>,
   saved: ReadonlySet<string> | null,
   times: ReadonlyMap<string, Instant> | null,
 ): LedgerScore => {
-  const unread = Object.fromEntries(
-    positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])),
-  )
   const toPartitionName = (id: string) => `${topic}-${id.split('-')[0]}`
   const lost = [...acknowledged].filter((id) => !copies.has(id) && !(toPartitionName(id) in unread))
   const lostIn = Object.fromEntries([...groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))

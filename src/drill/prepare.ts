@@ -236,7 +236,11 @@ export interface BackedUpDrill<O> extends PreparedDrill<O> {
 
 /** Returns its name. Throws `backup-incomplete` if it lacks records: the drill would prove nothing. */
 export const createDrillBackup = async (
-  { ports: { clock, kafka, backup }, interrupt, actor: { user, host, pid } }: RunDeps<RecoveryOptions>,
+  {
+    ports: { clock, kafka, backup },
+    interrupt,
+    actor: { user, host, pid },
+  }: Pick<RunDeps<never>, 'ports' | 'interrupt' | 'actor'>,
   { kdrVersion }: Pick<DrillBackups, 'kdrVersion'>,
   { type, topics, store }: Pick<CreateBackupOptions, 'type' | 'topics'> & { readonly store: BackupStore },
 ): Promise<string> => {

@@ -1,6 +1,6 @@
 // Breaks a lab of processes on purpose; docker/ has the primitives for containers.
 import { rmdirSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { openLocalShell } from '../adapters/log-dir/data-files.ts'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
 import { planJoinFormat } from '../adapters/process/formatting.ts'
@@ -15,14 +15,9 @@ import { listNodeDataDirs } from '../adapters/process/volumes.ts'
 import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
+import type { LabPair } from '../model/lab.ts'
 import type { NodeRole } from '../model/node.ts'
-import {
-  FAULTS_BY_PLATFORM,
-  type Fault,
-  type FaultInjector,
-  impossibleFaultError,
-  isPairFault,
-} from '../ports/faults.ts'
+import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector, isPairFault } from '../ports/faults.ts'
 import {
   canMountTmpfs,
   damageLabFiles,
@@ -46,7 +41,7 @@ import {
 import { injectNamedFault } from './inject-fault.ts'
 import { getLabStateFile, listPlainBrokerAddresses } from './labs.ts'
 import { listProcessFaults } from './process-faults.ts'
-import { getPairFaultLab, injectPairFault } from './standby/faults.ts'
+import { getPairFaultLab } from './standby/faults.ts'
 import { readLabPair } from './standby/pair-file.ts'
 
 const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
@@ -165,7 +160,7 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
   return platform
 }
 
-const openProcessFaults = (state: ProcessState): FaultInjector => {
+const openProcessFaults = (state: ProcessState, pair: LabPair | null): FaultInjector => {
   const impossible = state.nodes.some(isCombined) ? FAULTS_NOT_FOR_COMBINED : []
   const supported = FAULTS_BY_PLATFORM.process.filter(
     (fault) => !impossible.includes(fault) && (fault !== 'fill-disk' || canMountTmpfs()),
@@ -175,7 +170,7 @@ const openProcessFaults = (state: ProcessState): FaultInjector => {
     inject: async (fault, victim, signal) => {
       signal.throwIfAborted()
       requireSupportedFault(fault, 'processes', supported)
-      return injectNamedFault(createProcessPlatform(state, signal), fault, victim)
+      return injectNamedFault(createProcessPlatform(state, signal), fault, victim, pair)
     },
   }
 }
@@ -186,18 +181,14 @@ const openProcessFaults = (state: ProcessState): FaultInjector => {
  * all exit usage.
  */
 export const openLabFaults = (stateFile: string): FaultInjector => {
-  const own = isDockerLab(stateFile) ? openDockerFaults(stateFile) : openProcessFaults(readProcessState(stateFile))
-  const inject: FaultInjector['inject'] = async (fault, victim, signal) => {
-    if (!isPairFault(fault)) return own.inject(fault, victim, signal)
-    const folder = dirname(stateFile)
-    const pair = readLabPair(folder)
-    if (pair === null)
-      throw impossibleFaultError(
-        `${basename(folder)} has no standby: start a lab with one (kdr lab up --with standby)`,
-        'no-such-role',
-      )
-    const side = getLabStateFile(join(dirname(folder), getPairFaultLab(pair, fault)))
-    return injectPairFault(createProcessPlatform(readProcessState(side), signal), pair, fault)
+  const pair = readLabPair(dirname(stateFile))
+  const open = (file: string) =>
+    isDockerLab(file) ? openDockerFaults(file, pair) : openProcessFaults(readProcessState(file), pair)
+  const own = open(stateFile)
+  const inject: FaultInjector['inject'] = (fault, victim, signal) => {
+    const side = pair !== null && isPairFault(fault) ? getPairFaultLab(pair, fault) : null
+    const injector = side === null ? own : open(getLabStateFile(join(dirname(stateFile), '..', side)))
+    return injector.inject(fault, victim, signal)
   }
   return { ...own, inject }
 }

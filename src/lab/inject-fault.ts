@@ -13,9 +13,16 @@ import { KdrError } from '../errors.ts'
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c } from '../model/batches/batch.ts'
 import { patchForProduce } from '../model/batches/rewrite.ts'
 import { isGroupRunning } from '../model/contents.ts'
-import { LAB_SAMPLE_TOPIC } from '../model/lab.ts'
+import { LAB_SAMPLE_TOPIC, type LabPair } from '../model/lab.ts'
 import { formatPartition } from '../model/partitions.ts'
-import { type Fault, type FaultVictim, getFaultRecipe, isPartitionFault, type PartitionFault } from '../ports/faults.ts'
+import {
+  type Fault,
+  type FaultVictim,
+  getFaultRecipe,
+  isPairFault,
+  isPartitionFault,
+  type PartitionFault,
+} from '../ports/faults.ts'
 import type { TopicPartition } from '../ports/kafka.ts'
 import { isStillBeingDeleted } from '../ports/kafka-backup.ts'
 import { poll } from '../ports/retry.ts'
@@ -37,6 +44,7 @@ import {
   withLabKafka,
 } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
+import { injectPairFault } from './standby/faults.ts'
 
 /** The controller shrinks ISRs and informs the brokers in one step, but not at the same moment. */
 const ISR_SETTLE_MS: Millis = seconds(2)
@@ -363,7 +371,9 @@ export const injectNamedFault = async <Target extends { readonly name: string }>
   platform: FaultPlatform<Target>,
   fault: Fault,
   { broker, topic = LAB_SAMPLE_TOPIC, group }: FaultVictim,
+  pair: LabPair | null = null,
 ): Promise<readonly string[]> => {
+  if (isPairFault(fault)) return injectPairFault(platform, pair, fault)
   if (getFaultRecipe(fault).hits !== 'data')
     return (await injectLabFault(platform, fault, broker)).map(({ name }) => name)
   const hit = (kafka: LabKafka) =>

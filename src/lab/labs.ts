@@ -7,7 +7,7 @@ import { listRoleAddresses, type ProcessState, readProcessState } from '../adapt
 import { pick } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { valueOr } from '../model/known.ts'
-import type { LabStatus } from '../model/lab.ts'
+import type { LabPair, LabStatus } from '../model/lab.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { PairSettings } from '../model/pair/pair.ts'
 import { DOCKER_APP_SERVICE, isDockerLab, readDockerLab } from './docker/lab-file.ts'
@@ -125,6 +125,9 @@ export const findLab = (name: string, home: string): LabInfo | null => {
   const pair = readLabPair(dirname(stateFile))
   return pair === null ? lab : { ...lab, pair: toPairSettings(pair) }
 }
+
+/** null: the lab is not one side of a pair. Throws `state-file-invalid`. */
+export const findLabPair = (name: string, home: string): LabPair | null => readLabPair(resolveLabFolder(name, home))
 
 /** Names of all labs under `home`, sorted, damaged ones included. */
 export const listLabs = (home: string): readonly string[] => {

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import type { ProcessNode, ProcessState } from '../adapters/process/state-file.ts'
 import { getMyidPath } from '../adapters/process/volumes.ts'
 import { compact } from '../collections.ts'
-import { LAB_APPLICATION_TOPIC, LAB_MIRROR } from '../model/lab.ts'
+import { LAB_APPLICATION_TOPIC } from '../model/lab.ts'
 import { INSTALL_PATHS } from './installed.ts'
 import {
   buildBrokerProperties,
@@ -23,8 +23,8 @@ import {
   renderLabProperties,
 } from './properties.ts'
 import {
-  buildDedicatedMirrorProperties,
-  buildMirrorWorkerProperties,
+  buildMirrorProperties,
+  findMirrorFlow,
   type LabMirrorInput,
   MIRROR_MAIN_CLASSES,
 } from './standby/mirror-settings.ts'
@@ -223,11 +223,10 @@ const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode =>
     format: input.release.mode === 'kraft' && input.controllers !== 'combined',
   })
 
-/** The mirror that writes to this side. On Connect, the standby's worker runs both directions. */
 const planMirror = (input: ProcessLabInput): PlannedLabNode | null => {
   const { mirror, jars } = input
-  if (mirror === undefined || (mirror.mirror === 'connect' && mirror.side === 'a')) return null
-  const flow = mirror.side === 'b' ? LAB_MIRROR.forward : LAB_MIRROR.reverse
+  const flow = mirror && findMirrorFlow(mirror, mirror.side)
+  if (!mirror || !flow) return null
   const port = mirror.mirror === 'connect' ? getLabPorts(input.base).connect : null
   // Kafka's jars come first, or the JVM would not use the class archive. At INFO, every client logs all its settings.
   const withMirrorJars = { ...input, jars: `${jars}/*:${mirror.jars}` }
@@ -237,10 +236,7 @@ const planMirror = (input: ProcessLabInput): PlannedLabNode | null => {
     port,
     command: buildServerCommand(withMirrorJars, '448m', MIRROR_MAIN_CLASSES[mirror.mirror], 'WARN'),
     dirs: [],
-    properties: () =>
-      port === null
-        ? buildDedicatedMirrorProperties(mirror, flow)
-        : buildMirrorWorkerProperties(mirror, `${LAB_LOOPBACK}:${port}`),
+    properties: () => buildMirrorProperties(mirror, flow, `${LAB_LOOPBACK}:${port}`),
   })
 }
 

@@ -173,6 +173,9 @@ export const RUNNING_FAULTS = listFaultNames(RUNNING_TABLE)
 const PAIR_FAULTS = listFaultNames(PAIR_TABLE)
 export type PairFault = keyof typeof PAIR_TABLE
 export const isPairFault = (fault: Fault): fault is PairFault => fault in PAIR_TABLE
+/** What a failover drill can begin with; the first is the usual one. */
+export const PAIR_DRILL_FAULTS = ['kill-primary', 'freeze-link', 'kill-mirror', 'fail-mirror-task'] as const
+export type PairDrillFault = (typeof PAIR_DRILL_FAULTS)[number]
 export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
 export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
 
@@ -202,7 +205,7 @@ const LAB_FAULTS = [
 
 export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulated' | 'hosts'>, readonly Fault[]>> = {
   process: [...LAB_FAULTS, ...RUNNING_FAULTS, ...PAIR_FAULTS],
-  docker: [...LAB_FAULTS, ...listFaultNames(CONTAINER_TABLE)],
+  docker: [...LAB_FAULTS, ...listFaultNames(CONTAINER_TABLE), ...PAIR_FAULTS],
   kubernetes: [...LAB_FAULTS.filter((fault) => !FAULTS_IMPOSSIBLE_IN_PODS.includes(fault)), ...STATEFULSET_FAULTS],
 }
 

@@ -108,6 +108,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated --protect', 0, 'kdr protect lost the records of'],
   ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],
+  ['drill failover --platform kubernetes', 5, 'is not marked disposable'],
   [
     `drill single-broker --platform kubernetes ${CONFIG} --cluster pods --fault hang-broker`,
     2,
@@ -136,8 +137,8 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
 ]
 
 const envOf = (line: string): Readonly<Record<string, string>> => {
-  // With Java, a lab would really start.
-  if (line.startsWith('lab up')) return { PATH: join(home, 'bin') }
+  // With Java, a lab would really start. With Maven, kdr would fetch jars.
+  if (line.startsWith('lab up') || line.startsWith('drill failover')) return { PATH: join(home, 'bin') }
   return line.endsWith('--workers 1') ? { KDR_JOB: 'job', JOB_COMPLETION_INDEX: '0' } : {}
 }
 

@@ -5,7 +5,7 @@ import { waitForFullIsr } from '../lab/test-lab.ts'
 import type { ProcessLab } from './harness.ts'
 import { expectExit, grantRecovery, parseEvents } from './kdr-run.ts'
 
-const KILL_PRELOAD = path.join(import.meta.dirname, 'kill-at.mjs')
+export const KILL_PRELOAD = path.join(import.meta.dirname, 'kill-at.mjs')
 
 /** Returns the journal of the recovery. */
 export const runWithoutKill = async ({ sandbox, name }: ProcessLab): Promise<ReturnType<typeof parseEvents>> => {

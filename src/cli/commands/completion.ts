@@ -6,7 +6,7 @@ import { compact, omitUndefined } from '../../collections.ts'
 import { EFFECTS } from '../../engine/step.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
-import { ALL_FAULTS } from '../../ports/faults.ts'
+import { ALL_FAULTS, PAIR_DRILL_FAULTS } from '../../ports/faults.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { findVariant, loadCommand } from '../command-loader.ts'
@@ -61,6 +61,7 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
 
 /** The faults of the scenario that the line names, else all. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
+  if (words.includes('failover')) return toCompletionWords(PAIR_DRILL_FAULTS)
   const scenario = ALL_SCENARIOS.find(({ id, alias = id }) => words.includes(id) || words.includes(alias))
   return toCompletionWords(
     scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults),
@@ -86,10 +87,17 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     effects: () => toCompletionWords(EFFECTS.slice(3)),
-    scenarios: () =>
-      ALL_SCENARIOS.flatMap(({ id, alias, title }) =>
+    scenarios: (words) => [
+      ...ALL_SCENARIOS.flatMap(({ id, alias, title }) =>
         compact([id, alias]).map((word) => ({ word, description: title })),
       ),
+      ...toCompletionWords(
+        compact([
+          (words.includes('drill') || words.includes('show')) && 'failover',
+          words.includes('show') && 'failback',
+        ]),
+      ),
+    ],
   }
   return async (lookup, words) => {
     try {

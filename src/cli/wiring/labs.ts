@@ -4,11 +4,12 @@ import { join } from 'node:path'
 import type { KubernetesSettings } from '../../adapters/kubernetes/open-kubernetes.ts'
 import type { ClusterSettings } from '../../config/load.ts'
 import { errorMessage } from '../../errors.ts'
+import type { NamespacePairOptions } from '../../lab/kubernetes/standby.ts'
 import type { NamespaceLab, NamespaceLabOptions } from '../../lab/kubernetes/up.ts'
 import type { FaultInjector } from '../../ports/faults.ts'
 import type { Instant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
-import { buildLabSettings, getLabsFolder } from './cluster-names.ts'
+import { buildLabSettings, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { getDefaultSurveyTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
 
@@ -35,14 +36,30 @@ export const createNamespaceLab = async (
   return { lab, settings: buildLabSettings(namespace, { settings: platform, bootstrap: [], zookeeper: [] }) }
 }
 
+/** `labs` finds both namespaces by name, as if they were labs of this machine. */
+export const createNamespacePair = async (options: NamespacePairOptions) => {
+  const started = await (await import('../../lab/kubernetes/standby.ts')).startNamespacePair(options)
+  const { pair, context, settings } = started
+  const find: LabLookup['find'] = (namespace) => ({
+    settings: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
+    bootstrap: [],
+    zookeeper: [],
+    pair: settings,
+  })
+  return { ...started, labs: { list: () => [pair.primary, pair.standby], find } }
+}
+
+/** The applications of a failover drill. */
+export const loadDrillClients = async () => (await import('../../lab/standby/clients.ts')).openDrillClients
+
 /** The functions behind `kdr lab`. */
 export const loadLabApi = async () => {
-  const [{ startLab, takeLabDown }, { readLabStatus, findLab }, { openLabFaults }] = await Promise.all([
+  const [{ startLab, takeLabDown }, { readLabStatus, findLab, findLabPair }, { openLabFaults }] = await Promise.all([
     import('../../lab/lifecycle.ts'),
     import('../../lab/labs.ts'),
     import('../../lab/faults.ts'),
   ])
-  return { startLab, takeLabDown, readLabStatus, findLab, openLabFaults }
+  return { startLab, takeLabDown, readLabStatus, findLab, findLabPair, openLabFaults }
 }
 
 /** Faults for a Kubernetes cluster that is marked disposable; throws `not-disposable` for any other cluster. */

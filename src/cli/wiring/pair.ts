@@ -7,7 +7,7 @@ import type { PairMember, PairSettings } from '../../model/pair/pair.ts'
 import type { PairPorts, PairSide } from '../../ports/pair.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
 import type { Invocation } from '../invocation.ts'
-import { chooseNamedCluster, loadCommandConfig, withClusterName } from './cluster-names.ts'
+import { chooseNamedCluster, type LabLookup, loadCommandConfig, withClusterName } from './cluster-names.ts'
 import { computeRequestTimeout } from './timeouts.ts'
 import { openLabLookup } from './world.ts'
 import type { World } from './world-type.ts'
@@ -64,8 +64,13 @@ export interface PairWorld {
 }
 
 /** If the platform of a lost cluster cannot even be opened, as without its login server, its Kafka may still answer. */
-const openSideWorld = async (invocation: Invocation, { cluster }: PairMember, access: 'read' | 'write') => {
-  const chosen = chooseNamedCluster(withClusterName(invocation, cluster), await openLabLookup(invocation.env))
+const openSideWorld = async (
+  invocation: Invocation,
+  { cluster }: PairMember,
+  access: 'read' | 'write',
+  labs?: LabLookup,
+) => {
+  const chosen = chooseNamedCluster(withClusterName(invocation, cluster), labs ?? (await openLabLookup(invocation.env)))
   const { composeWorld } = await import('./compose-world.ts')
   return composeWorld(chosen, access, invocation).catch((error: Error) => {
     if (invocation.interruption.signal.aborted || chosen.settings.bootstrap.length === 0) throw error
@@ -75,14 +80,15 @@ const openSideWorld = async (invocation: Invocation, { cluster }: PairMember, ac
   })
 }
 
-/** Connects to no broker yet, so it also opens a pair whose primary is lost. */
+/** Connects to no broker yet, so it also opens a pair whose primary is lost. `labs`: else those of this machine. */
 export const openPair = async (
   invocation: Invocation,
   settings: PairSettings,
   access: 'read' | 'write',
+  labs?: LabLookup,
 ): Promise<PairWorld> => {
   const open = async (member: PairMember) => {
-    const world = await openSideWorld(invocation, member, access)
+    const world = await openSideWorld(invocation, member, access, labs)
     const { connect, platform } = world.settings
     const { describe, ...connectors } = openConnectors({
       dial: world.ports.platform.dial,

@@ -15,6 +15,7 @@ import type { ShellPathResolver } from '../../adapters/log-dir/data-files.ts'
 import type { DiskShell } from '../../adapters/log-dir/shell.ts'
 import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
 import { valueOr } from '../../model/known.ts'
+import type { LabPair } from '../../model/lab.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
 import { canMountTmpfs, damageLabFiles, fillLabDisks, mountLabDisks, waitForBrokerReturn } from '../disk-faults.ts'
@@ -88,6 +89,9 @@ const createDockerPlatform = (
     if (engine.endpoint.kind === 'socket')
       await pollUntilTrue(isFrozen, { every: 100, attempts: MAX_FREEZE_POLLS, signal })
   }
+
+  const thaw = (container: DockerContainer) =>
+    request('thaw', container, (handle, abortSignal) => handle.kill({ signal: 'SIGCONT', abortSignal }))
 
   const pause = async (container: DockerContainer) => {
     await request('pause', container, (handle, abortSignal) => handle.pause({ abortSignal }))
@@ -165,7 +169,7 @@ const createDockerPlatform = (
   return {
     cluster: lab.name,
     signal,
-    actions: { kill, start, stop, wipe, damage, freeze, fill, pause, disconnect, remove, oom },
+    actions: { kill, start, stop, wipe, damage, freeze, thaw, fill, pause, disconnect, remove, oom },
     // A container between two restarts has no process that could get a signal.
     refuses: (action, state) => state === 'pending' && action !== 'remove',
     listBrokers: async () => {
@@ -201,7 +205,7 @@ const createDockerPlatform = (
 }
 
 /** Throws what `openLabFaults` throws, and what the engine refuses. */
-export const openDockerFaults = (stateFile: string): FaultInjector => {
+export const openDockerFaults = (stateFile: string, pair: LabPair | null): FaultInjector => {
   const supported = FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs())
   return {
     supported,
@@ -210,7 +214,7 @@ export const openDockerFaults = (stateFile: string): FaultInjector => {
       requireSupportedFault(fault, 'containers', supported)
       const lab = readDockerLab(stateFile)
       const engine = openLabEngine(lab)
-      return injectNamedFault(createDockerPlatform(lab, stateFile, engine, signal), fault, victim).finally(() =>
+      return injectNamedFault(createDockerPlatform(lab, stateFile, engine, signal), fault, victim, pair).finally(() =>
         engine.close(),
       )
     },

@@ -117,13 +117,17 @@ const computeRecipeChecksum = (release: KafkaRelease): string => {
   return hash.digest('hex').slice(0, 16)
 }
 
+const OWN_KAFKA_IMAGE = 'kdr-lab/kafka'
+
+export const isOwnLabImage = (image: string): boolean => image.startsWith(`${OWN_KAFKA_IMAGE}:`)
+
 const imageMissingError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'image-missing', hint })
 
 const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { release, signal } = request
   const stamp = computeRecipeChecksum(release)
   const recipe = {
-    image: `kdr-lab/kafka:${release.version}`,
+    image: `${OWN_KAFKA_IMAGE}:${release.version}`,
     folder: KAFKA_RECIPE_FOLDER,
     stamp,
     from: "this machine's Java and tools",

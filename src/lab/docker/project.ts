@@ -15,6 +15,7 @@ import { retry } from '../../ports/retry.ts'
 import { seconds } from '../../units.ts'
 import { unmountLabDisks } from '../disk-faults.ts'
 import { releaseLabPorts } from '../setup-claims.ts'
+import { listPairFolders } from '../standby/pair-file.ts'
 import { type DockerLabLocation, readDockerLab, toLabProjectName } from './lab-file.ts'
 
 const LIST_NODES_TIMEOUT_MS = seconds(60)
@@ -126,11 +127,7 @@ const readLabLocation = (folder: string): DockerLabLocation => {
   }
 }
 
-/**
- * Removes containers, networks, volumes, folder and ports of a lab. Throws `docker-unreachable` and then keeps the
- * folder.
- */
-export const removeDockerLab = async (folder: string): Promise<void> => {
+const removeOneLab = async (folder: string): Promise<void> => {
   await removeProject(readLabLocation(folder)).catch((cause: unknown) => {
     if (!hasCode(cause, 'docker-unreachable')) throw cause
     const hint = `start the engine and try again. If the engine is gone for good, the lab is, too: remove ${folder}`
@@ -142,4 +139,12 @@ export const removeDockerLab = async (folder: string): Promise<void> => {
   })
   rmSync(folder, { recursive: true, force: true })
   releaseLabPorts(folder)
+}
+
+/**
+ * Removes containers, networks, volumes, folder and ports of a lab, and of the other lab of its pair. Throws
+ * `docker-unreachable` and then keeps the folder.
+ */
+export const removeDockerLab = async (named: string): Promise<void> => {
+  for (const folder of listPairFolders(named)) await removeOneLab(folder)
 }

@@ -3,16 +3,10 @@
 // volumes of that project.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { buildComposeEnv, findComposeCommand } from '../../adapters/docker/compose.ts'
 import { waitForComposeServices } from '../../adapters/docker/control.ts'
-import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
-import type { DockerEngine } from '../../adapters/docker/engine.ts'
 import { generateClusterId } from '../../adapters/system/cluster-id.ts'
-import { type ProgramEnv, runProgram } from '../../adapters/system/programs.ts'
-import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { formatDuration } from '../../units.ts'
 import { INSTALL_PATHS } from '../installed.ts'
-import type { LabTask } from '../kafka-runtime.ts'
 import { getLabStateFile, resolveLabFolder } from '../labs.ts'
 import { isApplicationServing, isRegistryServing, isZooKeeperServing, probeBrokerIds } from '../probe.ts'
 import { writeLabSampleData } from '../sample-data.ts'
@@ -25,7 +19,16 @@ import {
   reuseOrRemoveLab,
   setUpOrRollBack,
 } from '../setup-claims.ts'
+import { requireSameStandby } from '../standby/set-up.ts'
 import { KAFKA_RELEASES } from '../versions.ts'
+import {
+  type ComposeRunner,
+  getPublishAddresses,
+  requireCompose,
+  requireEngine,
+  requireFreeProject,
+  runCompose,
+} from './compose.ts'
 import { resolveLabImages } from './images.ts'
 import {
   DOCKER_APP_SERVICE,
@@ -36,48 +39,12 @@ import {
   writeDockerLab,
 } from './lab-file.ts'
 import { type DockerLabPlan, listDockerPortOffsets, planDockerLab } from './plan.ts'
-import { listProjectResources, openLabEngine, removeDockerLab } from './project.ts'
+import { openLabEngine, removeDockerLab } from './project.ts'
+import { startDockerPair } from './standby.ts'
 
-/** `docker compose`, `docker-compose`, or the command in KDR_DOCKER_COMPOSE. Throws `compose-missing`. */
-const requireCompose = async (): Promise<readonly string[]> => {
-  const found = await findComposeCommand(process.env)
-  if (found !== null) return found
-  const hint =
-    'Install it (the docker-compose-plugin package, or Docker Desktop), or name the command in KDR_DOCKER_COMPOSE'
-  throw new KdrError('a Docker lab needs docker compose, and there is no such command', {
-    code: 'compose-missing',
-    hint,
-  })
-}
-
-interface DockerLabStartup {
+interface DockerLabStartup extends ComposeRunner {
   readonly lab: Omit<DockerLabFile, 'schema'>
   readonly plan: DockerLabPlan
-  readonly compose: readonly string[]
-  readonly engine: DockerEngine
-  readonly task: LabTask
-}
-
-/** Returns standard output. Throws `compose-failed` with compose's last lines, or the signal's reason. */
-const runCompose = async (
-  { lab, compose, engine, task: { signal } }: DockerLabStartup,
-  args: readonly string[],
-  variables: ProgramEnv = {},
-) => {
-  const [program = '', ...first] = compose
-  signal.throwIfAborted()
-  const env = { ...buildComposeEnv(process.env, engine.endpoint), ...variables }
-  const { code, error, stdout, stderr } = await runProgram(program, [...first, '-p', lab.project, ...args], {
-    env,
-    signal,
-  })
-  signal.throwIfAborted()
-  if (code === 0) return stdout.toString('utf8')
-  const lines = stderr.split('\n').map((line) => line.trim())
-  const reasons = lines.filter((line) => line !== '' && !/^(?:Container|Network|Volume) \S+ +\w+$/.test(line))
-  throw new KdrError(`docker compose failed: ${reasons.slice(-3).join('; ') || (error?.message ?? code)}`, {
-    code: 'compose-failed',
-  })
 }
 
 /** Writes one file with every value filled in, so that later commands need no variables. */
@@ -132,38 +99,6 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
   progress(`${DOCKER_APP_SERVICE} serves after ${elapsed()}`)
 }
 
-const requireEngine = async (engine: DockerEngine, signal: AbortSignal): Promise<void> => {
-  await engine.info(signal).catch((cause: unknown) => {
-    signal.throwIfAborted()
-    const hint =
-      'Start Docker, or name an engine in DOCKER_HOST; a lab of processes needs no Docker: ' +
-      'kdr lab up --platform process'
-    throw new KdrError(`a Docker lab needs a Docker engine: ${errorMessage(cause)}`, {
-      code: 'docker-missing',
-      hint,
-      cause,
-    })
-  })
-}
-
-/** Refuses a compose project of that name that is no lab in this home: it may hold other people's data. */
-const requireFreeProject = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> => {
-  const { containers, volumes } = await listProjectResources(engine, project, signal)
-  if (containers.length + volumes.length === 0) return
-  const hint =
-    'Choose another name. Or, if you do not need that project and its data, remove it: ' +
-    `docker compose -p ${project} down --volumes`
-  throw usageError(
-    `the engine at ${engine.endpoint.host} already has a compose project ${project}, which is not one of your labs`,
-    hint,
-    'lab-exists',
-  )
-}
-
-/** The address on which ports are published, and the one to dial: loopback, or a remote engine's own. */
-const getPublishAddresses = ({ kind, hostname }: DockerEndpoint): { readonly host: string; readonly bind: string } =>
-  kind === 'socket' ? { host: '127.0.0.1', bind: '127.0.0.1' } : { host: hostname, bind: '0.0.0.0' }
-
 /**
  * Resolves when every broker lists all brokers. Starts no Docker daemon and installs nothing. Throws
  * `docker-missing`, `compose-missing`, `image-missing`, `image-not-built`, `lab-exists`, `lab-busy`,
@@ -179,7 +114,7 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     () => readDockerLab(getLabStateFile(folder)),
     removeDockerLab,
   )
-  if (existing?.kafka === release.version) return
+  if (existing?.kafka === release.version) return requireSameStandby(folder, options)
   if (existing !== null) throw labExistsError(name, `Kafka ${existing.kafka}`, release.version)
   const services = options.with ?? []
   const project = toLabProjectName(name)
@@ -189,6 +124,9 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     const compose = await requireCompose()
     await requireFreeProject(engine, project, signal)
     const images = await resolveLabImages(engine, { ...options, release, with: services })
+    const { standby } = options
+    if (standby !== undefined)
+      return await startDockerPair({ options, standby, engine, compose, image: images['KDR_KAFKA_IMAGE'] ?? '' })
     const base = await claimLabPorts(folder, listDockerPortOffsets(release, services))
     const plan = planDockerLab({
       name,

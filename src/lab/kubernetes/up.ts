@@ -32,6 +32,8 @@ interface LabManifestRequest {
    */
   readonly images: readonly string[]
   readonly services: readonly LabService[]
+  /** Changes the shipped objects. */
+  readonly adapt?: (objects: readonly KubernetesObject[]) => readonly KubernetesObject[]
 }
 
 type LabWorkloadManifest = V1StatefulSet | V1Deployment
@@ -40,7 +42,7 @@ const isNamed = (value: unknown): value is { readonly name: string } =>
   isPlainObject(value) && typeof value['name'] === 'string'
 
 /** Merges like `kubectl patch`: lists of named items by name; everything else is replaced. */
-const mergePatch = (base: unknown, patch: unknown): unknown => {
+export const mergePatch = (base: unknown, patch: unknown): unknown => {
   if (Array.isArray(base) && Array.isArray(patch) && [...base, ...patch].every(isNamed)) {
     const changed = base.map((each) => mergePatch(each, patch.find(({ name }) => name === each.name) ?? {}))
     return [...changed, ...patch.filter(({ name }) => base.every((each) => each.name !== name))]
@@ -108,7 +110,7 @@ const adaptWorkload = (workload: LabWorkloadManifest, request: LabManifestReques
 
 /** All manifests except the namespace itself. */
 export const buildLabManifests = (request: LabManifestRequest): readonly KubernetesObject[] => {
-  const { kafka, namespace, services } = request
+  const { kafka, namespace, services, adapt = (same) => same } = request
   const zookeeper = KAFKA_RELEASES[kafka].mode === 'zookeeper'
   const files = compact([
     [
@@ -121,7 +123,7 @@ export const buildLabManifests = (request: LabManifestRequest): readonly Kuberne
     applyPatches(readShippedManifests(file), readShippedManifests(join('small', patch))),
   )
   const application = services.includes('application') ? readShippedManifests(join('small', 'application.yaml')) : []
-  return [...objects, ...application]
+  return adapt([...objects, ...application])
     .filter(({ kind }) => kind !== 'Namespace')
     .map((object) => ({ ...object, metadata: { ...object.metadata, namespace } }))
     .map((object) =>
@@ -221,6 +223,8 @@ const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace
   })
 }
 
+export const createLabNamespaceName = (): string => `kdr-drill-${randomBytes(3).toString('hex')}`
+
 const isApplication = ({ kind, metadata }: KubernetesObject): boolean =>
   kind === 'Deployment' && metadata?.name === KUBE_APP_NAME
 
@@ -252,9 +256,11 @@ const startApplication = async (
  * Resolves when every pod is ready. Throws `not-disposable` (exit refused) before it creates anything;
  * `image-missing`, `start-failed`, and what the API server refuses.
  */
-export const startNamespaceLab = async (options: NamespaceLabOptions): Promise<NamespaceLab> => {
+export const startNamespaceLab = async (
+  options: NamespaceLabOptions,
+  namespace = createLabNamespaceName(),
+): Promise<NamespaceLab> => {
   const { env, progress, signal } = options
-  const namespace = `kdr-drill-${randomBytes(3).toString('hex')}`
   const client = openKubeClient({ kubeconfig: null, context: null, env, namespace })
   const { context } = client
   const down = () => deleteLabNamespace(client, namespace).finally(() => client.close())

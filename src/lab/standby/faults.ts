@@ -1,11 +1,13 @@
 // The faults of a lab with a standby, from the primitives of the platform of one side.
 import { systemClock } from '../../adapters/system/clock.ts'
-import { LAB_MIRROR, type LabPair } from '../../model/lab.ts'
-import type { PairFault } from '../../ports/faults.ts'
+import { LAB_MIRROR, type LabPair, type LabStandbyOptions } from '../../model/lab.ts'
+import { impossibleFaultError, type PairFault } from '../../ports/faults.ts'
+import { MIB, seconds } from '../../units.ts'
 import {
   applyFaultAction,
   type FaultPlatform,
   type LabKafka,
+  type LabKafkaAccess,
   nothingToBreakError,
   waitForFaultEffect,
   withLabKafka,
@@ -21,7 +23,11 @@ export const getPairFaultLab = ({ primary, standby }: LabPair, fault: PairFault)
  * The standby refuses the next heartbeat as too large. That ends the task, and with it the copying of every topic. The
  * mirror resets the limit every few seconds, so it is set again until the task has failed.
  */
-const failMirrorTask = async (kafka: LabKafka, { mirror }: LabPair, signal: AbortSignal): Promise<void> => {
+export const failMirrorTask = async (
+  kafka: LabKafka,
+  { mirror }: LabStandbyOptions,
+  signal: AbortSignal,
+): Promise<void> => {
   const status = { topic: MIRROR_STATUS_TOPICS[mirror], partition: 0 }
   const [end] = await kafka.offsets({ kind: 'high-watermark' }, [status], signal)
   if (end?.offset.known !== true) throw nothingToBreakError(`the standby has no topic ${status.topic}`)
@@ -30,21 +36,36 @@ const failMirrorTask = async (kafka: LabKafka, { mirror }: LabPair, signal: Abor
     kafka.alterConfigs({ type: 'topic', name: MIRRORED_HEARTBEATS.topic }, { 'max.message.bytes': bytes }, until)
   const hasFailed = async () => {
     await setLimit('0', signal)
-    const { records } = await kafka.fetch(status, from, { maxBytes: 1 << 20, maxWait: 1000 }, signal)
+    const { records } = await kafka.fetch(status, from, { maxBytes: MIB, maxWait: seconds(1) }, signal)
     return records.some(({ value }) => value?.includes('"FAILED"'))
   }
   await waitForFaultEffect("the failure of the mirror's task", hasFailed, signal).finally(() =>
-    setLimit(null, systemClock.deadline(15_000)),
+    setLimit(null, systemClock.deadline(seconds(15))),
   )
 }
+
+/** Resolves when this many brokers serve, and every partition has a leader. */
+export const waitForLabLeaders = (access: LabKafkaAccess, count: number, signal: AbortSignal): Promise<void> =>
+  withLabKafka(access, (kafka) => {
+    const hasLeaders = async () => {
+      const { brokers, topics } = await kafka.topics(null, signal)
+      return brokers.length === count && topics.every(({ partitions }) => partitions.every(({ leader }) => leader >= 0))
+    }
+    return waitForFaultEffect('the start of the brokers', () => hasLeaders().catch(() => false), signal)
+  })
 
 /** Returns the names of the nodes that were hit. */
 export const injectPairFault = async <Target extends { readonly name: string }>(
   platform: FaultPlatform<Target>,
-  pair: LabPair,
+  pair: LabPair | null,
   fault: PairFault,
 ): Promise<readonly string[]> => {
   const { cluster, signal } = platform
+  if (pair === null)
+    throw impossibleFaultError(
+      `${cluster} has no standby: start a lab with one (kdr lab up --with standby)`,
+      'no-such-role',
+    )
   const apply = async (action: 'kill' | 'start' | 'freeze' | 'thaw', targets: readonly Target[], none: string) => {
     if (targets.length === 0) throw nothingToBreakError(none)
     await Promise.all(targets.map((target) => applyFaultAction(platform, action, target)))
@@ -55,16 +76,7 @@ export const injectPairFault = async <Target extends { readonly name: string }>(
   if (fault === 'kill-primary') return apply('kill', await listBrokers(false), `no broker of ${cluster} runs`)
   if (fault === 'return-primary') {
     const names = await apply('start', await listBrokers(true), `every broker of ${cluster} runs`)
-    const hasLeaders = (kafka: LabKafka) =>
-      kafka.topics(null, signal).then(
-        ({ brokers, topics }) =>
-          brokers.length === pair.brokers &&
-          topics.every(({ partitions }) => partitions.every(({ leader }) => leader >= 0)),
-        () => false,
-      )
-    await withLabKafka(await platform.getKafkaAccess(), (kafka) =>
-      waitForFaultEffect(`the return of ${cluster}`, () => hasLeaders(kafka), signal),
-    )
+    await waitForLabLeaders(await platform.getKafkaAccess(), pair.brokers, signal)
     return names
   }
   const running = await platform.listRunning(pair.mirror === 'connect' ? 'connect' : 'service')

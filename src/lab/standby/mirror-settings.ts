@@ -64,7 +64,7 @@ const buildWorkerSettings = ({ brokers }: LabMirrorInput): LabProperties => ({
  * A dedicated MirrorMaker writes heartbeats to its source through a second worker. By default that worker shares its
  * group and stored configuration with the mirror of the other direction, and would run that mirror at its start.
  */
-export const buildDedicatedMirrorProperties = (input: LabMirrorInput, flow: LabMirrorFlow): LabProperties => {
+const buildDedicatedMirrorProperties = (input: LabMirrorInput, flow: LabMirrorFlow): LabProperties => {
   const { from, to } = flow
   const worker = buildWorkerSettings(input)
   return {
@@ -86,8 +86,7 @@ export const buildDedicatedMirrorProperties = (input: LabMirrorInput, flow: LabM
 /** Where the worker that copies from the primary stores the state of its tasks, on the standby. */
 export const MIRROR_STATUS_TOPICS = { dedicated: 'mm2-status.a.internal', connect: 'connect-status' } as const
 
-/** One worker on the standby runs both directions. `listener`: `host:port`. */
-export const buildMirrorWorkerProperties = (input: LabMirrorInput, listener: string): LabProperties => ({
+const buildMirrorWorkerProperties = (input: LabMirrorInput, listener: string): LabProperties => ({
   'bootstrap.servers': input.servers.b,
   listeners: `http://${listener}`,
   'group.id': 'connect-mirror',
@@ -99,6 +98,18 @@ export const buildMirrorWorkerProperties = (input: LabMirrorInput, listener: str
   'header.converter': BYTES_CONVERTER,
   ...buildWorkerSettings(input),
 })
+
+/** The mirror that runs beside this side, and writes to it. On Connect, the standby's worker runs both directions. */
+export const findMirrorFlow = ({ mirror }: LabStandbyOptions, side: 'a' | 'b'): LabMirrorFlow | null => {
+  if (side === 'b') return LAB_MIRROR.forward
+  return mirror === 'connect' ? null : LAB_MIRROR.reverse
+}
+
+/** `listener`: the `host:port` of a Connect worker. */
+export const buildMirrorProperties = (input: LabMirrorInput, flow: LabMirrorFlow, listener: string): LabProperties =>
+  input.mirror === 'connect'
+    ? buildMirrorWorkerProperties(input, listener)
+    : buildDedicatedMirrorProperties(input, flow)
 
 /** The bodies of `POST /connectors`. Heartbeats are written to both clusters; only the forward mirror copies. */
 export const listMirrorConnectors = (input: LabMirrorInput): readonly object[] =>

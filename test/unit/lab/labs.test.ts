@@ -4,7 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { findLab, listLabs } from '../../../src/lab/labs.ts'
+import { findLab, findLabPair, listLabs, listMainLabs } from '../../../src/lab/labs.ts'
+import { listPairFolders } from '../../../src/lab/standby/pair-file.ts'
 
 let home = ''
 beforeEach(() => {
@@ -22,4 +23,18 @@ it('a lab with a folder as its state file is listed, and refused with a reason',
   mkdirSync(join(home, 'x', 'lab.json'), { recursive: true })
   expect(listLabs(home)).toEqual(['x'])
   expect(() => findLab('x', home)).toThrow(expect.objectContaining({ code: 'state-file-unreadable', exit: 'usage' }))
+})
+
+it('takes two labs as a pair only if both say so, whatever their names', () => {
+  const create = (name: string, paired: boolean) => {
+    mkdirSync(join(home, name))
+    if (paired) writeFileSync(join(home, name, 'pair.json'), 'damaged')
+  }
+  for (const name of ['x', 'x-standby', 'y']) create(name, true)
+  for (const name of ['y-standby', 'z', 'z-standby']) create(name, false)
+  expect(listMainLabs(home)).toEqual(['x', 'y', 'y-standby', 'z', 'z-standby'])
+  for (const name of ['x', 'x-standby'])
+    expect(listPairFolders(join(home, name))).toEqual([join(home, 'x-standby'), join(home, 'x')])
+  expect(listPairFolders(join(home, 'y'))).toEqual([join(home, 'y')])
+  expect(() => findLabPair('x', home)).toThrow(expect.objectContaining({ code: 'state-file-invalid' }))
 })

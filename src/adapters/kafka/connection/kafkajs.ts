@@ -90,6 +90,7 @@ const limitArrayLengths = (prototype: KafkajsDecoder): void => {
 export const loadKafkajs = (): KafkajsInternals => {
   if (cachedInternals === undefined) {
     limitArrayLengths(require('kafkajs/src/protocol/decoder').prototype)
+    suppressIdleTimer(require('kafkajs/src/network/requestQueue').prototype)
     cachedInternals = {
       ConnectionPool: require('kafkajs/src/network/connectionPool'),
       Broker: require('kafkajs/src/broker'),
@@ -128,17 +129,15 @@ export const createKafkajsConnection = (
   })
   const broker = new Broker({ connectionPool: pool, logger: SILENT_LOGGER, authenticationTimeout: options.timeout })
   const connection = pool.pool[0] as KafkajsConnection
-  suppressIdleTimer(connection)
   catchMalformedResponses(connection, options.onUnreadable)
   return { broker, connection }
 }
 
 /** kafkajs sets a timer after every answer, mostly with a negative delay: Node 24 warns about it (kafkajs#1751). */
-const suppressIdleTimer = (connection: KafkajsConnection): void => {
-  const queue = connection.requestQueue
-  const schedule = queue.scheduleCheckPendingRequests.bind(queue)
-  queue.scheduleCheckPendingRequests = () => {
-    if (queue.pending.length > 0) schedule()
+const suppressIdleTimer = (prototype: KafkajsRequestQueue): void => {
+  const schedule = prototype.scheduleCheckPendingRequests
+  prototype.scheduleCheckPendingRequests = function () {
+    if (this.pending.length > 0) schedule.call(this)
   }
 }
 

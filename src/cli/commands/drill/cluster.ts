@@ -1,18 +1,21 @@
-// The cluster of a drill, and what every platform needs to open one.
+// The cluster of a drill, what every platform needs to open one, and the frame of a drill's result.
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { resolveStateDir } from '../../../config/load.ts'
 import type { DrillApplication } from '../../../drill/prepare.ts'
 import type { DrillReport } from '../../../drill/report.ts'
 import type { LabProfile, LabVersion } from '../../../model/lab.ts'
-import type { FaultInjector } from '../../../ports/faults.ts'
+import type { Fault, FaultInjector } from '../../../ports/faults.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import type { WritePorts } from '../../../ports/world.ts'
-import type { CommonOptions } from '../../flags.ts'
+import type { CommonOptions, OptionsOf } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
+import { formatDurationSeconds } from '../../output/run-messages.ts'
+import { formatTable, type TextStyle, wrapText } from '../../output/text.ts'
 import type { Terminal } from '../../terminal.ts'
 import type { World } from '../../wiring/world-type.ts'
+import type { STANDBY_FLAGS } from '../lab/lab.ts'
 
 export interface DrillCluster {
   readonly world: World
@@ -36,7 +39,9 @@ export const DEFAULT_DRILL_KAFKA_VERSION = '4'
 export type DrillPlatform = 'process' | 'docker' | 'kubernetes' | 'simulated'
 
 /** The options of kdr drill that choose its cluster. */
-interface DrillClusterOptions extends CommonOptions {
+interface DrillClusterOptions extends CommonOptions, OptionsOf<typeof STANDBY_FLAGS> {
+  readonly fault?: Fault | true
+  readonly planned?: boolean
   readonly simulated?: boolean
   readonly platform?: DrillPlatform
   readonly kafka?: LabVersion
@@ -58,6 +63,18 @@ export const createDrillFileSaver =
     writeOutputFile(path, text, true)
     return path
   }
+
+export const formatDrillResult = (
+  { result, scenario, phases, problems }: Pick<DrillReport, 'result' | 'scenario' | 'phases' | 'problems'>,
+  rows: readonly (readonly string[])[],
+  style: TextStyle,
+  columns: number,
+): readonly string[] => {
+  const head = result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
+  const phaseLines = formatTable(phases.map(({ name, seconds }) => [`  ${name}`, formatDurationSeconds(seconds)]))
+  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, columns, '', '  '))
+  return ['', `${head}: ${scenario}`, ...formatTable(rows), 'Phases', ...phaseLines, ...problemLines]
+}
 
 export const createLabProgressPrinter =
   (terminal: Terminal) =>

@@ -18,7 +18,7 @@ import { type Instant, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatTable, printLines, printWrapped, type TextStyle, wrapText } from '../../output/text.ts'
+import { printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { listPastRtoSeconds } from '../../run/history.ts'
 import { createBaselineCapture } from '../../run/saved-survey.ts'
@@ -26,8 +26,8 @@ import { buildScenarioOptions, resolveScenario, withClusterTitle } from '../../r
 import { buildRehearsalDeps, openRunSession, RUN_PACE, type RunSession } from '../../run/session.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
-import { formatFaultList, LAB_PROFILE_HELP } from '../lab/lab.ts'
-import type { DrillCluster } from './cluster.ts'
+import { formatFaultList, LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
+import { type DrillCluster, formatDrillResult } from './cluster.ts'
 import { openDrillBackups, openDrillCluster } from './open-cluster.ts'
 
 export const spec = defineCommand({
@@ -51,6 +51,8 @@ export const spec = defineCommand({
       'a folder or s3://bucket/prefix for the result, which kdr readiness reads; ' +
       'complete-loss, topic and offsets also back up there, and recover from there',
     '--protect': 'complete-loss: run kdr protect meanwhile, and pass only if at most 15 s of records are lost',
+    '--planned': 'failover: break nothing, and drill a planned switchover and the way back',
+    ...STANDBY_FLAGS,
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
     '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
   },
@@ -63,6 +65,8 @@ export const spec = defineCommand({
     'kdr drill multi-broker --cluster lab',
     'kdr drill complete-loss --store s3://rehearsals/kafka',
     'kdr drill complete-loss --protect',
+    'kdr drill failover',
+    'kdr drill failover --fault freeze-link --mirror connect',
     'kdr drill single-broker --platform docker --kafka 3.5 --fault remove-broker',
     'kdr drill single-broker --platform kubernetes --kafka 4',
     'kdr drill single-broker --platform kubernetes --cluster staging',
@@ -84,12 +88,10 @@ const formatDrillReport = (
   style: TextStyle,
   columns: number,
 ): readonly string[] => {
-  const { ledger, diagnosis, problems, outcome, assessment } = report
+  const { ledger, diagnosis, outcome, assessment } = report
   // The stored report keeps the released word.
   const rename = (text: string, word = 'controllers') => (isKraft ? text.replaceAll(/\bzookeeper\b/g, word) : text)
   const unread = Object.keys(ledger.unread).length
-  const head =
-    report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
   const atFirst = diagnosis.first === diagnosis.got ? '' : ` (at first ${diagnosis.first})`
   const expected =
     outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
@@ -122,16 +124,8 @@ const formatDrillReport = (
     kept && ['Record', `kdr runs show ${shellQuote(report.run)}`],
     kept && ['Report', `kdr runs report ${shellQuote(report.run)}`],
   ])
-  const phases = formatTable(report.phases.map(({ name, seconds }) => [`  ${name}`, formatDurationSeconds(seconds)]))
-  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${rename(problem)}`, columns, '', '  '))
-  return [
-    '',
-    `${head}: ${rename(report.scenario, 'quorum')}`,
-    ...formatTable(rows),
-    'Phases',
-    ...phases,
-    ...problemLines,
-  ]
+  const shown = { scenario: rename(report.scenario, 'quorum'), problems: report.problems.map((each) => rename(each)) }
+  return formatDrillResult({ ...report, ...shown }, rows, style, columns)
 }
 
 const runDrillOn = async (
@@ -187,7 +181,11 @@ const runDrillOn = async (
 export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
   const { fault: named } = invocation.options
+  if (args[0] === 'failover') return (await import('./failover.ts')).runFailoverDrill(invocation)
   const entry = resolveScenario(args[0])
+  rejectStandbyFlags(invocation.options, 'drill failover')
+  if (invocation.options.planned)
+    throw usageError('--planned applies to failover only', 'remove --planned, or drill failover')
   const fitting = listScenarioFaults(entry)
   if (named === true) {
     terminal.out(`Faults that lead to ${entry.id}:`, ...formatFaultList(fitting))

@@ -10,7 +10,7 @@ import { resolveStateDir } from '../../../config/load.ts'
 import type { DrillBackups } from '../../../drill/prepare.ts'
 import { errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
+import { LAB_APPLICATION_TOPIC, type LabService, type LabStandbyOptions } from '../../../model/lab.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { RecoveryStoreOpener } from '../../../steps/data/context.ts'
 import { VERSION } from '../../../version.ts'
@@ -71,7 +71,7 @@ export const openDrillCluster = async (
  * The lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a cluster
  * can be marked disposable.
  */
-const findNamedLab = async ({
+export const findNamedLab = async ({
   globals: { cluster },
   options: { simulated, platform },
   env,
@@ -145,21 +145,26 @@ const openSimulatedCluster = async (
 }
 
 /** The drill's own lab, named after platform and version. Reuses a complete lab that runs; recreates any other. */
-const openDrillLab = async (
+export const startDrillLab = async (
   invocation: DrillClusterInvocation,
   platform: 'process' | 'docker',
   services: DrillServices,
-): Promise<DrillCluster> => {
+  standby?: LabStandbyOptions,
+) => {
   const { env, terminal, interruption } = invocation
   const { startLab, takeLabDown, readLabStatus } = await loadLabApi()
   const home = getLabsFolder(env)
   const { kafka = DEFAULT_DRILL_KAFKA_VERSION, profile = 'tidy' } = invocation.options
-  const name = compact(['drill', platform, kafka, profile !== 'tidy' && profile, ...services]).join('-')
+  const name = compact(['drill', platform, kafka, profile !== 'tidy' && profile, ...services, standby && 'pair']).join(
+    '-',
+  )
   const progress = createLabProgressPrinter(terminal)
   const existing = await readLabStatus(name, home).catch(() => null)
-  const isReusable = existing?.complete === true && existing.members.every(({ state }) => state === 'running')
+  // A drill may have left the clients of a pair on either side.
+  const isReusable =
+    !standby && existing?.complete === true && existing.members.every(({ state }) => state === 'running')
   if (existing !== null && !isReusable) {
-    progress(`an earlier drill left ${name} broken; recreating it`)
+    progress(`an earlier drill left ${name}${standby ? '' : ' broken'}; recreating it`)
     await takeLabDown(name, home)
   }
   const start = performance.now()
@@ -172,6 +177,7 @@ const openDrillLab = async (
     kafka,
     profile,
     sample,
+    ...(standby && { standby }),
     ...getLabPaths(env),
     progress,
     signal: interruption.signal,
@@ -183,8 +189,17 @@ const openDrillLab = async (
     progress(`removing ${name}`)
     await takeLabDown(name, home)
   }
+  return { name, kafka, phases, cleanUp }
+}
+
+const openDrillLab = async (
+  invocation: DrillClusterInvocation,
+  platform: 'process' | 'docker',
+  services: DrillServices,
+): Promise<DrillCluster> => {
+  const { name, kafka, phases, cleanUp } = await startDrillLab(invocation, platform, services)
   const open = async () => ({ ...(await openLabCluster(invocation, name)), kafka, phases })
-  return openWithCleanUp(open, cleanUp, (error) => progress(errorMessage(error)))
+  return openWithCleanUp(open, cleanUp, (error) => createLabProgressPrinter(invocation.terminal)(errorMessage(error)))
 }
 
 /** Deletes everything in a store that has only a drill's backups. */

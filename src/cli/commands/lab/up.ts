@@ -67,6 +67,11 @@ export const run = async ({
     throw usageError(`--profile ${profile} needs a lab of processes`, 'remove --platform docker or --profile')
   const standby = options.with?.includes('standby') ? toStandbyOptions(options) : null
   if (standby === null) rejectStandbyFlags(options, 'add --with standby')
+  if (standby !== null && platform === 'docker' && services.length > 0)
+    throw usageError(
+      'in Docker, a lab with a standby has no other service',
+      `remove ${services.join(', ')} from --with`,
+    )
   const progress = terminal.quiet ? () => {} : (line: string) => terminal.err(line)
   const { startLab } = await loadLabApi()
   const status = await startLab({
@@ -98,6 +103,7 @@ const formatNextSteps = (folder: string, { name, platform, bootstrap, standby }:
         ['Protect', `kdr protect --cluster ${lab} --store ./backups &`],
         ['Break', `kdr lab break kill-primary --name ${lab}`],
         ['Move', `kdr failover ${lab} --store ./backups`],
+        ['Restart', `kdr lab break return-primary --name ${lab}`],
         ['Return', `kdr failback ${lab} --store ./backups`],
       ]
     : [

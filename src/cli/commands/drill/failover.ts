@@ -1,0 +1,168 @@
+// kdr drill failover: moves clients under load to a standby and back, with the steps of kdr failover and kdr failback.
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { compact, pick } from '../../../collections.ts'
+import { resolveStateDir } from '../../../config/load.ts'
+import { recordDrillScore } from '../../../drill/drill.ts'
+import { type PairDrillRequest, type PairDrillResult, runPairDrill } from '../../../drill/failover/drill.ts'
+import { createDrillBackup } from '../../../drill/prepare.ts'
+import { createDrillApprover } from '../../../engine/approval.ts'
+import { startRun } from '../../../engine/runner.ts'
+import { type ExitName, usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { PairSettings } from '../../../model/pair/pair.ts'
+import { PAIR_DRILL_FAULTS, type PairDrillFault } from '../../../ports/faults.ts'
+import { plural } from '../../../units.ts'
+import { VERSION } from '../../../version.ts'
+import type { Invocation } from '../../invocation.ts'
+import { combineSinks } from '../../output/renderers.ts'
+import { formatDurationSeconds } from '../../output/run-messages.ts'
+import { loadTextStyle, printLines } from '../../output/text.ts'
+import { createPairReporter, withPairRun } from '../../run/pair.ts'
+import { buildRunDeps, openRunSession } from '../../run/session.ts'
+import { chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
+import { loadDrillClients } from '../../wiring/labs.ts'
+import { openPair, type PairWorld } from '../../wiring/pair.ts'
+import { openLocalState } from '../../wiring/world.ts'
+import { formatFaultList } from '../lab/lab.ts'
+import { type DrillClusterInvocation, formatDrillResult } from './cluster.ts'
+import { type DrillPair, openDrillPair } from './open-pair.ts'
+
+/** null: a planned drill. Throws `usageError` for flags of other drills. */
+const chooseFault = ({ options }: DrillClusterInvocation): PairDrillFault | null => {
+  const { fault = PAIR_DRILL_FAULTS[0], planned } = options
+  const foreign = ['store', 'protect', 'seed'].find((name) => name in options)
+  if (foreign !== undefined) throw usageError(`--${foreign} does not apply to failover`, `remove --${foreign}`)
+  if (planned && options.fault !== undefined)
+    throw usageError('a planned drill breaks nothing', 'remove --planned or --fault')
+  const known = PAIR_DRILL_FAULTS.find((each) => each === fault)
+  if (known !== undefined) return planned ? null : known
+  throw usageError(`${fault} does not lead to failover`, `faults that fit failover: ${PAIR_DRILL_FAULTS.join(', ')}`)
+}
+
+/** As the command runs it, but the drill approves every change of its own pair. */
+const createMover =
+  (given: Invocation, pair: PairWorld, store: string): PairDrillRequest['move'] =>
+  (kind, sink) => {
+    const invocation = { ...given, options: { nonInteractive: true } }
+    return withPairRun(invocation, pair, { kind, store }, async ({ world, scenario, options }) => {
+      const reporter = createPairReporter()
+      const session = await openRunSession(invocation, world, false, reporter)
+      try {
+        const { baseline: _, ...deps } = await buildRunDeps(invocation, world, session, {
+          scenario,
+          options,
+          need: 'look',
+        })
+        const events = combineSinks(deps.events, sink)
+        const result = await startRun({ ...deps, events, approver: createDrillApprover(true), mode: 'drill' })
+        return { result, claims: reporter.report() }
+      } finally {
+        session.close()
+      }
+    })
+  }
+
+const buildReport = (
+  { pair, kafka, phases }: DrillPair,
+  platform: string,
+  fault: PairDrillFault | null,
+  result: PairDrillResult,
+) => ({
+  schema: 'kdr/drill-failover/1',
+  scenario: 'failover',
+  platform,
+  kafka,
+  ...pick(pair, ['mirror', 'policy', 'brokers']),
+  fault,
+  ...result,
+  phases: [...phases, ...result.phases],
+})
+
+const listReportRows = (report: ReturnType<typeof buildReport>): readonly (readonly string[])[] => {
+  const { ledger, standby, fault, clientsSeconds, stranded, strandedFound } = report
+  const mirror = `MirrorMaker 2 ${report.mirror === 'connect' ? 'on Connect' : 'dedicated'}, ${report.policy} policy`
+  const found = strandedFound === null ? '' : `; the failback found ${strandedFound}`
+  return compact([
+    ['Pair', `Kafka ${report.kafka}, ${report.platform}, ${mirror}`],
+    fault !== null && ['Broken', `${report.broken.join(', ')} (${fault}), at ${report.recordsPerSecond} records/s`],
+    ...report.runs.map(({ scenario, outcome, run }) => [
+      'Run',
+      `${scenario} ${outcome}: kdr runs show ${shellQuote(run)}`,
+    ]),
+    report.policy === 'default' && ['Not tried', 'the failback: it needs the identity policy'],
+    clientsSeconds !== null && [
+      'Clients',
+      `worked on the standby ${formatDurationSeconds(clientsSeconds)} after the command`,
+    ],
+    ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated`],
+    standby !== null && ['Standby', `${standby.missing} missing, ${standby.duplicated} duplicated`],
+    fault !== null && ['Stranded', `${plural(stranded, 'record')} had not reached the standby${found}`],
+    ...report.groups.map(({ name, skipped, reread, forecast }) => [
+      'Group',
+      `${name}: ${skipped} skipped, ${reread} read again; kdr had forecast at most ${forecast}`,
+    ]),
+  ])
+}
+
+const drillPair = async (
+  invocation: DrillClusterInvocation,
+  lab: DrillPair,
+  pair: PairWorld,
+  request: Pick<PairDrillRequest, 'fault' | 'openClients'>,
+): Promise<ExitName> => {
+  const { terminal, interruption, env } = invocation
+  const { ports } = pair.ports.primary
+  const { store: runs, actor } = await openLocalState(env)
+  const folder = join(resolveStateDir(env), 'drills', lab.pair.primary, 'backups')
+  const backUp = async () => {
+    rmSync(folder, { recursive: true, force: true })
+    const store = await openBackupStore(chooseStoreByLocation(invocation, folder), { create: true })
+    const deps = { ports, interrupt: interruption, actor }
+    await createDrillBackup(deps, { kdrVersion: VERSION }, { type: 'full', topics: ['*'], store }).finally(() =>
+      store.close(),
+    )
+  }
+  const result = await runPairDrill({
+    ...request,
+    ports: pair.ports,
+    write: pair.write ?? {},
+    faults: lab.faults,
+    backUp,
+    move: createMover(invocation, pair, folder),
+    onPhase: (line) => (terminal.quiet ? undefined : terminal.err(`drill: ${line}`)),
+    signal: interruption.signal,
+  })
+  for (const { run } of result.runs)
+    recordDrillScore({ store: runs, ports, redact: terminal.redact }, { ...result, run })
+  const report = buildReport(lab, ports.platform.kind, request.fault, result)
+  if (terminal.format === 'text')
+    printLines(
+      terminal,
+      formatDrillResult(report, listReportRows(report), await loadTextStyle(terminal), terminal.columns),
+    )
+  else terminal.json(report)
+  // After a failure, a resumed run still needs the backup.
+  if (result.result === 'PASS') rmSync(folder, { recursive: true, force: true })
+  return result.result === 'PASS' ? 'ok' : 'failed'
+}
+
+export const runFailoverDrill = async (invocation: DrillClusterInvocation): Promise<ExitName> => {
+  if (invocation.options.fault === true) {
+    const heading = 'Faults that lead to failover; after a fault of the mirror, the drill also kills the primary:'
+    invocation.terminal.out(heading, ...formatFaultList(PAIR_DRILL_FAULTS))
+    return 'ok'
+  }
+  const fault = chooseFault(invocation)
+  const openDrillClients = await loadDrillClients()
+  const lab = await openDrillPair(invocation)
+  const openClients: PairDrillRequest['openClients'] = ({ alias, ports: { platform } }) =>
+    openDrillClients({ bootstrap: lab.pair.logins[alias === 'a' ? 'a' : 'b'], dial: platform.dial })
+  try {
+    const settings = lab.labs.find(lab.pair.primary)?.pair as PairSettings
+    const pair = await openPair(invocation, settings, 'write', lab.labs)
+    return await drillPair(invocation, lab, pair, { fault, openClients }).finally(pair.close)
+  } finally {
+    await lab.cleanUp()
+  }
+}

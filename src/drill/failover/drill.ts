@@ -1,0 +1,312 @@
+// Runs a failover drill on a disposable pair. Under load it kills the primary, fails over, lets the old primary return,
+// and fails back. A planned drill breaks nothing. The ledger and real clients then show what each move has done.
+import { createBookmarkSaver } from '../../backup/protect/bookmarks.ts'
+import { pick } from '../../collections.ts'
+import type { EventSink } from '../../engine/events.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import { KdrError } from '../../errors.ts'
+import { valueOr } from '../../model/known.ts'
+import type { PairRunKind } from '../../model/pair/pair.ts'
+import { createSharedSignal, suppressUnhandledRejection } from '../../ports/async.ts'
+import type { DrillClients } from '../../ports/drill-clients.ts'
+import type { FaultInjector, PairDrillFault } from '../../ports/faults.ts'
+import type { PairPorts, PairSide } from '../../ports/pair.ts'
+import { poll } from '../../ports/retry.ts'
+import type { PairSideWriter } from '../../ports/world.ts'
+import { readMirrorRoute } from '../../survey/mirror/mirror-topics.ts'
+import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { createPhaseTimer } from '../drill.ts'
+import { readTopicRecords } from '../ledger.ts'
+import type { DrillReport } from '../report.ts'
+import { findMissingRecords, type MoveClaims, type PairDrillScore, scorePairDrill } from './score.ts'
+import { PairWorkload, type WorkloadCluster } from './workload.ts'
+
+export interface PairDrillRequest {
+  readonly ports: PairPorts
+  /** By alias. */
+  readonly write: Readonly<Record<string, PairSideWriter>>
+  readonly faults: FaultInjector
+  /** null: a planned switchover. A fault of the mirror comes some seconds before the primary is killed. */
+  readonly fault: PairDrillFault | null
+  readonly openClients: (side: PairSide) => DrillClients
+  /** Makes the backup from which a failover takes ACLs, quotas and settings. */
+  readonly backUp: () => Promise<unknown>
+  /** Runs the same steps as the command. */
+  readonly move: (
+    kind: PairRunKind,
+    events: EventSink,
+  ) => Promise<{
+    readonly result: Pick<RunResult, 'run' | 'outcome' | 'rtoSeconds' | 'why'>
+    readonly claims: MoveClaims | null
+  }>
+  readonly onPhase: (line: string) => void
+  readonly signal: AbortSignal
+}
+
+export interface PairDrillResult extends PairDrillScore, Pick<DrillReport, 'broken' | 'phases'> {
+  /** Acknowledged before the fault. */
+  readonly recordsPerSecond: number
+  /** From the start of the failover until the live group has read a record that was written on the standby. */
+  readonly clientsSeconds: number | null
+  readonly runs: readonly (Pick<RunResult, 'run' | 'outcome' | 'rtoSeconds'> & { readonly scenario: PairRunKind })[]
+}
+
+/** The idle group reads a part of these records. */
+const WARM_UP_MS: Millis = seconds(8)
+/** From the fault of the mirror to the death of the primary. */
+const MIRROR_OUTAGE_MS: Millis = seconds(6)
+/** More than a sync interval of the lab's mirror. */
+const QUIET_MS: Millis = seconds(6)
+const WAIT_TIMEOUT_MS: Millis = minutes(2)
+
+interface DrillSide extends WorkloadCluster {
+  readonly side: PairSide
+}
+
+class PairDrill {
+  readonly #request: PairDrillRequest
+  readonly #load: PairWorkload
+  readonly #a: DrillSide
+  readonly #b: DrillSide
+  readonly #timer: ReturnType<typeof createPhaseTimer>
+  readonly #bookmarks = new AbortController()
+  readonly #findings: string[] = []
+  readonly #claims: MoveClaims[] = []
+  readonly #runs: PairDrillResult['runs'][number][] = []
+  #active: DrillSide
+
+  constructor(request: PairDrillRequest) {
+    const { primary, standby, settings } = request.ports
+    const open = (side: PairSide, prefix = '') => ({
+      side,
+      alias: side.alias,
+      prefix,
+      clients: request.openClients(side),
+    })
+    this.#request = request
+    this.#load = new PairWorkload(primary.ports.clock)
+    this.#a = open(primary)
+    this.#b = open(standby, settings.policy === 'default' ? `${primary.alias}.` : '')
+    this.#active = this.#a
+    this.#timer = createPhaseTimer(primary.ports.clock, request.onPhase)
+  }
+
+  #sleep(length: Millis): Promise<void> {
+    return this.#a.side.ports.clock.sleep(length, this.#request.signal)
+  }
+
+  /** False: not in time. */
+  #waitFor(condition: () => boolean | Promise<boolean>, every: Millis = 200): Promise<boolean> {
+    const { signal } = this.#request
+    return poll(this.#a.side.ports.clock, condition, { until: Boolean, every, timeout: WAIT_TIMEOUT_MS, signal })
+  }
+
+  /** The drill's topics that this cluster has. */
+  async #listTopics(cluster: DrillSide) {
+    const names = this.#load.topics.flatMap((topic) => this.#load.listTopicNames(cluster, topic))
+    const { topics } = await cluster.side.ports.backup.topics(names, this.#request.signal)
+    return topics.toSorted((one, other) => names.indexOf(one.name) - names.indexOf(other.name))
+  }
+
+  async #readLogs(cluster: DrillSide): Promise<readonly number[]> {
+    const { ports, cluster: name } = cluster.side
+    const ids: number[] = []
+    for (const topic of await this.#listTopics(cluster)) {
+      const until = ports.clock.deadline(WAIT_TIMEOUT_MS, this.#request.signal)
+      const add = ({ value }: { readonly value: Buffer | null }) => ids.push(Number(String(value)))
+      const unread = await readTopicRecords(ports, topic.name, topic.partitions.length, add, until)
+      for (const [partition, why] of Object.entries(unread))
+        this.#findings.push(`the drill could not read all of ${partition} on ${name}: ${why}`)
+    }
+    return ids
+  }
+
+  /** Throws `not-healthy` (exit 5) if the mirror does not copy them. */
+  async #createTopics(): Promise<void> {
+    const { write, signal } = this.#request
+    const [a, b, { topics }] = [this.#a, this.#b, this.#load]
+    const replicationFactor = Math.min(3, (await a.side.ports.backup.topics([], signal)).brokers.length)
+    const created = topics.map((topic) => ({ ...pick(topic, ['name', 'partitions', 'configs']), replicationFactor }))
+    const [refused] = (await write[a.alias]?.restore.createTopics(created, signal)) ?? []
+    const isMirrored = async () => (await this.#listTopics(b)).length === topics.length
+    if (refused === undefined && (await this.#waitFor(isMirrored, 500))) return
+    const why = refused?.join(': ') ?? `its mirror has not created the drill's topics on ${b.side.cluster}`
+    throw new KdrError(`the pair is not healthy, so the drill does not break it: ${why}`, {
+      code: 'not-healthy',
+      exit: 'refused',
+      hint: 'kdr diagnose says how to repair it; for a lab: kdr lab down, then start the drill again',
+    })
+  }
+
+  /** As kdr protect does, until the drill stops it. Resolves when the idle group has rested for two rounds. */
+  async #saveBookmarks(): Promise<void> {
+    const { ports, write } = this.#request
+    const [source, target] = [ports.primary.ports, ports.standby.ports]
+    const signal = createSharedSignal(this.#request.signal, this.#bookmarks.signal)
+    const aliases = { source: this.#a.alias, target: this.#b.alias, policy: ports.settings.policy }
+    const { route, settings } = await readMirrorRoute(target, aliases, signal)
+    const link = { source, target, route, settings: valueOr(settings, null), clock: source.clock }
+    const save = createBookmarkSaver(link, write[this.#b.alias] as PairSideWriter, ports.settings.bookmarks.keep)
+    let rounds = 0
+    const saveRound = () => save(signal).then(() => (rounds += 1), String)
+    const { every } = ports.settings.bookmarks
+    void suppressUnhandledRejection(poll(source.clock, saveRound, { until: () => false, every, signal }))
+    if (!(await this.#waitFor(() => rounds >= 2))) this.#findings.push('kdr has saved no bookmarks')
+  }
+
+  async #advanceIdleGroup(cluster: DrillSide, id: number): Promise<void> {
+    if (!(await this.#load.advanceIdleGroup(cluster, id, this.#request.signal)))
+      this.#findings.push(`the idle group could not read on ${cluster.side.cluster}`)
+  }
+
+  async #checkFence(cluster: DrillSide): Promise<void> {
+    const why = await this.#load.tryFence(cluster)
+    if (why !== null) this.#findings.push(`${cluster.side.cluster} is not fenced for the applications: ${why}`)
+  }
+
+  /** Whether the run has worked, and the clients work on the other side. */
+  async #move(kind: PairRunKind, to: DrillSide, onClientsWork = () => {}): Promise<boolean> {
+    const { live, ledger } = this.#load
+    const waits: Promise<unknown>[] = []
+    const awaitClients = async () => {
+      const first = ledger.length
+      const isNew = (id: number) => id >= first && ledger[id]?.state === 'acknowledged'
+      if (await this.#waitFor(() => live.read.slice(-1000).some(isNew))) return onClientsWork()
+      this.#findings.push(`the clients do not work on ${to.side.cluster} after the ${kind}`)
+    }
+    const events: EventSink = (event) => {
+      const step = event.type === 'step.started' ? event.step : null
+      if (step === 'wait-for-consumers') void this.#load.stopReading()
+      // The standby still has the clients then, so the primary must refuse them.
+      if (step === 'fence-source' && kind === 'failback') waits.push(this.#checkFence(to))
+      if (event.type !== 'phase.started' || event.phase !== 'redirect' || this.#active === to) return
+      this.#active = to
+      this.#load.moveTo(to)
+      waits.push(suppressUnhandledRejection(awaitClients()))
+    }
+    const { result, claims } = await this.#timer.timed(kind, () => this.#request.move(kind, events))
+    this.#request.signal.throwIfAborted()
+    await Promise.all(waits)
+    this.#runs.push({ scenario: kind, ...pick(result, ['run', 'outcome', 'rtoSeconds']) })
+    if (claims !== null) this.#claims.push(claims)
+    if (result.outcome !== 'recovered')
+      this.#findings.push(`the outcome of the ${kind} is ${result.outcome}: ${result.why}`)
+    else if (this.#active !== to) this.#findings.push(`the ${kind} has not redirected the clients`)
+    return result.outcome === 'recovered' && this.#active === to
+  }
+
+  async #breakPair(fault: PairDrillFault): Promise<readonly string[]> {
+    const { faults, signal } = this.#request
+    const ofMirror = fault === 'kill-primary' ? [] : await faults.inject(fault, {}, signal)
+    if (fault !== 'kill-primary') await this.#sleep(MIRROR_OUTAGE_MS)
+    const brokers = await faults.inject('kill-primary', {}, signal)
+    // The link comes back, and the mirror finds its source dead.
+    if (fault === 'freeze-link') await faults.inject('thaw-link', {}, signal)
+    return [...ofMirror, ...brokers]
+  }
+
+  /** Returns the number of stranded records. */
+  async #letPrimaryReturn(): Promise<number> {
+    const { faults, signal } = this.#request
+    const { ledger } = this.#load
+    const readOld = async () => (await this.#readLogs(this.#b)).filter((id) => ledger[id]?.cluster === this.#a.alias)
+    const before = await readOld()
+    await faults.inject('return-primary', {}, signal)
+    await this.#sleep(QUIET_MS)
+    const known = new Set(before)
+    const late = (await readOld()).filter((id) => !known.has(id)).length
+    if (late > 0) this.#findings.push(`${late} old records reached the standby after the primary had returned`)
+    // Compaction may drop all values of a key but its last, so a key counts once, and only without a newer value.
+    const missing = findMissingRecords(ledger, await this.#readLogs(this.#b))
+    const stranded = missing.filter(({ cluster }) => cluster === this.#a.alias)
+    return new Set(stranded.map(({ id, compactedKey }) => compactedKey ?? id)).size
+  }
+
+  /** Stops the producers, and reads both clusters once the mirror and both groups have nothing more to read. */
+  async #readResults(isBack: boolean) {
+    const [load, active, other] = [this.#load, this.#active, this.#active === this.#a ? this.#b : this.#a]
+    await load.stopWriting()
+    const idle = load.startGroup(active, load.idle)
+    const readEnds = async (cluster: DrillSide) => {
+      const rows = (await this.#listTopics(cluster)).flatMap(({ name: topic, partitions }) =>
+        partitions.map(({ partition }) => ({ topic, partition })),
+      )
+      const ends = await cluster.side.ports.kafka.offsets({ kind: 'high-watermark' }, rows, this.#request.signal)
+      return ends.map(({ offset }) => valueOr(offset, null))
+    }
+    const readProgress = async () => `${await readEnds(active)} ${await readEnds(other)}`
+    const isQuiet = async () => {
+      const before = await readProgress()
+      await this.#sleep(QUIET_MS)
+      return before === (await readProgress())
+    }
+    try {
+      await this.#sleep(seconds(1))
+      if (!(await this.#waitFor(isQuiet, 0)))
+        this.#findings.push(`the logs still grow ${formatDuration(WAIT_TIMEOUT_MS)} after the last write`)
+      const logs = { active: await this.#readLogs(active), other: await this.#readLogs(other) }
+      const isComplete = (ids: readonly number[]) =>
+        findMissingRecords(load.ledger, ids).length <= findMissingRecords(load.ledger, logs.active).length
+      // On a busy machine, a mirror or a group may pause for longer than the quiet time.
+      const hasCaughtUp = async () => {
+        if (isBack && !isComplete(logs.other)) logs.other = await this.#readLogs(other)
+        return [load.live.read, load.idle.read, ...(isBack ? [logs.other] : [])].every(isComplete)
+      }
+      if (this.#findings.length === 0) await this.#waitFor(hasCaughtUp, seconds(3))
+      return logs
+    } finally {
+      await Promise.all([idle.stop(), load.stopReading()])
+    }
+  }
+
+  async run(): Promise<PairDrillResult> {
+    const { fault, ports, backUp } = this.#request
+    const [load, a, b, { timed, phases }] = [this.#load, this.#a, this.#b, this.#timer]
+    const { clock } = a.side.ports
+    await timed('create topics and back up', () => this.#createTopics().then(backUp))
+    const began = clock.monotonic()
+    load.moveTo(a)
+    const warm = await timed('write, read and save bookmarks', async () => {
+      await this.#sleep(WARM_UP_MS)
+      const { length } = load.ledger
+      await this.#advanceIdleGroup(a, 0.4 * length)
+      await this.#saveBookmarks()
+      // A primary dies at any time between two bookmarks.
+      await this.#sleep((Number.parseInt(clock.randomHex(1), 16) / 256) * ports.settings.bookmarks.every)
+      return length
+    })
+    const acknowledged = load.ledger.filter(({ state }) => state === 'acknowledged').length
+    const recordsPerSecond = Math.round((1000 * acknowledged) / (clock.monotonic() - began))
+    const broken = fault === null ? [] : await timed(`break it: ${fault}`, () => this.#breakPair(fault))
+    this.#bookmarks.abort()
+    const commanded = clock.monotonic()
+    let clientsSeconds: number | null = null
+    const hasMoved = await this.#move(fault === null ? 'failover-planned' : 'failover', b, () => {
+      clientsSeconds = (clock.monotonic() - commanded) / 1000
+    })
+    if (hasMoved && fault === null) await this.#checkFence(a)
+    const [stranded] = await Promise.all([
+      fault === null ? 0 : timed('let the old primary return', () => this.#letPrimaryReturn()),
+      hasMoved && this.#advanceIdleGroup(b, 0.7 * warm),
+    ])
+    const isBack = hasMoved && ports.settings.policy !== 'default' && (await this.#move('failback', a))
+    if (isBack) await this.#checkFence(b)
+    const logs = await timed('read the ledger back', () => this.#readResults(isBack))
+    const facts = { ledger: load.ledger, logs, isBack, stranded, groups: [load.live, load.idle] }
+    const score = scorePairDrill({ ...facts, claims: this.#claims, findings: this.#findings })
+    return { ...score, broken, recordsPerSecond, clientsSeconds, runs: this.#runs, phases }
+  }
+
+  close(): void {
+    this.#bookmarks.abort()
+    void this.#load.stopWriting()
+    void this.#load.stopReading()
+    for (const { clients } of [this.#a, this.#b]) clients.close()
+  }
+}
+
+/** Throws `not-healthy` (exit 5) if the mirror does not work before the fault. */
+export const runPairDrill = (request: PairDrillRequest): Promise<PairDrillResult> => {
+  const drill = new PairDrill(request)
+  return drill.run().finally(() => drill.close())
+}

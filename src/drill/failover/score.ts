@@ -1,0 +1,135 @@
+// Judges a failover drill by its own ledger, and by what it has read from both clusters. Pure. What kdr's runs have
+// claimed is only compared with that, and never taken as a fact.
+import { compact, sumBy } from '../../collections.ts'
+import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+
+export interface LedgerRecord {
+  readonly id: number
+  /** The alias of the cluster that it was sent to. */
+  readonly cluster: string
+  /** null: its topic is not compacted. */
+  readonly compactedKey: string | null
+  /** `unanswered`: it may be stored or not. */
+  state: 'acknowledged' | 'unanswered' | 'aborted'
+}
+
+/** Ids as a log has them, or as a group has read them: each partition in its order. */
+type RecordIds = readonly number[]
+
+/**
+ * The acknowledged records that are not among the ids. Compaction may drop a record once its key has a newer one. So a
+ * record of a compacted topic is missing if its key ends on an older value, even if the record itself is there.
+ */
+export const findMissingRecords = (ledger: readonly LedgerRecord[], ids: RecordIds): readonly LedgerRecord[] => {
+  const present = new Set(ids)
+  const lastByKey = new Map(ids.map((id) => [ledger[id]?.compactedKey, id]))
+  return ledger.filter(
+    ({ id, state, compactedKey }) =>
+      state === 'acknowledged' && (compactedKey === null ? !present.has(id) : (lastByKey.get(compactedKey) ?? -1) < id),
+  )
+}
+
+const countRepeats = (ids: RecordIds): number => ids.length - new Set(ids).size
+
+/** What one of kdr's runs has claimed. */
+export interface MoveClaims {
+  readonly groups: readonly {
+    readonly name: string
+    readonly reread: number
+    readonly rereadIfIdle: number | null
+  }[]
+  readonly stranded: {
+    readonly records: number
+    readonly exact: boolean
+    readonly replayed: number
+  } | null
+}
+
+export interface PairDrillFacts {
+  readonly ledger: readonly LedgerRecord[]
+  /** At the end, on the cluster that has the clients, and on the other one. */
+  readonly logs: { readonly active: RecordIds; readonly other: RecordIds }
+  /** Whether the clients are back on the primary. Only then must both clusters have every record. */
+  readonly isBack: boolean
+  /** The acknowledged records of the primary that the standby lacked after the failover. */
+  readonly stranded: number
+  readonly groups: readonly { readonly name: string; readonly idle: boolean; readonly read: RecordIds }[]
+  readonly claims: readonly MoveClaims[]
+  /** What the drill has found on its way. */
+  readonly findings: readonly string[]
+}
+
+export interface PairDrillScore {
+  /** On the cluster that has the clients. Without a failback, a record that only the other one has is not lost. */
+  readonly ledger: { readonly acknowledged: number; readonly lost: number; readonly duplicated: number }
+  /** The standby after the failback; null without one. */
+  readonly standby: { readonly missing: number; readonly duplicated: number } | null
+  readonly stranded: number
+  /** By the failback; null without one. */
+  readonly strandedFound: number | null
+  readonly groups: readonly {
+    readonly name: string
+    readonly idle: boolean
+    readonly skipped: number
+    readonly reread: number
+    /** The most that kdr had said the group would read again. */
+    readonly forecast: number
+  }[]
+  readonly result: GoodNews<'PASS'> | 'FAIL'
+  /** Why the drill failed; empty if it passed. */
+  readonly problems: readonly string[]
+}
+
+const sumForecasts = (claims: readonly MoveClaims[], name: string, idle: boolean): number =>
+  sumBy(claims, ({ groups }) => {
+    const { reread = 0, rereadIfIdle = null } = groups.find((group) => group.name === name) ?? {}
+    return idle ? (rereadIfIdle ?? reread) : reread
+  })
+
+export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
+  const { ledger, logs, isBack, stranded, claims } = facts
+  const [notOnActive, notOnOther] = [logs.active, logs.other].map((ids) => new Set(findMissingRecords(ledger, ids)))
+  const acknowledged = ledger.filter(({ state }) => state === 'acknowledged').length
+  const lost = [...(notOnActive ?? [])].filter((record) => isBack || notOnOther?.has(record)).length
+  const duplicated = countRepeats(logs.active)
+  const standby = isBack ? { missing: notOnOther?.size ?? 0, duplicated: countRepeats(logs.other) } : null
+  const groups = facts.groups.map(({ name, idle, read }) => ({
+    name,
+    idle,
+    skipped: findMissingRecords(ledger, read).filter((record) => !notOnActive?.has(record)).length,
+    reread: countRepeats(read),
+    forecast: sumForecasts(claims, name, idle),
+  }))
+  const found = claims.find((each) => each.stranded !== null)?.stranded
+  const seen = new Set([...logs.active, ...logs.other])
+  const aborted = ledger.filter(({ id, state }) => state === 'aborted' && seen.has(id)).length
+  const evidence = toEvidence(acknowledged, 'acknowledged record')
+  const problems = compact([
+    ...facts.findings,
+    lost > 0 && `${lost} of ${acknowledged} acknowledged records were lost`,
+    duplicated > 0 && `${duplicated} records are doubled`,
+    aborted > 0 && `${aborted} records of aborted transactions can be read`,
+    standby !== null && standby.missing > 0 && `the standby lacks ${standby.missing} records after the failback`,
+    // Where kdr has said that it cannot tell which records are stranded, a replay may double them.
+    (standby?.duplicated ?? 0) > (found?.exact === false ? found.replayed : 0) &&
+      `${standby?.duplicated} records are doubled on the standby`,
+    isBack &&
+      stranded > (found?.records ?? 0) &&
+      `${stranded} records were stranded, but kdr found ${found?.records ?? 0}`,
+    ...groups.flatMap(({ name, skipped, reread, forecast }) => [
+      skipped > 0 && `group ${name} skipped ${skipped} records`,
+      reread > forecast && `group ${name} read ${reread} records again, but kdr had forecast at most ${forecast}`,
+    ]),
+    evidence === null && 'no record was acknowledged: the ledger proves nothing',
+  ])
+  const result = evidence === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', evidence)
+  return {
+    ledger: { acknowledged, lost, duplicated },
+    standby,
+    stranded,
+    strandedFound: found?.records ?? null,
+    groups,
+    result,
+    problems,
+  }
+}

@@ -1,0 +1,163 @@
+// The applications of a failover drill, and their ledger. Three producers write 1,000 records a second to a plain, a
+// transactional and a compacted topic. One consumer group keeps up. Another lags, and rests while the clients move.
+import { hasCode } from '../../errors.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { DrillClients, DrillConsumer, DrillMessage } from '../../ports/drill-clients.ts'
+import { poll } from '../../ports/retry.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
+import type { LedgerRecord } from './score.ts'
+
+const TOPIC_KINDS = [
+  { kind: 'plain', partitions: 3, perSecond: 700, configs: {} },
+  { kind: 'transactional', partitions: 2, perSecond: 200, configs: {} },
+  {
+    kind: 'compacted',
+    partitions: 2,
+    perSecond: 100,
+    configs: { 'cleanup.policy': 'compact', 'segment.ms': '5000', 'min.cleanable.dirty.ratio': '0.01' },
+  },
+] as const
+
+type DrillTopic = (typeof TOPIC_KINDS)[number] & { readonly name: string }
+
+const WRITE_INTERVAL_MS: Millis = 250
+/** A producer that was held up writes at most the records of this time at once. */
+const MAX_BACKLOG_MS: Millis = seconds(2)
+/** One in this many transactions is followed by an aborted one. */
+const ABORT_EVERY = 5
+const ABORTED_RECORDS = 10
+const HOT_KEYS = 20
+const IDLE_READ_TIMEOUT_MS: Millis = minutes(2)
+
+/** Half of the compacted records go to a few keys, again and again. Other keys get four records and then no more. */
+const chooseKey = ({ kind }: DrillTopic, count: number): number => {
+  if (kind !== 'compacted') return count
+  return count % 2 === 0 ? (count / 2) % HOT_KEYS : HOT_KEYS + (count >> 3)
+}
+
+/** A cluster as the applications know it. */
+export interface WorkloadCluster {
+  readonly alias: string
+  readonly clients: DrillClients
+  /** What the mirror puts before the names of the other cluster's topics; empty if it keeps the names. */
+  readonly prefix: string
+}
+
+export interface WorkloadGroup {
+  readonly name: string
+  readonly idle: boolean
+  /** The ids that it has read, in that order, repeats included. */
+  readonly read: number[]
+}
+
+export class PairWorkload {
+  readonly topics: readonly DrillTopic[]
+  /** The value of a record is its index here. No record is sent twice. */
+  readonly ledger: LedgerRecord[] = []
+  readonly live: WorkloadGroup
+  readonly idle: WorkloadGroup
+  readonly #clock: Clock
+  readonly #counts = new Map<DrillTopic, number>()
+  #writers = { stop: new AbortController(), ended: Promise.resolve<unknown>(null) }
+  #consumer: DrillConsumer | null = null
+
+  constructor(clock: Clock) {
+    const prefix = `drill-${clock.randomHex(2)}`
+    this.#clock = clock
+    this.topics = TOPIC_KINDS.map((each) => ({ ...each, name: `${prefix}-${each.kind}` }))
+    this.live = { name: `${prefix}-live`, idle: false, read: [] }
+    this.idle = { name: `${prefix}-idle`, idle: true, read: [] }
+  }
+
+  /** Throws the client's error. */
+  async #send({ alias, clients }: WorkloadCluster, topic: DrillTopic, count: number, aborts = false): Promise<void> {
+    const first = this.#counts.get(topic) ?? 0
+    this.#counts.set(topic, first + count)
+    const rows = Array.from({ length: count }, (_, at) => {
+      const number = chooseKey(topic, first + at)
+      const [key, partition] = [`key-${number}`, number % topic.partitions]
+      const record: LedgerRecord = {
+        id: this.ledger.length,
+        cluster: alias,
+        compactedKey: topic.kind === 'compacted' ? key : null,
+        state: aborts ? 'aborted' : 'unanswered',
+      }
+      this.ledger.push(record)
+      return { record, message: { topic: topic.name, partition, key, value: `${record.id}` } }
+    })
+    const messages = rows.map(({ message }) => message)
+    if (aborts) return clients.send(messages, 'abort')
+    await clients.send(messages, topic.kind === 'transactional' ? 'commit' : undefined)
+    for (const { record } of rows) record.state = 'acknowledged'
+  }
+
+  async #write(cluster: WorkloadCluster, topic: DrillTopic, signal: AbortSignal): Promise<void> {
+    let last = this.#clock.monotonic()
+    for (let round = 0; ; round += 1) {
+      await this.#clock.sleep(WRITE_INTERVAL_MS, signal).catch(() => {})
+      if (signal.aborted) return
+      const now = this.#clock.monotonic()
+      const count = Math.ceil((Math.min(now - last, MAX_BACKLOG_MS) * topic.perSecond) / 1000)
+      last = now
+      // An application that cannot write tries its next records.
+      await this.#send(cluster, topic, count).catch(() => {})
+      if (topic.kind === 'transactional' && round % ABORT_EVERY === 0)
+        await this.#send(cluster, topic, ABORTED_RECORDS, true).catch(() => {})
+    }
+  }
+
+  /** The names under which a consumer finds the records on this cluster. */
+  listTopicNames({ prefix }: WorkloadCluster, { name }: DrillTopic): readonly string[] {
+    return prefix === '' ? [name] : [`${prefix}${name}`, name]
+  }
+
+  /** Sends the producers and the live group to this cluster. It does not wait for them: the old one may be dead. */
+  moveTo(cluster: WorkloadCluster): void {
+    void this.stopWriting()
+    void this.stopReading()
+    const stop = new AbortController()
+    this.#writers = { stop, ended: Promise.all(this.topics.map((topic) => this.#write(cluster, topic, stop.signal))) }
+    this.#consumer = this.startGroup(cluster, this.live)
+  }
+
+  /** `accepts`: whether the group reads this record now. */
+  startGroup(cluster: WorkloadCluster, group: WorkloadGroup, accepts = (_: DrillMessage) => true): DrillConsumer {
+    const topics = this.topics.flatMap((topic) => this.listTopicNames(cluster, topic))
+    return cluster.clients.consume(group.name, topics, (message) => {
+      const isTaken = accepts(message)
+      if (isTaken) group.read.push(Number(message.value))
+      return isTaken
+    })
+  }
+
+  /** The idle group reads every partition up to the record with this id, commits, and leaves. False: it took too long. */
+  async advanceIdleGroup(cluster: WorkloadCluster, id: number, signal: AbortSignal): Promise<boolean> {
+    const reached = new Set<string>()
+    const consumer = this.startGroup(cluster, this.idle, ({ topic, partition, value }) => {
+      if (Number(value) >= id && topic.startsWith(cluster.prefix)) reached.add(`${topic}-${partition}`)
+      return Number(value) < id
+    })
+    const all = this.topics.reduce((sum, { partitions }) => sum + partitions, 0)
+    const schedule = { until: Boolean, every: 200, timeout: IDLE_READ_TIMEOUT_MS, signal }
+    return poll(this.#clock, () => reached.size === all, schedule).finally(() => consumer.stop())
+  }
+
+  /** Why an application may not call this cluster fenced; null: an ACL refuses its record. */
+  async tryFence(cluster: WorkloadCluster): Promise<string | null> {
+    const [plain] = this.topics
+    return this.#send(cluster, plain as DrillTopic, 1).then(
+      () => 'it took a record',
+      (error: Error) => (hasCode(error, 'write-denied') ? null : error.message),
+    )
+  }
+
+  /** Resolves when no record is in flight. */
+  async stopWriting(): Promise<void> {
+    this.#writers.stop.abort()
+    await this.#writers.ended
+  }
+
+  async stopReading(): Promise<void> {
+    await this.#consumer?.stop()
+  }
+}

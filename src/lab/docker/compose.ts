@@ -1,0 +1,85 @@
+// What every lab in Docker needs for its start: an engine, compose, and a project name that is free.
+import { buildComposeEnv, findComposeCommand } from '../../adapters/docker/compose.ts'
+import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
+import type { DockerEngine } from '../../adapters/docker/engine.ts'
+import { type ProgramEnv, runProgram } from '../../adapters/system/programs.ts'
+import { errorMessage, KdrError, usageError } from '../../errors.ts'
+import type { LabTask } from '../kafka-runtime.ts'
+import type { DockerLabFile } from './lab-file.ts'
+import { listProjectResources } from './project.ts'
+
+/** `docker compose`, `docker-compose`, or the command in KDR_DOCKER_COMPOSE. Throws `compose-missing`. */
+export const requireCompose = async (): Promise<readonly string[]> => {
+  const found = await findComposeCommand(process.env)
+  if (found !== null) return found
+  const hint =
+    'Install it (the docker-compose-plugin package, or Docker Desktop), or name the command in KDR_DOCKER_COMPOSE'
+  throw new KdrError('a Docker lab needs docker compose, and there is no such command', {
+    code: 'compose-missing',
+    hint,
+  })
+}
+
+export interface ComposeRunner {
+  readonly lab: Pick<DockerLabFile, 'project'>
+  readonly compose: readonly string[]
+  readonly engine: DockerEngine
+  readonly task: LabTask
+}
+
+/** Returns standard output. Throws `compose-failed` with compose's last lines, or the signal's reason. */
+export const runCompose = async (
+  { lab, compose, engine, task: { signal } }: ComposeRunner,
+  args: readonly string[],
+  variables: ProgramEnv = {},
+) => {
+  const [program = '', ...first] = compose
+  signal.throwIfAborted()
+  const env = { ...buildComposeEnv(process.env, engine.endpoint), ...variables }
+  const { code, error, stdout, stderr } = await runProgram(program, [...first, '-p', lab.project, ...args], {
+    env,
+    signal,
+  })
+  signal.throwIfAborted()
+  if (code === 0) return stdout.toString('utf8')
+  const lines = stderr.split('\n').map((line) => line.trim())
+  const reasons = lines.filter((line) => line !== '' && !/^(?:Container|Network|Volume) \S+ +\w+$/.test(line))
+  throw new KdrError(`docker compose failed: ${reasons.slice(-3).join('; ') || (error?.message ?? code)}`, {
+    code: 'compose-failed',
+  })
+}
+
+export const requireEngine = async (engine: DockerEngine, signal: AbortSignal): Promise<void> => {
+  await engine.info(signal).catch((cause: unknown) => {
+    signal.throwIfAborted()
+    const hint =
+      'Start Docker, or name an engine in DOCKER_HOST; a lab of processes needs no Docker: ' +
+      'kdr lab up --platform process'
+    throw new KdrError(`a Docker lab needs a Docker engine: ${errorMessage(cause)}`, {
+      code: 'docker-missing',
+      hint,
+      cause,
+    })
+  })
+}
+
+/** Refuses a compose project of that name that is no lab in this home: it may hold other people's data. */
+export const requireFreeProject = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> => {
+  const { containers, volumes } = await listProjectResources(engine, project, signal)
+  if (containers.length + volumes.length === 0) return
+  const hint =
+    'Choose another name. Or, if you do not need that project and its data, remove it: ' +
+    `docker compose -p ${project} down --volumes`
+  throw usageError(
+    `the engine at ${engine.endpoint.host} already has a compose project ${project}, which is not one of your labs`,
+    hint,
+    'lab-exists',
+  )
+}
+
+/** The address on which ports are published, and the one to dial: loopback, or a remote engine's own. */
+export const getPublishAddresses = ({
+  kind,
+  hostname,
+}: DockerEndpoint): { readonly host: string; readonly bind: string } =>
+  kind === 'socket' ? { host: '127.0.0.1', bind: '127.0.0.1' } : { host: hostname, bind: '0.0.0.0' }

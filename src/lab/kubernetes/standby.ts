@@ -1,0 +1,172 @@
+// Deploys a pair for one drill, in two namespaces: the brokers of deploy/ as combined nodes, and a dedicated mirror
+// beside each side.
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { KubernetesObject } from '@kubernetes/client-node'
+import { openKubeClient } from '../../adapters/kubernetes/client.ts'
+import { openKubernetes } from '../../adapters/kubernetes/open-kubernetes.ts'
+import { generateClusterId } from '../../adapters/system/cluster-id.ts'
+import { onCode } from '../../errors.ts'
+import { LAB_MIRROR, type LabPair, type LabStandbyOptions } from '../../model/lab.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
+import type { Fault, FaultInjector } from '../../ports/faults.ts'
+import { requireSupportedFault, waitForFaultEffect, withLabKafka } from '../fault-targets.ts'
+import { ensureMirrorJars, findMaven } from '../kafka-runtime.ts'
+import type { LabUpOptions } from '../setup-claims.ts'
+import {
+  buildMirrorContainer,
+  buildPairBrokerEnv,
+  CONTAINER_PORTS,
+  listInternalAddresses,
+  MIRROR_JARS_PATH,
+} from '../standby/containers.ts'
+import { failMirrorTask, waitForLabLeaders } from '../standby/faults.ts'
+import { buildMirrorProperties, type LabMirrorInput } from '../standby/mirror-settings.ts'
+import { toPairSettings, toStandbyName } from '../standby/pair-file.ts'
+import { completeLabMirror, grantLabLogin } from '../standby/set-up.ts'
+import { buildPairProfile, KAFKA_RELEASES } from '../versions.ts'
+import { deleteLabPod, KILL_POD_OPTIONS, scaleLabWorkload, waitForPodGone } from './fault-actions.ts'
+import {
+  createLabNamespaceName,
+  mergePatch,
+  type NamespaceLab,
+  type NamespaceLabOptions,
+  startNamespaceLab,
+} from './up.ts'
+
+export type NamespacePairOptions = NamespaceLabOptions &
+  Pick<LabUpOptions, 'cache' | 'kafkaHome'> & { readonly standby: LabStandbyOptions }
+
+const BROKERS = { kind: 'StatefulSet', name: 'kafka' } as const
+/** Kubernetes starts a killed mirror again, and the first process of a pod cannot be paused. */
+const SUPPORTED_FAULTS: readonly Fault[] = ['kill-primary', 'return-primary', 'fail-mirror-task']
+
+const toEnvList = (env: Readonly<Record<string, string>>) =>
+  Object.entries(env).map(([name, value]) => ({ name, value }))
+
+/** Each pod has its own id and name in the variables that would be the first pod's. */
+const buildBrokerPatch = ({ kafka }: NamespacePairOptions, hosts: readonly string[]) => {
+  const env = buildPairBrokerEnv({ release: KAFKA_RELEASES[kafka], clusterId: generateClusterId(), hosts, id: 1 })
+  const { KAFKA_NODE_ID: _, KAFKA_ADVERTISED_LISTENERS: listeners = '', ...shared } = env
+  const script = [
+    `for host in ${hosts.join(' ')}; do until getent hosts "$host" > /dev/null; do sleep 1; done; done`,
+    `export KAFKA_NODE_ID=$((\${HOSTNAME##*-} + 1))`,
+    `export KAFKA_ADVERTISED_LISTENERS=${listeners.replaceAll('kafka-0', () => '$HOSTNAME')}`,
+    'exec /etc/kafka/docker/run',
+  ]
+  const container = { name: 'kafka', command: ['bash', '-c', script.join('\n')], env: toEnvList(shared) }
+  return {
+    spec: { replicas: hosts.length, podManagementPolicy: 'Parallel', template: { spec: { containers: [container] } } },
+  }
+}
+
+/** kdr's own image of Kafka lacks these jars, and they are small enough for a ConfigMap. */
+const readMirrorJars = async (options: NamespacePairOptions): Promise<Readonly<Record<string, string>>> => {
+  const { kafka, cache, kafkaHome } = options
+  if (kafkaHome === null && findMaven() === null) return {}
+  const folder = await ensureMirrorJars(KAFKA_RELEASES[kafka], cache, kafkaHome, options)
+  const names = readdirSync(folder).filter((name) => name.startsWith('connect-mirror'))
+  return Object.fromEntries(names.map((name) => [name, readFileSync(join(folder, name), 'base64')]))
+}
+
+const buildMirrorObjects = (
+  mirror: LabMirrorInput,
+  direction: keyof typeof LAB_MIRROR,
+  jars: object,
+): readonly object[] => {
+  const flow = LAB_MIRROR[direction]
+  const { command, env } = buildMirrorContainer(mirror, buildMirrorProperties(mirror, flow, ''))
+  const metadata = { name: flow.service, labels: { app: flow.service } }
+  const volumeMounts = [{ name: 'jars', mountPath: MIRROR_JARS_PATH }]
+  const pod = {
+    terminationGracePeriodSeconds: 5,
+    containers: [{ name: 'mirror', image: 'apache/kafka:', command, env: toEnvList(env), volumeMounts }],
+    volumes: [{ name: 'jars', configMap: { name: flow.service } }],
+  }
+  const template = { metadata: { labels: metadata.labels }, spec: pod }
+  const spec = { replicas: direction === 'forward' ? 1 : 0, selector: { matchLabels: metadata.labels }, template }
+  return [
+    { apiVersion: 'v1', kind: 'ConfigMap', metadata, binaryData: jars },
+    { apiVersion: 'apps/v1', kind: 'Deployment', metadata, spec },
+  ]
+}
+
+interface NamespacePair {
+  readonly pair: LabPair
+  readonly settings: PairSettings
+  readonly context: string
+  readonly faults: FaultInjector
+  /** Throws `lab-not-removed`. */
+  down(): Promise<void>
+}
+
+/** Throws as `startNamespaceLab` does. */
+export const startNamespacePair = async (options: NamespacePairOptions): Promise<NamespacePair> => {
+  const { standby, env, signal } = options
+  const primary = createLabNamespaceName()
+  const pods = buildPairProfile(standby.brokers).ids.map((id) => `kafka-${id - 1}`)
+  const listHosts = (namespace: string) => pods.map((pod) => `${pod}.kafka-headless.${namespace}.svc.cluster.local`)
+  const hosts = { a: listHosts(primary), b: listHosts(toStandbyName(primary)) }
+  const mirror = { ...standby, servers: { a: listInternalAddresses(hosts.a), b: listInternalAddresses(hosts.b) } }
+  const jars = await readMirrorJars(options)
+  const labs: NamespaceLab[] = []
+  const startSide = async (namespace: string, direction: keyof typeof LAB_MIRROR) => {
+    const patch = buildBrokerPatch(options, listHosts(namespace))
+    const adapt = (objects: readonly KubernetesObject[]) =>
+      [
+        ...objects
+          .filter(({ metadata }) => !metadata?.name?.startsWith('controller'))
+          .map((object) => (object.kind === BROKERS.kind ? mergePatch(object, patch) : object)),
+        ...buildMirrorObjects(mirror, direction, jars),
+      ] as KubernetesObject[]
+    const lab = await startNamespaceLab({ ...options, adapt }, namespace)
+    labs.push(lab)
+    return lab
+  }
+  const { context } = await startSide(primary, 'reverse')
+  const settings = { cluster: primary, kubeconfig: null, context, namespace: primary, selectors: {}, env }
+  const [reader, client] = [openKubernetes(settings), openKubeClient(settings)]
+  const getAccess = (side: 'a' | 'b') => ({ bootstrap: mirror.servers[side].split(','), dial: reader.dial })
+  const down = async () => {
+    client.close()
+    await Promise.all([reader.close(), ...labs.map((lab) => lab.down())])
+  }
+  try {
+    await waitForLabLeaders(getAccess('a'), standby.brokers, signal)
+    await grantLabLogin(getAccess('a'), signal)
+    await startSide(toStandbyName(primary), 'forward')
+    const waitFor = (serves: () => Promise<boolean>) => waitForFaultEffect('the start of the mirror', serves, signal)
+    await completeLabMirror({ ...mirror, connect: null }, getAccess('b'), waitFor, options)
+  } catch (error) {
+    await down().catch((cleanupError: Error) => options.progress(cleanupError.message))
+    throw error
+  }
+  const inject: FaultInjector['inject'] = async (fault, _, until) => {
+    requireSupportedFault(fault, 'Kubernetes', SUPPORTED_FAULTS)
+    if (fault === 'fail-mirror-task') {
+      await withLabKafka(getAccess('b'), (kafka) => failMirrorTask(kafka, standby, until))
+      return [LAB_MIRROR.forward.service]
+    }
+    const cluster = {
+      name: primary,
+      client,
+      signal: until,
+      scaled: new Map(),
+      dial: reader.dial,
+      listNodes: () => reader.members(until),
+    }
+    await scaleLabWorkload(cluster, BROKERS, fault === 'kill-primary' ? 0 : pods.length)
+    const kill = (pod: string) =>
+      deleteLabPod(cluster, pod, KILL_POD_OPTIONS)
+        .catch(onCode(null, 'not-found'))
+        .then(() => waitForPodGone(cluster, pod))
+    await (fault === 'kill-primary'
+      ? Promise.all(pods.map(kill))
+      : waitForLabLeaders(getAccess('a'), pods.length, until))
+    return pods
+  }
+  const listLogins = (side: 'a' | 'b') => hosts[side].map((host) => `${host}:${CONTAINER_PORTS.login}`)
+  const logins = { a: listLogins('a'), b: listLogins('b') }
+  const pair = { ...standby, primary, standby: toStandbyName(primary), connect: null, logins }
+  return { pair, settings: toPairSettings(pair), context, faults: { supported: SUPPORTED_FAULTS, inject }, down }
+}

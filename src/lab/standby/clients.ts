@@ -1,0 +1,146 @@
+// The applications of a failover drill. They are kafkajs's own producers and consumers, so they share no code with the
+// steps that the drill judges.
+import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import kafkajs, { type Consumer, type Kafka, type Producer, type TopicMessages } from 'kafkajs'
+import { loadKafkajs } from '../../adapters/kafka/connection/kafkajs.ts'
+import { createSocketFactory } from '../../adapters/kafka/connection/socket.ts'
+import { systemClock } from '../../adapters/system/clock.ts'
+import { groupBy } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { LAB_LOGIN } from '../../model/lab.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { DrillClients, DrillConsumer, DrillMessage } from '../../ports/drill-clients.ts'
+import { KIB, seconds } from '../../units.ts'
+import { dialDirectly, type LabKafkaAccess } from '../fault-targets.ts'
+
+const COMMIT_INTERVAL_MS = seconds(1)
+const RECONNECT_MS = 500
+/** For a consumer to commit and leave. */
+const STOP_TIMEOUT_MS = seconds(20)
+const NO_RETRIES = { retries: 0, restartOnFailure: async () => false }
+
+const toTopicMessages = (messages: readonly DrillMessage[]): TopicMessages[] =>
+  [...groupBy(messages, ({ topic }) => topic)].map(([topic, own]) => ({ topic, messages: [...own] }))
+
+/** After an error, a new producer takes over: a transactional one then ends the transaction that the old one left. */
+const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'] => {
+  let producer: Producer | null = null
+  const options = { allowAutoTopicCreation: false, createPartitioner: kafkajs.Partitioners.DefaultPartitioner }
+  // An idempotent producer may repeat a request: the broker stores it once.
+  const own = transactional
+    ? { transactionalId: 'drill', transactionTimeout: seconds(20), maxInFlightRequests: 1, retry: { retries: 3 } }
+    : { retry: NO_RETRIES }
+  return async (messages, ending) => {
+    const isNew = producer === null
+    const current = producer ?? kafka.producer({ ...options, ...own })
+    producer = current
+    try {
+      if (isNew) await current.connect()
+      const batch = { acks: -1, topicMessages: toTopicMessages(messages) }
+      if (ending === undefined) return void (await current.sendBatch(batch))
+      const transaction = await current.transaction()
+      await transaction.sendBatch(batch).catch(async (error: unknown) => {
+        await transaction.abort().catch(() => {})
+        throw error
+      })
+      await transaction[ending]()
+    } catch (cause) {
+      producer = null
+      void current.disconnect().catch(() => {})
+      const code = /not authorized/i.test(errorMessage(cause)) ? 'write-denied' : 'write-failed'
+      throw new KdrError(errorMessage(cause), { code, cause })
+    }
+  }
+}
+
+/** Resolves when the member has failed, or has left because of the signal. */
+const runGroupMember = async (
+  consumer: Consumer,
+  topics: readonly string[],
+  take: (message: DrillMessage) => boolean,
+  signal: AbortSignal,
+): Promise<void> => {
+  const positions = new Map<string, { topic: string; partition: number; offset: string }>()
+  const declined = new Set<string>()
+  let hasCrashed = false
+  consumer.on(consumer.events.CRASH, () => {
+    hasCrashed = true
+  })
+  await consumer.connect()
+  await consumer.subscribe({ topics: [...topics], fromBeginning: true })
+  await consumer.run({
+    autoCommit: false,
+    eachBatch: async ({ batch: { topic, partition, messages } }) => {
+      const name = formatPartition({ topic, partition })
+      for (const { key, value, offset } of messages) {
+        if (signal.aborted || declined.has(name)) return
+        if (take({ topic, partition, key: String(key), value: String(value) }))
+          positions.set(name, { topic, partition, offset: String(BigInt(offset) + 1n) })
+        else declined.add(name)
+      }
+    },
+  })
+  for (let isLast = false; !isLast && !hasCrashed; ) {
+    await systemClock.sleep(COMMIT_INTERVAL_MS, signal).catch(() => {})
+    isLast = signal.aborted
+    if (positions.size > 0) await consumer.commitOffsets([...positions.values()])
+  }
+}
+
+const startConsumer = (
+  kafka: Kafka,
+  ...[groupId, topics, take]: Parameters<DrillClients['consume']>
+): DrillConsumer => {
+  const stopping = new AbortController()
+  const { signal } = stopping
+  const options = { groupId, allowAutoTopicCreation: false, minBytes: 64 * KIB, maxWaitTimeInMs: 500 }
+  const running = (async () => {
+    while (!signal.aborted) {
+      const consumer = kafka.consumer({ ...options, sessionTimeout: seconds(20), retry: { ...NO_RETRIES, retries: 3 } })
+      await runGroupMember(consumer, topics, take, signal).catch(() => {})
+      await consumer.disconnect().catch(() => {})
+      await systemClock.sleep(RECONNECT_MS, signal).catch(() => {})
+    }
+  })()
+  return {
+    stop: async () => {
+      stopping.abort()
+      const ended = new AbortController()
+      await Promise.race([running, systemClock.sleep(STOP_TIMEOUT_MS, ended.signal)]).finally(() => ended.abort())
+    },
+  }
+}
+
+/** `bootstrap`: the listeners at which applications log in. */
+export const openDrillClients = ({ bootstrap, dial = dialDirectly }: LabKafkaAccess): DrillClients => {
+  // Also stops the timer that kafkajs keeps busy for every idle connection.
+  loadKafkajs()
+  const sockets = new Set<Duplex>()
+  let isClosed = false
+  const remember = (streams: readonly Duplex[]) => {
+    for (const stream of streams) {
+      sockets.add(stream.once('close', () => sockets.delete(stream)))
+      if (isClosed) queueMicrotask(() => stream.destroy(new Error('closed')))
+    }
+  }
+  const connect = createSocketFactory(dial, null, remember)
+  const kafka = new kafkajs.Kafka({
+    clientId: 'kdr-drill',
+    brokers: [...bootstrap],
+    sasl: { mechanism: 'plain', ...LAB_LOGIN },
+    socketFactory: (options) => connect(options) as Socket,
+    connectionTimeout: seconds(10),
+    retry: { initialRetryTime: 100, maxRetryTime: seconds(1), retries: 2 },
+    logLevel: kafkajs.logLevel.NOTHING,
+  })
+  const [sendPlain, sendTransaction] = [createSender(kafka, false), createSender(kafka, true)]
+  return {
+    send: (messages, ending) => (ending === undefined ? sendPlain(messages) : sendTransaction(messages, ending)),
+    consume: (...args) => startConsumer(kafka, ...args),
+    close: () => {
+      isClosed = true
+      for (const socket of sockets) socket.destroy(new Error('closed'))
+    },
+  }
+}

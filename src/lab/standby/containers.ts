@@ -1,0 +1,65 @@
+// The brokers and the mirror of a lab with a standby as containers, for Docker and Kubernetes. They have the settings
+// of the processes, and run in Confluent's, Apache's and kdr's own image of Kafka. Pure.
+import { addLoginListener, buildBrokerProperties, type LabProperties, renderLabProperties } from '../properties.ts'
+import { buildPairProfile, type KafkaRelease } from '../versions.ts'
+import { type LabMirrorInput, MIRROR_MAIN_CLASSES } from './mirror-settings.ts'
+
+export const CONTAINER_PORTS = { internal: 9092, controller: 9093, login: 9094, host: 9095, connect: 8083 } as const
+/** Where kdr mounts MirrorMaker's jars: its own image has none. */
+export const MIRROR_JARS_PATH = '/mirror'
+
+type ContainerEnv = Readonly<Record<string, string>>
+
+interface PairBrokerInput {
+  readonly release: KafkaRelease
+  readonly clusterId: string
+  /** Of every broker of this side. */
+  readonly hosts: readonly string[]
+  readonly id: number
+  /** Where the login listener and a second plain one are published; omitted: clients come through the platform. */
+  readonly published?: { readonly login: string; readonly host: string }
+}
+
+export const buildPairBrokerEnv = ({ release, clusterId, hosts, id, published }: PairBrokerInput): ContainerEnv => {
+  const { internal, controller, login, host } = CONTAINER_PORTS
+  const own = hosts[id - 1]
+  const topology = { release, controllers: 'combined', profile: buildPairProfile(hosts.length), base: 0 } as const
+  const listeners = {
+    listeners: `PLAINTEXT://0.0.0.0:${internal},CONTROLLER://0.0.0.0:${controller}${published ? `,HOST://0.0.0.0:${host}` : ''}`,
+    'advertised.listeners': `PLAINTEXT://${own}:${internal}${published ? `,HOST://${published.host}` : ''}`,
+    'listener.security.protocol.map': 'PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,HOST:PLAINTEXT',
+  }
+  const properties = {
+    ...buildBrokerProperties(topology, id, ['/var/lib/kafka/data']),
+    ...addLoginListener(listeners, `0.0.0.0:${login}`, published?.login ?? `${own}:${login}`),
+    'inter.broker.listener.name': 'PLAINTEXT',
+    'controller.quorum.voters': hosts.map((each, at) => `${at + 1}@${each}:${controller}`).join(','),
+  }
+  const toVariable = ([key, value]: [string, unknown]) => [
+    `KAFKA_${key.toUpperCase().replaceAll('.', '_')}`,
+    `${value}`,
+  ]
+  return {
+    ...Object.fromEntries(Object.entries(properties).map(toVariable)),
+    CLUSTER_ID: clusterId,
+    KAFKA_HEAP_OPTS: '-Xms64M -Xmx320M',
+  }
+}
+
+export const listInternalAddresses = (hosts: readonly string[]): string =>
+  hosts.map((host) => `${host}:${CONTAINER_PORTS.internal}`).join(',')
+
+export const buildMirrorContainer = ({ mirror }: LabMirrorInput, properties: LabProperties) => {
+  const java = [
+    'java -Xmx448m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+ExitOnOutOfMemoryError -Dkdr.level=WARN',
+    '-Dlog4j.configuration=file:/etc/kafka/log4j.properties -Dlog4j2.configurationFile=/etc/kafka/log4j2.properties',
+    `-cp '/usr/share/java/kafka/*:/opt/kafka/libs/*:${MIRROR_JARS_PATH}/*' ${MIRROR_MAIN_CLASSES[mirror]}`,
+  ].join(' ')
+  const write = 'echo "$MIRROR_PROPERTIES" > /tmp/mirror.properties'
+  const env: ContainerEnv = {
+    MIRROR_PROPERTIES: renderLabProperties(properties),
+    // By this, kdr knows a container as a Connect worker.
+    ...(mirror === 'connect' && { CONNECT_GROUP_ID: `${properties['group.id']}` }),
+  }
+  return { command: ['bash', '-c', `${write}; exec ${java} /tmp/mirror.properties`], env }
+}

@@ -1,0 +1,37 @@
+// The failover drills on processes that CI leaves out: faults of the mirror, Connect, three brokers, Kafka 3.9, the
+// default naming policy, and the planned switchover.
+import { afterAll, expect, it } from 'vitest'
+import { runFailoverDrill } from '../lab/failover-drill.ts'
+import { createSandbox } from '../real/harness.ts'
+import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
+
+const sandbox = createSandbox()
+afterAll(() => sandbox.clear())
+
+it.each(['freeze-link', 'kill-mirror', 'fail-mirror-task'])('brings back what %s has stranded', async (fault) => {
+  const { stranded } = await runFailoverDrill(sandbox, ['--fault', fault])
+  expect(stranded).toBeGreaterThan(1000)
+})
+
+it.each(['--mirror connect', '--mirror connect --fault fail-mirror-task', '--kafka 3.9', '--brokers 3'])(
+  'fails over and back with %s',
+  async (flags) => {
+    expect(await runFailoverDrill(sandbox, flags.split(' '))).toMatchObject({ standby: { missing: 0, duplicated: 0 } })
+  },
+)
+
+it('reads no record twice in a planned switchover and on the way back', async () => {
+  expect(await runFailoverDrill(sandbox, ['--planned'])).toMatchObject({
+    stranded: 0,
+    groups: [{ reread: 0 }, { reread: 0 }],
+    runs: [{ scenario: 'failover-planned' }, { scenario: 'failback' }],
+  })
+})
+
+it('fails over under the default policy, and refuses to fail back', async () => {
+  const { runs } = await runFailoverDrill(sandbox, ['--policy', 'default', '--keep'])
+  expect(runs.map(({ scenario }) => scenario)).toEqual(['failover'])
+  const name = 'drill-process-4-pair'
+  const refused = expectExit(await sandbox.kdr(['failback', name, ...grantRecovery(name)]), 5)
+  expect(flattenOutput(refused)).toContain('only under the identity policy')
+})

@@ -1,0 +1,21 @@
+// The failover drill as a user types it: the smallest pair, a dedicated MirrorMaker 2, and a killed primary.
+import { readdirSync } from 'node:fs'
+import { afterAll, expect, it } from 'vitest'
+import { runFailoverDrill } from '../lab/failover-drill.ts'
+import { createSandbox, getSandboxLabs } from './harness.ts'
+
+const sandbox = createSandbox()
+afterAll(() => sandbox.clear())
+
+it('fails over under load, fails back with every record, and leaves no lab behind', { timeout: 600_000 }, async () => {
+  expect(await runFailoverDrill(sandbox, [])).toMatchObject({
+    fault: 'kill-primary',
+    standby: { missing: 0, duplicated: 0 },
+    clientsSeconds: expect.any(Number),
+    runs: [
+      { scenario: 'failover', outcome: 'recovered' },
+      { scenario: 'failback', outcome: 'recovered' },
+    ],
+  })
+  expect(readdirSync(getSandboxLabs(sandbox))).toEqual([])
+})

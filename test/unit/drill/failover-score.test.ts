@@ -1,0 +1,78 @@
+// The judgement of a failover drill fails for each thing that the drill must prove.
+import { expect, it } from 'vitest'
+import { type LedgerRecord, type PairDrillFacts, scorePairDrill } from '../../../src/drill/failover/score.ts'
+
+const record = (id: number, more: Partial<LedgerRecord> = {}): LedgerRecord => ({
+  id,
+  cluster: 'a',
+  compactedKey: null,
+  state: 'acknowledged',
+  ...more,
+})
+const LEDGER = [
+  record(0),
+  record(1),
+  record(2, { compactedKey: 'k' }),
+  record(3, { state: 'aborted' }),
+  record(4, { state: 'unanswered' }),
+  record(5, { compactedKey: 'k', cluster: 'b' }),
+]
+/** Compaction has dropped 2, and 4 was never stored. */
+const WHOLE = [0, 1, 5]
+const STRANDED = { records: 1, exact: true, replayed: 1 }
+const CLAIM = { groups: [{ name: 'g', reread: 2, rereadIfIdle: 1 }], stranded: STRANDED }
+
+const score = (facts: Partial<PairDrillFacts>) =>
+  scorePairDrill({
+    ledger: LEDGER,
+    logs: { active: WHOLE, other: WHOLE },
+    isBack: true,
+    stranded: 1,
+    groups: [{ name: 'g', idle: false, read: [0, 0, 0, 1, 2, 4, 5] }],
+    claims: [CLAIM],
+    findings: [],
+    ...facts,
+  })
+const reading = (read: readonly number[], idle = false) => ({ groups: [{ name: 'g', idle, read }] })
+
+it('passes if compaction has dropped an old value, and a group stays within the forecast', () => {
+  expect(score({})).toEqual({
+    ledger: { acknowledged: 4, lost: 0, duplicated: 0 },
+    standby: { missing: 0, duplicated: 0 },
+    stranded: 1,
+    strandedFound: 1,
+    groups: [{ name: 'g', idle: false, skipped: 0, reread: 2, forecast: 2 }],
+    result: 'PASS',
+    problems: [],
+  })
+})
+
+it.each<[string, Partial<PairDrillFacts>]>([
+  ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: WHOLE } }],
+  ['1 of 4 acknowledged records were lost', { logs: { active: [0, 1, 5, 2], other: WHOLE } }],
+  ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: [0] }, isBack: false }],
+  ['1 records are doubled', { logs: { active: [0, 1, 1, 5], other: WHOLE } }],
+  ['1 records are doubled on the standby', { logs: { active: WHOLE, other: [0, 1, 1, 5] } }],
+  ['the standby lacks 1 records after the failback', { logs: { active: WHOLE, other: [0, 5] } }],
+  ['1 records of aborted transactions can be read', { logs: { active: WHOLE, other: [...WHOLE, 3] } }],
+  ['2 records were stranded, but kdr found 1', { stranded: 2 }],
+  ['group g skipped 1 records', reading([0, 5])],
+  ['group g skipped 1 records', reading([0, 1, 2])],
+  ['group g read 3 records again, but kdr had forecast at most 2', reading([0, 0, 0, 0, 1, 5])],
+  ['group g read 2 records again, but kdr had forecast at most 1', reading([0, 0, 0, 1, 5], true)],
+  ['a finding', { findings: ['a finding'] }],
+  ['no record was acknowledged: the ledger proves nothing', { ledger: [] }],
+])('fails: %s', (problem, facts) => {
+  expect(score(facts)).toMatchObject({ result: 'FAIL', problems: [problem] })
+})
+
+it('does not count a stranded record as lost or skipped without a failback', () => {
+  const facts = { logs: { active: [0, 5], other: [0, 1, 2] }, isBack: false, ...reading([0, 5]) }
+  expect(score(facts)).toMatchObject({ result: 'PASS', standby: null })
+})
+
+it('accepts doubles on the standby only where kdr has said that its search was not exact', () => {
+  const claims = [{ ...CLAIM, stranded: { ...STRANDED, exact: false } }]
+  expect(score({ claims, logs: { active: WHOLE, other: [0, 1, 1, 5] } }).result).toBe('PASS')
+  expect(score({ claims, logs: { active: WHOLE, other: [0, 0, 1, 1, 5] } }).result).toBe('FAIL')
+})

@@ -38,6 +38,7 @@ it('a damaged journal causes no error', async () => {
     globals: {},
     env: { XDG_STATE_HOME: home },
     terminal,
+    interruption: { signal: new AbortController().signal },
   } as unknown as Invocation
   const parse = async (bytes: Buffer) => {
     fs.writeFileSync(path, bytes)

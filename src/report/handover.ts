@@ -1,9 +1,11 @@
 // What the next shift needs to know about a run: what happened, what stands now, what is under way, what comes next,
 // and what not to do.
+
 import { compact } from '../collections.ts'
 import type { RunActor } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
+import { isOwnStepKey } from '../model/own-steps.ts'
 import {
   capitalizeSentence,
   describeRunResult,
@@ -140,13 +142,16 @@ const findNextAction = (request: HandoverRequest): string | null => {
   return finished?.hint ?? (finished?.outcome === 'recovered' ? request.report : 'kdr diagnose')
 }
 
+const describeOpenIntent = (lines: readonly JournalLine[], open: JournalLineOf<'step.intent'>): string =>
+  isOwnStepKey(open.key)
+    ? `do not repeat “${formatStepName(lines, open)}” before you have checked what it has done: kdr cannot see that`
+    : `do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`
+
 const listDoNots = (request: HandoverRequest): readonly string[] => {
   const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
   return compact([
     isWorking(request) && 'do not start another recovery of this cluster',
-    open !== undefined &&
-      !isWorking(request) &&
-      `do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`,
+    open !== undefined && !isWorking(request) && describeOpenIntent(request.lines, open),
     ...(typeof request.now === 'string' ? request.doNot : request.now.doNot),
   ])
 }

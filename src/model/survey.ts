@@ -197,6 +197,8 @@ export interface PairView {
   readonly to: PairMember
   /** The source is expected to answer. */
   readonly isPlanned: boolean
+  /** By the monotonic clock. */
+  readonly endedAt: Millis
   /** The cluster that the clients leave: its nodes, applications, contents and rights. */
   readonly source: Survey
   /** null: no run has moved this pair yet. */

@@ -18,14 +18,16 @@ import { createSimZooKeeperReader, createSimZooKeeperWriter } from './zookeeper.
 export interface SimWorldOptions extends SimClusterOverrides {
   /** When virtual time begins; default: always the same moment. */
   readonly begins?: Instant
+  /** That of another world, for two clusters side by side. */
+  readonly time?: VirtualTime
 }
 
 /** What all lives of the kdr process share. */
 export type SimWorld = ReturnType<typeof createSimWorld>
 
 /** Starts nothing: time stands still until code waits. */
-export const createSimWorld = ({ begins, ...options }: SimWorldOptions) => {
-  const cluster = buildSimCluster(options, new VirtualTime(begins))
+export const createSimWorld = ({ begins, time = new VirtualTime(begins), ...options }: SimWorldOptions) => {
+  const cluster = buildSimCluster(options, time)
   return {
     cluster,
     /** What the identifiers of its runs come from. Runs that are kept side by side need names of their own. */

@@ -47,10 +47,9 @@ const lockBoth = (target: World, source: World, isPlanned: boolean, note: (text:
       return { other, lock: await raceAbort(source.lock.acquire(other, run, takeOver), signal) }
     }
     const held = await lockSource().catch(async (error: unknown) => {
-      if (!isPlanned && !hasCode(error, 'locked'))
-        return note(`kdr cannot lock ${source.name}: ${errorMessage(error)}`) ?? null
-      await own.release()
-      throw error
+      if (isPlanned || hasCode(error, 'locked')) throw await own.release().then(() => error)
+      note(`kdr cannot lock ${source.name}: ${errorMessage(error)}`)
+      return null
     })
     const both: HeldLock = {
       holder: own.holder,

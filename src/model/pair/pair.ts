@@ -91,8 +91,8 @@ export interface StrandedFindings {
   readonly partitions: readonly ReturnedPartition[]
   /** false: the standby may have some of them. */
   readonly exact: boolean
-  /** Groups that had read stranded records on the old primary, and so get them twice. */
-  readonly readTwice: readonly { readonly group: string; readonly records: number }[]
+  /** The stranded records that a group gets twice: `records` by its commits, `atMost` if it had read beyond them. */
+  readonly readTwice: readonly { readonly group: string; readonly records: number; readonly atMost: number }[]
 }
 
 /** A partition of the standby that gets stranded records. */

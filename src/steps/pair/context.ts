@@ -60,9 +60,19 @@ export const startReadDeadline = ({ clock }: ReadWorld): AbortSignal => createSh
 
 type PairResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
 
+/** A survey of both clusters is dear, and most steps begin right after one. */
+const REUSE_SURVEY_MS = 500
+
+/** Every change ends with a survey, and guards take their own: so the last one serves if no time has passed. */
+export const surveyPair = async (world: ReadWorld): Promise<Survey> => {
+  const last = await world.survey([])
+  const isFresh = last.pair?.record.known === true && world.clock.monotonic() - last.pair.endedAt < REUSE_SURVEY_MS
+  return isFresh ? last : world.survey(PAIR_ASPECTS)
+}
+
 /** Resolves on a survey that shows which side is active. */
 export const resolveOnPair =
-  <T>(resolve: PairResolver<T>, aspects = PAIR_ASPECTS) =>
+  <T>(resolve: PairResolver<T>) =>
   (world: ReadWorld): Promise<StepResolution<T>> =>
     retryWhileUnknown<T>(
       world,
@@ -70,7 +80,7 @@ export const resolveOnPair =
         const { record } = getPair(now)
         return record.known ? resolve(now, world) : { unknown: `kdr cannot read which side is active: ${record.why}` }
       },
-      { aspects },
+      { survey: () => surveyPair(world) },
     )
 
 /** The step prepares the switch. After it, the step has nothing to do, also in a resumed run. */
@@ -79,17 +89,12 @@ export const beforeSwitch = (step: Step): Step =>
     ...step,
     ...(isWriteStep(step) && { guards: [rightPairGuard, ...step.guards] }),
     aspects: [...new Set([...PAIR_ASPECTS, ...step.aspects])],
-    resolve: resolveOnPair((now, world) => {
-      if (hasSwitched(now)) return { nothing: `${getPair(now).to.cluster} is the active side already` }
-      // The step's first survey is this one.
-      let first: Survey | null = now
-      const survey: ReadWorld['survey'] = async (aspects) => {
-        const kept = aspects?.every((aspect) => PAIR_ASPECTS.includes(aspect)) === true ? first : null
-        first = null
-        return kept ?? world.survey(aspects)
-      }
-      return step.resolve({ ...world, survey })
-    }),
+    resolve: async (world) => {
+      const stage = await resolveOnPair((now) =>
+        hasSwitched(now) ? { nothing: `${getPair(now).to.cluster} is the active side already` } : { target: null },
+      )(world)
+      return 'target' in stage ? step.resolve(world) : stage
+    },
     done: (now: Survey, target: unknown) =>
       getPair(now).record.known && hasSwitched(now)
         ? { state: 'done', detail: 'the clients have moved' }
@@ -197,7 +202,7 @@ export const asPartOfMove = (move: PairMove, step: Step): Step =>
       ? {
           ...step,
           act: async (world, target, signal) => {
-            await updatePairRecord(world, move, beginMove, signal)
+            if (beginMove(await surveyPair(world)) !== null) await updatePairRecord(world, move, beginMove, signal)
             return step.act(world, target, signal)
           },
           expect: (now, target) => projectRecord(step.expect(now, target), beginMove(now) ?? {}),
@@ -211,7 +216,7 @@ export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step =
   const adapt = <World extends ReadWorld>(world: World): World => ({
     ...world,
     ...source.ports,
-    survey: async () => toSource(await world.survey(PAIR_ASPECTS)),
+    survey: async () => toSource(await surveyPair(world)),
   })
   return {
     ...step,

@@ -49,6 +49,9 @@ const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): 
   })
 }
 
+const hasMembers = (now: Survey, group: string): boolean =>
+  isGroupRunning(listGroupsOf(now).get(group) ?? { state: 'Dead' })
+
 /** In a dry run the target does not have the records yet. */
 const listPlaceholders = (now: Survey): readonly GroupPosition[] => {
   const moved = new Set(listMovedTopics(now))
@@ -89,9 +92,12 @@ export const findPositions = (
         : { alsoGroups: toGroupOffsets((await readSettings(world)).metadata?.groups ?? []) }
       const { positions, missing, notes } = await findGroupPositions(link, { ...known, ends }, signal)
       const lacking = missing.map((row) => `${row.group} in ${formatPartition(row)}`)
+      const running = unique(positions.map(({ group }) => group)).filter((group) => hasMembers(now, group))
       const shared = [...listGroupsOf(source)].flatMap(([name, { isShareGroup }]) => (isShareGroup ? [name] : []))
       const all = compact([
         ...notes,
+        running.length > 0 &&
+          `${joinTruncated(running)} had members on the target before the switch: check its offsets`,
         lacking.length > 0 && `not mirrored, so without a position: ${joinTruncated(lacking)}`,
         shared.length > 0 && `kdr does not move share groups: ${joinTruncated(shared)}`,
       ])
@@ -166,7 +172,7 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decisio
     resolve: resolveOnPair<SetGroupsTarget>((now) => {
       const groups = unique(found.value().positions.map(({ group }) => group))
       if (groups.length === 0) return { nothing: 'kdr knows of no group' }
-      const running = groups.filter((group) => isGroupRunning(listGroupsOf(now).get(group) ?? { state: 'Dead' }))
+      const running = groups.filter((group) => hasMembers(now, group))
       return { target: { running, settle: computeSettleTime(move, now) } }
     }),
     preview: (target, commands) => {

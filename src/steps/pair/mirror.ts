@@ -96,9 +96,9 @@ const setMirrorRunning = async (
   if (typeof found === 'string') throw new Error(`kdr cannot find ${control.name}: ${found}`)
   const { platform } = getWriter(world, found.side)
   const { application } = found
-  if (application !== null && !run) await platform.builder?.hold(application, signal, grace)
+  if (application !== null && !run && application.replicas > 0) await platform.builder?.hold(application, signal, grace)
   if (application !== null && run)
-    await platform.builder?.release(application, application.held ?? Math.max(1, application.replicas), signal)
+    await platform.builder?.release(application, Math.max(1, application.held ?? application.replicas), signal)
   for (const { name, uid } of found.nodes) {
     const node = { name, uid: valueOr(uid, null) }
     if (run && node.uid === null) await platform.start(node, signal)

@@ -158,7 +158,7 @@ export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>
     title: `Replay the stranded records on ${move.incoming.source.cluster}`,
     why: 'Only so do the consumers get them: after the failback, each group goes on behind them.',
     effect: 'change',
-    guards: [saved, replayFilterGuard],
+    guards: [replayFilterGuard, saved],
     budget: { expected: seconds(10), deadline: minutes(20) },
     resolve: resolveOnPair((now) => {
       const records = sumBy(listReplayable(now, found.value()), ({ count }) => count)
@@ -173,8 +173,9 @@ export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>
         'in compacted topics, kdr holds back the keys that have a newer value',
         ...found
           .value()
-          .readTwice.slice(0, 10)
-          .map(({ group, records }) => `group ${group} gets up to ${records} of them twice`),
+          .readTwice.filter(({ records }) => records > 0)
+          .slice(0, 10)
+          .map(({ group, records }) => `group ${group} has read ${records} of them already`),
       ],
     }),
     act: (world, _, signal) => replayAll(world, move, found.value(), signal),

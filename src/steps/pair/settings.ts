@@ -30,7 +30,7 @@ import { readCompactedTopic } from '../../survey/pair/mirror-status.ts'
 import { minutes, plural } from '../../units.ts'
 import { createMissingUsers } from '../rebuild/users-and-configs.ts'
 import { createMissingAcls, createMissingQuotas } from '../restore/permissions.ts'
-import { appendByKey, PAIR_ASPECTS, type PairMove, resolveOnPair, SHORT_BUDGET } from './context.ts'
+import { appendByKey, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
 
 interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers' | 'groups'> | null
@@ -107,7 +107,7 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
 export const createSourceSettingsReader = (move: PairMove): SourceSettingsReader => {
   let settings: SourceSettings | null = null
   const read: SourceSettingsReader = async (world) => {
-    const now = await world.survey(PAIR_ASPECTS)
+    const now = await surveyPair(world)
     const { source, isPlanned } = getPair(now)
     if (isPlanned) return readLiveSettings(move, world.clock.deadline(minutes(5)))
     const orNone = async (work: (signal: AbortSignal) => Promise<SourceSettings>) => {
@@ -149,7 +149,7 @@ export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly
     const { metadata, origin } = await read(world)
     if (metadata === null) return origin
     return selectAcls(
-      await world.survey(PAIR_ASPECTS),
+      await surveyPair(world),
       metadata.acls,
       metadata.topics.map(({ name }) => name),
     )
@@ -304,7 +304,7 @@ export const copySchemas = (move: PairMove, read: SourceSettingsReader): Step =>
     }),
     preview: ({ records }) => `append ${plural(records, 'record')} to ${topic}`,
     act: async (world, _, signal) => {
-      const { missing } = await findMissingSchemas(move, await world.survey(PAIR_ASPECTS), await read(world), signal)
+      const { missing } = await findMissingSchemas(move, await surveyPair(world), await read(world), signal)
       const records = missing.map(([key, value]) => ({ key: Buffer.from(key), value }))
       await appendByKey(world, move.incoming.target, topic, records, signal)
       copied = records.length

@@ -47,8 +47,9 @@ const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): 
   [...listGroupsOf(now)].flatMap(([group, { offsets }]) => {
     const countRead = ({ count, ranges, ...at }: ReturnedPartition) =>
       Math.min(count, Math.max(0, Number((offsets.get(at)?.offset ?? 0n) - (ranges[0]?.from ?? 0n))))
-    const records = sumBy(partitions, countRead)
-    return records === 0 ? [] : [{ group, records }]
+    const topics = new Set([...offsets].map(([{ topic }]) => topic))
+    const atMost = sumBy(partitions, ({ topic, count }) => (topics.has(topic) ? count : 0))
+    return atMost === 0 ? [] : [{ group, records: sumBy(partitions, countRead), atMost }]
   })
 
 /** A transaction that was open at the failure ends only after its timeout, and may have been committed already. */

@@ -114,6 +114,15 @@ const listLatePartitions = (now: Survey): readonly string[] => {
   return cut.filter(isLate).map(formatPartition)
 }
 
+const explainSecondWriter = (now: Survey): string | null => {
+  const { from, isPlanned, settings } = getPair(now)
+  const late = listLatePartitions(now)
+  if (late.length > 0) return `${from.cluster} has got records after the cut, in ${joinTruncated(late)}`
+  const isBack =
+    !isPlanned && !isCancelling(now) && !getPairRecord(now).unfenced && judgeWriteAccess(now, 'source') === 'open'
+  return isBack ? `${from.cluster} is back without a fence; stop it, or run kdr failback ${settings.name}` : null
+}
+
 const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] => {
   const { incoming } = getPair(now)
   const unserved = listUnservedPartitions(now, listMovedCopies(now))
@@ -147,11 +156,11 @@ export const verifyMove = (move: PairMove): Step =>
     done: (now) => {
       const problems = listMoveProblems(move, now)
       if (problems.length > 0) return { state: 'under-way', detail: problems.join('; ') }
-      const late = listLatePartitions(now)
       const detail = `${plural(countMovedPartitions(now), 'partition')} served`
-      if (late.length === 0) return { state: 'done', detail }
-      const fatalReason = `BOTH CLUSTERS TAKE WRITES: ${getPair(now).from.cluster} has got records after the cut, in ${joinTruncated(late)}`
-      return { state: 'under-way', detail, fatalReason }
+      const second = explainSecondWriter(now)
+      return second === null
+        ? { state: 'done', detail }
+        : { state: 'under-way', detail, fatalReason: `BOTH CLUSTERS TAKE WRITES: ${second}` }
     },
     ...(move.kind !== 'failover' && { loss: () => known(0, 'the last record of every partition') }),
   })
@@ -255,11 +264,11 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
       const twice = replay.length === 0 ? [] : (found?.readTwice ?? [])
       const groups = summarizeGroupPositions(inputs.found.value().positions).map(
         ({ group, method, reread, rereadIfIdle }) => {
-          const more = twice.find((each) => each.group === group)?.records ?? 0
+          const { records: more = 0, atMost = 0 } = twice.find((each) => each.group === group) ?? {}
           return {
             name: group,
             method,
-            reread: reread + more,
+            reread: reread + atMost,
             rereadIfIdle: rereadIfIdle === null ? null : rereadIfIdle + more,
           }
         },

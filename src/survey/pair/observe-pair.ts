@@ -1,14 +1,14 @@
 // Adds a pair to the surveys of its target: the other cluster, both directions of the mirror, the record of the active
 // side, and which topics still grow.
 import { pick, unique } from '../../collections.ts'
-import { type Known, mapKnown, unknown, valueOr } from '../../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
 import { toMirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { MirrorPolicy, MirrorStatus } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { MirrorView, PairView, Survey, SurveyAspect } from '../../model/survey.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { getMirrorDirection, type MirrorDirection, type PairPorts } from '../../ports/pair.ts'
+import { getMirrorDirection, type MirrorDirection, type PairPorts, type PairSide } from '../../ports/pair.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { findUndrained } from '../mirror/compare.ts'
 import { readMirroredHeartbeat, readMirrorRoute } from '../mirror/mirror-topics.ts'
@@ -140,7 +140,8 @@ export interface PairObserverInput {
   readonly timeout: Millis
 }
 
-const createSourceReader = ({ observeSource, applications }: PairObserverInput, clock: Clock) => {
+const createSourceReader = ({ observeSource, applications, timeout }: PairObserverInput, { ports }: PairSide) => {
+  const { clock, backup } = ports
   const readNodes = createSilenceCache<Survey>(clock, ({ members }) => !members.known)
   const readKafka = createSilenceCache<Survey>(clock, ({ contents }) => !contents.known)
   const aspects: readonly SurveyAspect[] = applications.length === 0 ? ['members'] : ['members', 'applications']
@@ -148,7 +149,14 @@ const createSourceReader = ({ observeSource, applications }: PairObserverInput, 
     const platform = await readNodes(() => observeSource(aspects, null, signal, { applications, deployment: [] }))
     const isDown = unknown<never>('its brokers are stopped', 'platform')
     if (areBrokersHeldDown(platform)) return { ...platform, contents: isDown, rights: isDown }
-    const kafka = await readKafka(() => observeSource(['brokers', 'contents', 'rights'], platform, signal))
+    const kafka = await readKafka(async () => {
+      const [now, listing] = await Promise.all([
+        observeSource(['contents', 'rights'], platform, signal),
+        readKnown({ clock, surveySignal: signal }, timeout, 'Metadata', (each) => backup.topics([], each)),
+      ])
+      const id = valueOr(listing, null)?.clusterId ?? null
+      return id === null ? now : { ...now, clusterId: known(id, 'Metadata') }
+    })
     return { ...kafka, members: platform.members, applications: platform.applications }
   }
 }
@@ -168,7 +176,7 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
   const direction = getMirrorDirection(ports, input.from)
   const { source: from, target: to } = direction
   const { clock } = to.ports
-  const readSource = createSourceReader(input, clock)
+  const readSource = createSourceReader(input, from)
   const readIncoming = createMirrorReader(direction, timeout)
   const back = getMirrorDirection(ports, to.alias)
   const readOutgoing = createMirrorReader(back, timeout)
@@ -204,7 +212,7 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
     const outgoing = readOut.known ? readOut.value : toUnseenMirror(back, incoming.route.policy, readOut.why)
     // Without the names that the mirror gives, no step can tell which topics it is about.
     const record: PairView['record'] = own.known ? mapKnown(readIn, () => newest) : own
-    const view = { ...constant, source, record, incoming, outgoing, restless }
+    const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, restless }
     const now = { ...target, pair: { ...view, behind: unknownNotAsked('mirror') } }
     const readBehind = async (limit: AbortSignal) => {
       const each = createSharedSignal(limit)

@@ -23,7 +23,7 @@ const StrandedSchema = v.object({
     }),
   ),
   exact: v.boolean(),
-  readTwice: v.array(v.object({ group: v.string(), records: v.number() })),
+  readTwice: v.array(v.object({ group: v.string(), records: v.number(), atMost: v.number() })),
   archive: v.nullable(v.string()),
 })
 

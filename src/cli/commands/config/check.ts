@@ -17,7 +17,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
 import { readCommandConfig } from '../../wiring/select-cluster.ts'
-import { loadOwnStepExecutor, validateLoginSupport, validatePlatformFiles } from '../../wiring/world.ts'
+import { loadOwnStepExecutor, openLabLookup, validateLoginSupport, validatePlatformFiles } from '../../wiring/world.ts'
 
 export const spec = defineCommand({
   flags: { '--command-config <file>': 'check this client.properties instead, with its stores and keys' },
@@ -94,6 +94,18 @@ const listEscalationChecks = (
     .map((check) => ({ path: '', check }))
 }
 
+/** A pair may also name labs. */
+const listPairChecks = async ({ env }: Invocation, { settings }: LoadedConfig): Promise<readonly ConfigCheck[]> => {
+  const known = [...Object.keys(settings.clusters ?? {}), ...(settings.pairs ? (await openLabLookup(env)).list() : [])]
+  return Object.entries(settings.pairs ?? {}).map(([name, { clusters }]) => ({
+    path: `pairs.${name}.clusters`,
+    check: () => {
+      const absent = Object.values(clusters).find((cluster) => !known.includes(cluster))
+      if (absent !== undefined) throw usageError(`there is no cluster ${absent}${formatDidYouMean(absent, known)}`, '')
+    },
+  }))
+}
+
 /** `problems`: a step would not run where it is meant to. `warnings`: this machine lacks what a step needs. */
 const checkOwnSteps = async (invocation: Invocation, config: LoadedConfig, request: ConfigRequest) => {
   const names = [null, ...Object.keys({ ...config.settings.clusters, ...config.settings.pairs })]
@@ -146,6 +158,7 @@ const checkConfiguration = async (invocation: Invocation) => {
         },
       ]),
     ),
+    ...(await listPairChecks(invocation, config)),
   ]
   const own = await checkOwnSteps(invocation, config, request)
   const problems = [...(await Promise.all(checks.map(runConfigCheck))).flat(), ...own.problems]

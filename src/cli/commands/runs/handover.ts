@@ -3,6 +3,7 @@
 import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { isSameCluster } from '../../../model/node.ts'
+import { isPairRunKind } from '../../../model/pair/pair.ts'
 import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
 import type { TeamLock } from '../../../ports/run-store.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
@@ -21,7 +22,8 @@ import {
   type RunHistory,
   withClusterOfSummary,
 } from '../../run/team-history.ts'
-import { addClusterArgs, formatKdrCommand } from '../../wiring/cluster-names.ts'
+import { addClusterArgs, formatKdrCommand, withClusterName } from '../../wiring/cluster-names.ts'
+import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 
@@ -68,7 +70,11 @@ const readClusterState = async (
   if (started.platform === 'store') return unavailable('the run worked on a backup store, and on no cluster')
   if (started.platform === 'simulated') return unavailable('a simulated cluster ends with its run')
   try {
-    return await withWorld(withClusterOfSummary(invocation, summary), 'read', async (world) => {
+    const ofRun = withClusterOfSummary(invocation, summary)
+    // A move between the clusters of a pair works on the one that the clients go to.
+    const pair = isPairRunKind(started.scenario) ? await selectPair(ofRun, started.cluster) : null
+    const target = pair?.[started.scenario === 'failback' ? 'primary' : 'standby'].cluster
+    return await withWorld(target === undefined ? ofRun : withClusterName(ofRun, target), 'read', async (world) => {
       const survey = await surveyAllAspects(
         world,
         world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),

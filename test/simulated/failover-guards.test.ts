@@ -1,0 +1,159 @@
+// What the guards of a pair refuse, and what they let pass when the operator has said so.
+import { expect, it } from 'vitest'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { Guard } from '../../src/engine/step.ts'
+import * as guards from '../../src/judgement/guards/pair.ts'
+import { GUARDS } from '../../src/model/guards.ts'
+import { PAIR_ASPECTS } from '../../src/steps/pair/context.ts'
+import { seconds } from '../../src/units.ts'
+import { SimPair, type SimPairOptions } from './pair.ts'
+import { appendRecord, REPLAY_FILTER } from './pair-mirror.ts'
+import { signal } from './restore-setup.ts'
+
+const openPair = (options?: SimPairOptions) => new SimPair(options).warmUp()
+const refusedBy = (guard: string, exit = 'refused') => ({ exit, why: expect.stringContaining(`${guard} refuses`) })
+
+const after = (step: string, change: () => unknown) => ({
+  onEvent: (event: RunEvent) => event.type === 'step.settled' && event.step === step && change(),
+})
+
+const failOver = async (options?: SimPairOptions) => {
+  const pair = await (await openPair(options)).losePrimary()
+  await pair.run('failover')
+  await pair.returnPrimary()
+  return pair
+}
+
+it('every guard refuses while the active side cannot be read', async () => {
+  const pair = new SimPair()
+  pair.b.hooks.hangs = (call) => call === 'backup.topics'
+  const now = await pair.compose('failover').world.observe(PAIR_ASPECTS, null, signal)
+  const all: readonly Guard<{ readonly running: readonly string[] }>[] = [
+    guards.rightPairGuard,
+    guards.oneWriterGuard,
+    guards.mirrorStoppedGuard('incoming'),
+    guards.drainedGuard(() => []),
+    guards.idleGroupGuard,
+    guards.noLoopGuard('incoming'),
+    guards.strandedSavedGuard(() => ({ records: 0, archive: null })),
+    guards.replayReadGuard,
+  ]
+  const ids = Object.keys(GUARDS)
+  expect(all.map(({ check }) => check(now, { running: [] }))).toMatchObject(
+    ids.slice(ids.indexOf('right-pair')).map((guard) => ({ guard, lacksData: true, force: null })),
+  )
+})
+
+it('does not fail over from a primary that serves; if forced, it fences and stops it', async () => {
+  const pair = await openPair()
+  expect(await pair.run('failover')).toMatchObject({
+    ...refusedBy('one-writer'),
+    hint: expect.stringContaining('--planned'),
+  })
+  expect(await pair.run('failover', { force: ['one-writer'] })).toMatchObject({ outcome: 'recovered' })
+  await pair.returnPrimary()
+  expect(pair.bothWritable).toEqual([])
+})
+
+it('goes past a primary that it cannot see only if the operator calls it unfenced, and says so', async () => {
+  const pair = await openPair()
+  pair.isCutOff = true
+  expect(await pair.run('failover')).toMatchObject({
+    exit: 'approvalMissing',
+    why: expect.stringContaining('--unfenced east'),
+  })
+  expect(pair.bothWritable).toEqual([])
+  const { outcome, gates, rtoSeconds } = await pair.run('failover', { unfenced: true })
+  expect(outcome).toBe('recovered')
+  expect(rtoSeconds).toBeLessThan(60)
+  expect(gates.map(({ challenge }) => challenge)).toContain('east is unfenced')
+  expect(await pair.judgeWrites('failover')).toEqual({
+    active: 'west',
+    clusters: { east: 'unknown', west: 'open' },
+    both: true,
+  })
+})
+
+it('does not open the standby if the primary has come back meanwhile', async () => {
+  const pair = await (await openPair({ mirror: 'connect' })).losePrimary()
+  const refused = await pair.run(
+    'failover',
+    after('record-cut', () => pair.returnPrimary()),
+  )
+  expect(refused).toMatchObject(refusedBy('one-writer', 'stopped'))
+  expect(pair.clients).toBe('a')
+  expect(await pair.resume('failover')).toMatchObject({ outcome: 'recovered' })
+  expect(await pair.judgeWrites('failover')).toMatchObject({ both: false })
+})
+
+it('does not believe an operator whose mirror still runs', async () => {
+  const pair = await (await openPair({ mirror: 'connect' })).losePrimary()
+  Object.assign(pair.settings, { forward: { kind: 'manual' } })
+  pair.forward.setState = () => {}
+  const result = await pair.run('failover', { overrides: { pace: { poll: seconds(30), heartbeat: seconds(30) } } })
+  expect(result).toMatchObject({ exit: 'unknown', why: expect.stringContaining('the mirror may still run') })
+  expect(pair.canWrite('b')).toBe(false)
+})
+
+it('asks for force where it can neither see nor pause the mirror', async () => {
+  const pair = await (await openPair({ mirror: 'connect' })).losePrimary()
+  Object.assign(pair.settings, { forward: { kind: 'connect', connectors: ['elsewhere'] } })
+  pair.forward.setState('STOPPED')
+  expect(await pair.run('failover')).toMatchObject(refusedBy('mirror-stopped'))
+  expect(await pair.run('failover', { force: ['mirror-stopped'] })).toMatchObject({ outcome: 'recovered' })
+})
+
+it('sets no group that has members', async () => {
+  const pair = await (await openPair()).losePrimary()
+  Object.assign(pair.b.groups.get('audit') ?? {}, { state: 'Stable' })
+  expect(await pair.run('failover')).toMatchObject(refusedBy('idle-group'))
+  const { report } = await pair.run('failover', { force: ['idle-group'] })
+  expect(report?.open.join()).toContain('audit had members')
+})
+
+it('does not switch after a record has passed the fence, and a new run takes it along', async () => {
+  const pair = await openPair()
+  const slip = after('record-cut', () => appendRecord(pair.a, 'orders', 0, 'late', 'late'))
+  expect(await pair.run('failover-planned', slip)).toMatchObject(refusedBy('drained', 'stopped'))
+  expect(await pair.run('failover-planned')).toMatchObject({ outcome: 'recovered' })
+  expect(pair.listValues('b', 'orders')).toEqual(expect.arrayContaining(['late']))
+})
+
+it('does not fence by size while the mirror would copy that', async () => {
+  const pair = await openPair({ fence: { kind: 'size' } })
+  expect(await pair.run('failover-planned')).toMatchObject(refusedBy('drained'))
+})
+
+it('refuses a failback that would double, lose or misplace records', async () => {
+  const pair = await failOver({ mirror: 'connect', reverse: {} })
+  const plan = () => pair.rehearse('failback')
+  expect(await plan()).toMatchObject({ ...refusedBy('no-loop'), hint: expect.stringContaining('HasHeaderKey') })
+  Object.assign(pair.reverse.config, REPLAY_FILTER, { topics: 'prices' })
+  expect(await plan()).toMatchObject(refusedBy('drained'))
+  Object.assign(pair.reverse.config, { topics: '.*' })
+  expect(await plan()).toMatchObject({ exit: 'ok' })
+  pair.a.clusterId = 'another'
+  expect(await plan()).toMatchObject(refusedBy('right-pair'))
+})
+
+it('goes no further than the archive if that is damaged, or lacks a record', async () => {
+  const pair = await failOver()
+  const damage = after('save-stranded', () => {
+    for (const [name, bytes] of pair.strandedStore.objects) if (name.endsWith('.tar.gz')) bytes.fill(7, 600, 900)
+  })
+  expect(await pair.run('failback', damage)).toMatchObject({
+    exit: 'stopped',
+    why: expect.stringContaining('is damaged'),
+  })
+  const slip = after('verify-stranded', () => appendRecord(pair.a, 'orders', 0, 'late', 'late'))
+  expect(await pair.resume('failback', slip)).toMatchObject(refusedBy('stranded-saved', 'stopped'))
+  expect(pair.reverse.service?.replicas).toBe(0)
+})
+
+it('locks both clusters', async () => {
+  const pair = await (await openPair()).losePrimary()
+  const { lock, identity } = pair.sims.a.beside()
+  await lock.acquire(identity, 'a-recovery', null)
+  await expect(pair.run('failover')).rejects.toMatchObject({ code: 'locked' })
+  expect(await pair.sims.b.lock.inspect(pair.sims.b.identity)).toBeNull()
+})

@@ -1,0 +1,298 @@
+// The three moves on a simulated pair: what they promise, and the seven traps of MirrorMaker.
+import { describe, expect, it } from 'vitest'
+import { scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { seconds } from '../../src/units.ts'
+import { APP_ACL, SimPair, type SimPairOptions } from './pair.ts'
+import { appendRecord, isReplayed, REPLAY_FILTER, readLog } from './pair-mirror.ts'
+import { signal } from './restore-setup.ts'
+
+const NO_SKIP = { billing: [], audit: [] }
+const RECOVERED = { outcome: 'recovered', exit: 'ok' }
+const openPair = (options?: SimPairOptions) => new SimPair(options).warmUp()
+
+const failOver = async (options?: SimPairOptions) => {
+  const pair = await (await openPair(options)).losePrimary()
+  const result = await pair.run('failover')
+  expect(result, result.why).toMatchObject(RECOVERED)
+  await pair.wait(seconds(6))
+  return { pair, result }
+}
+
+const failBack = async (pair: SimPair, options?: Parameters<SimPair['run']>[1]) => {
+  await pair.returnPrimary()
+  const result = await pair.run('failback', options)
+  expect(result, result.why).toMatchObject(RECOVERED)
+  return result
+}
+
+const listLatestPrices = (pair: SimPair, alias: 'a' | 'b') =>
+  new Map(readLog(pair[alias], 'prices').map(({ key, value }) => [String(key), String(value)]))
+
+describe.each(['service', 'connect', 'manual'] as const)('with the mirror as %s', (mirror) => {
+  it('fails over, and comes back with every record once', async () => {
+    const { pair, result } = await failOver({ mirror })
+    expect([...(pair.b.security.acls?.values() ?? [])]).toEqual([APP_ACL])
+    expect(pair.b.security.quotas.size).toBe(1)
+    expect(pair.b.topics.get('orders')?.configs.get('min.insync.replicas')).toBe('1')
+    expect(result.report?.groups.map(({ method }) => method)).toEqual(['bookmark', 'bookmark'])
+    const onStandby = new Set(pair.listValues('b', 'orders'))
+    const stranded = pair.acknowledged.orders.filter((value) => !onStandby.has(value))
+    expect(stranded.length).toBeGreaterThan(10)
+    const { report } = await failBack(pair)
+    // The same number again of `prices`, whose keys all have newer values.
+    expect(report?.stranded).toMatchObject({ records: stranded.length * 1.5, replayed: stranded.length, exact: true })
+    expect((await scanBackupStore(pair.strandedStore, signal)).backups).toMatchObject([
+      { records: stranded.length * 1.5 },
+    ])
+    await pair.wait(seconds(10))
+    const audit = await pair.audit()
+    expect(audit).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP, reread: { audit: 0 } })
+    const forecast = [result.report, report].map(
+      (each) => each?.groups.find(({ name }) => name === 'billing')?.reread ?? 0,
+    )
+    expect(audit.reread.billing).toBeLessThanOrEqual((forecast[0] ?? 0) + (forecast[1] ?? 0))
+    expect(pair.listValues('b', 'orders').toSorted()).toEqual(pair.listValues('a', 'orders').toSorted())
+    expect(listLatestPrices(pair, 'b')).toEqual(listLatestPrices(pair, 'a'))
+  })
+
+  // failover-kill.test.ts moves a service as planned.
+  it.skipIf(mirror === 'service')(
+    'moves as planned and back: nothing is lost or read twice, and one side takes writes',
+    async () => {
+      const pair = await openPair({ mirror })
+      for (const kind of ['failover-planned', 'failback'] as const) {
+        const result = await pair.run(kind)
+        expect(result, result.why).toMatchObject({ ...RECOVERED, rpoRecords: 0 })
+        await pair.wait(seconds(10))
+      }
+      expect(await pair.audit()).toEqual({
+        lost: [],
+        duplicated: 0,
+        skipped: NO_SKIP,
+        reread: { billing: 0, audit: 0 },
+      })
+      expect(pair.listValues('b', 'orders')).toEqual(pair.listValues('a', 'orders'))
+      expect(pair.bothWritable).toEqual([])
+    },
+  )
+})
+
+it.each([{ kind: 'size' }, { kind: 'stop' }] as const)('moves as planned with the fence $kind', async (fence) => {
+  const exclude = { 'config.properties.exclude': 'max.message.bytes' }
+  const pair = await openPair({ fence, mirror: 'connect', forward: exclude, reverse: { ...exclude, ...REPLAY_FILTER } })
+  for (const kind of ['failover-planned', 'failback'] as const) expect(await pair.run(kind)).toMatchObject(RECOVERED)
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
+  for (const cluster of [pair.a, pair.b])
+    expect(cluster.topics.get('orders')?.configs.get('max.message.bytes')).toBe('500000')
+  expect(await pair.judgeWrites('failback')).toMatchObject({ active: 'east', both: true })
+})
+
+it('fails over under the default policy, and refuses to fail back', async () => {
+  const { pair } = await failOver({ policy: 'default' })
+  const copied = pair.listValues('b', 'a.orders')
+  expect(pair.listValues('b', 'orders').length).toBeGreaterThan(0)
+  await pair.audit()
+  expect(copied.filter((value) => !pair.seen.audit.includes(value) || !pair.seen.billing.includes(value))).toEqual([])
+  await pair.returnPrimary()
+  expect(await pair.run('failback')).toMatchObject({
+    exit: 'refused',
+    why: expect.stringContaining('only under the identity policy'),
+  })
+})
+
+it('uses the checkpoints without bookmarks, and says so', async () => {
+  const { pair, result } = await failOver({ bookmarks: false })
+  expect(result.report?.open.join()).toContain('no bookmarks')
+  expect(result.report?.groups.map(({ method }) => method)).toEqual(['checkpoint', 'checkpoint'])
+  await pair.audit()
+  expect(pair.listValues('b', 'orders').filter((value) => !pair.seen.audit.includes(value))).toEqual([])
+})
+
+it('changes nothing in a dry run, and shows every question of the run', async () => {
+  const pair = await (await openPair()).losePrimary()
+  for (const kind of ['failover', 'failback'] as const) {
+    const effects = pair.a.effects.length + pair.b.effects.length
+    const plan = await pair.rehearse(kind)
+    expect(plan.exit, plan.why).toBe('ok')
+    expect(pair.a.effects.length + pair.b.effects.length).toBe(effects)
+    expect((await pair.run(kind)).gates.map(({ effect }) => effect)).toEqual(plan.gates.map(({ effect }) => effect))
+    await pair.returnPrimary()
+  }
+})
+
+it('only saves the stranded records if the operator accepts that', async () => {
+  const { pair } = await failOver({ reverse: {} })
+  const { report, gates } = await failBack(pair, { replay: false })
+  expect(gates.filter(({ effect }) => effect === 'lose-data')).toHaveLength(1)
+  expect(report?.stranded).toMatchObject({ replayed: 0, archive: expect.any(String) })
+  expect(readLog(pair.b, 'orders').some(isReplayed)).toBe(false)
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
+})
+
+it('copies back what the old primary has lost itself', async () => {
+  const pair = await (await openPair()).losePrimary(0)
+  await pair.run('failover')
+  const { acknowledged } = pair
+  acknowledged.orders = acknowledged.orders.filter((value) => pair.listValues('b', 'orders').includes(value))
+  ;(readLog(pair.a, 'orders', 0) as unknown[]).splice(-10)
+  ;(readLog(pair.a, 'orders', 1) as unknown[]).splice(0)
+  const { report } = await failBack(pair)
+  expect(report?.open.join()).toContain('had lost records')
+  expect(await pair.audit()).toMatchObject({ lost: [], skipped: NO_SKIP })
+})
+
+it('keeps the newer value of a key that is written while kdr replays it', async () => {
+  const pair = await (await openPair()).losePrimary()
+  pair.isProducing = false
+  await pair.run('failover', { onEvent: () => Object.assign(pair, { isProducing: false }) })
+  const { restore } = pair.sims.b.write
+  const produceRaw = restore.produceRaw
+  let isFirst = true
+  restore.produceRaw = (rows, signal) => {
+    if (rows[0]?.topic === 'prices' && isFirst) appendRecord(pair.b, 'prices', 0, 'article 3', 'newest')
+    isFirst &&= rows[0]?.topic !== 'prices'
+    return produceRaw(rows, signal)
+  }
+  await failBack(pair, { onEvent: () => Object.assign(pair, { isProducing: false }) })
+  expect(listLatestPrices(pair, 'b').get('article 3')).toBe('newest')
+  expect(listLatestPrices(pair, 'b')).toEqual(listLatestPrices(pair, 'a'))
+})
+
+it('gives the standby the schemas that it lacks, unless it uses their ids for others', async () => {
+  const toRecord = (subject: string, id: number, schema: string) =>
+    [
+      JSON.stringify({ keytype: 'SCHEMA', subject, version: 1 }),
+      JSON.stringify({ subject, version: 1, id, schema }),
+    ] as const
+  for (const [own, count] of [
+    ['"int"', 2],
+    ['"long"', 1],
+  ] as const) {
+    const pair = await openPair({ forward: { topics: 'orders|prices' }, reverse: { topics: 'orders|prices' } })
+    appendRecord(pair.a, '_schemas', 0, ...toRecord('orders-value', 1, '"int"'))
+    appendRecord(pair.a, '_schemas', 0, ...toRecord('prices-value', 2, '"string"'))
+    appendRecord(pair.b, '_schemas', 0, ...toRecord('orders-value', 1, own))
+    const { report } = await pair.run('failover-planned')
+    expect(readLog(pair.b, '_schemas')).toHaveLength(count)
+    expect(report?.open.join().includes('the registries differ')).toBe(count === 1)
+  }
+})
+
+it('takes back a planned move that cannot drain', async () => {
+  const pair = await openPair()
+  const freeze = ({ type, ...event }: { type: string; step?: string }) =>
+    Object.assign(pair.forward, {
+      isFrozen: pair.forward.isFrozen || (type === 'step.started' && event.step === 'fence-source'),
+    })
+  pair.hasStaleProducer = true
+  const stuck = await pair.run('failover-planned', { onEvent: (event) => freeze(event) && pair.produce('a') })
+  expect(stuck.why).toContain('its last record is not on the other cluster')
+  expect(await pair.judgeWrites('failover-planned')).toEqual({
+    active: 'east',
+    clusters: { east: 'fenced', west: 'fenced' },
+    both: false,
+  })
+  pair.forward.isFrozen = false
+  expect(await pair.run('failback')).toMatchObject(RECOVERED)
+  expect([pair.canWrite('a'), pair.canWrite('b')]).toEqual([true, false])
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
+})
+
+describe('the traps of MirrorMaker', () => {
+  it('1: with a dead primary its tasks run and its own heartbeats are fresh; kdr counts the loss by mirrored ones', async () => {
+    const pair = await (await openPair({ mirror: 'connect' })).losePrimary(seconds(40))
+    expect(pair.b.now - (readLog(pair.b, 'heartbeats').at(-1)?.timestamp ?? 0)).toBeLessThan(1000)
+    const { rpoSeconds, gates } = await pair.run('failover')
+    expect(rpoSeconds).toBeGreaterThanOrEqual(48)
+    expect(gates[0]?.text.join()).toMatch(/the newest mirrored heartbeat is of .*, (4[89]|5\d)[.\d]* s ago/)
+  })
+
+  it.each(['service', 'connect'] as const)(
+    '2: a %s mirror appends nothing when the primary returns, even if it is restarted',
+    async (mirror) => {
+      const { pair } = await failOver({ mirror })
+      pair.isProducing = false
+      const before = pair.listValues('b', 'prices')
+      Object.assign(pair.forward.service ?? {}, { replicas: 1, ready: true })
+      await pair.returnPrimary()
+      expect(pair.listValues('b', 'prices')).toEqual(before)
+    },
+  )
+
+  it('3: a task that outlives its connector does not undo the rewind of a group', async () => {
+    const pair = await openPair({ mirror: 'connect' })
+    pair.forward.lingers = seconds(64)
+    pair.consume('audit')
+    await pair.wait(seconds(6))
+    for (const row of pair.a.groups.get('audit')?.offsets.values() ?? []) Object.assign(row, { offset: 5n })
+    await pair.wait(seconds(6))
+    expect(pair.b.groups.get('audit')?.offsets.get('orders-0')?.offset).toBeGreaterThan(30n)
+    await pair.losePrimary()
+    expect(await pair.run('failover')).toMatchObject(RECOVERED)
+    await pair.wait(seconds(60))
+    expect(pair.b.groups.get('audit')?.offsets.get('orders-0')?.offset).toBe(5n)
+  })
+
+  it('4: a dedicated mirror that starts with its stored configuration copies no old record', async () => {
+    const pair = new SimPair({ reverse: { ...REPLAY_FILTER, topics: 'orders|prices' } })
+    appendRecord(pair.a, 'retired', 0, 'old', 'old')
+    await (await pair.warmUp()).losePrimary()
+    await pair.run('failover')
+    await pair.returnPrimary()
+    // It has stored a configuration with one more topic, and it also starts the stored one of the forward mirror.
+    const { config } = pair.reverse
+    pair.reverse.config = { ...config, topics: '.*' }
+    pair.reverse.storeConfig()
+    pair.reverse.config = config
+    await failBack(pair)
+    expect(readLog(pair.a, 'retired')).toHaveLength(1)
+    expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
+    expect(pair.listValues('b', 'orders').toSorted()).toEqual(pair.listValues('a', 'orders').toSorted())
+  })
+
+  it('5: kdr starts no reverse mirror that shares its topic of offset syncs with the forward one', async () => {
+    const pair = await openPair({ mirror: 'connect', forward: { 'offset-syncs.topic.location': 'target' } })
+    expect(await pair.run('failover-planned')).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('share one topic of offset syncs'),
+    })
+    pair.reverse.config['offset-syncs.topic.location'] = 'target'
+    expect(await pair.run('failover-planned')).toMatchObject(RECOVERED)
+  })
+
+  it('6: the two directions never run together, so no record goes round', async () => {
+    const { pair } = await failOver({ mirror: 'connect' })
+    await pair.returnPrimary()
+    const restartForward = ({ type, ...event }: { type: string; step?: string }) =>
+      type === 'step.settled' && event.step === 'seed-mirror' && pair.forward.setState('RUNNING')
+    pair.forward.isFrozen = true
+    expect(await pair.run('failback', { onEvent: restartForward })).toMatchObject({
+      exit: 'stopped',
+      why: expect.stringContaining('no-loop refuses'),
+    })
+    expect(pair.reverse.state).toBe('STOPPED')
+    const thaw = ({ type }: { type: string }) =>
+      Object.assign(pair.forward, {
+        isFrozen: pair.forward.isFrozen && type !== 'run.finished' && pair.forward.state === 'RUNNING',
+      })
+    expect(await pair.resume('failback', { onEvent: thaw })).toMatchObject(RECOVERED)
+    expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
+    const idle = pair.listValues('a', 'orders').length
+    await pair.wait(seconds(30))
+    expect(pair.listValues('a', 'orders')).toHaveLength(idle)
+  })
+
+  it('7: seeds have the bytes that MirrorMaker looks for, and a group between cut and replay holds the failback up', async () => {
+    const { pair } = await failOver()
+    pair.consume('audit')
+    await pair.returnPrimary()
+    const refused = await pair.run('failback')
+    expect(refused).toMatchObject({ exit: 'stopped', why: expect.stringMatching(/replay-read refuses.*\[audit\]/) })
+    expect(pair.canWrite('b')).toBe(true)
+    expect(readLog(pair.a, 'mm2-offsets.b.internal').map(({ key }) => String(key))).toContain(
+      '["MirrorSourceConnector",{"cluster":"b","partition":1,"topic":"orders"}]',
+    )
+    expect(await pair.resume('failback', { force: ['replay-read'] })).toMatchObject(RECOVERED)
+    expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
+  })
+})

@@ -297,7 +297,7 @@ export class OwnStepRunner {
     return this.#settle(turn, 'ticked off', (deps.ports.clock.monotonic() - since) / 1000)
   }
 
-  /** The first Ctrl-C lets the call finish within its time limit. */
+  /** The first Ctrl-C lets the call finish within its time limit. A take-over ends it. */
   async #call(turn: OwnStepTurn, call: OwnCall): Promise<StepFailure | null> {
     const { journal, deps, world } = this.#context
     const { own, step, at, facts } = turn
@@ -332,7 +332,7 @@ export class OwnStepRunner {
     beat()
     const { state, detail, output } = await executor
       .execute(prepared, facts, {
-        signal: clock.deadline(own.timeout, ended.signal),
+        signal: clock.deadline(own.timeout, AbortSignal.any(compact([ended.signal, deps.sharing?.lost]))),
         onStart: (process) => journal.tryRecord({ type: 'step.acted', ...at, process }),
       })
       .finally(() => ended.abort())
@@ -341,6 +341,7 @@ export class OwnStepRunner {
     const text = deps.redact(output).trim()
     if (text !== '') world.saveEvidence(`${at.key.replaceAll(/[^\w.-]+/g, '-').slice(0, 100)}.log`, `${text}\n`)
     if (state === 'done') return this.#settle(turn, detail, seconds)
+    deps.sharing?.lost.throwIfAborted()
     if (state === 'timeout')
       return new StepFailure('unknown', `no result within ${formatDuration(own.timeout)}; ${detail}`)
     const excerpt = ('url' in prepared ? text.replaceAll(/\s+/g, ' ') : (text.split('\n').at(-1) ?? '')).trim()

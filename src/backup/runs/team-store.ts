@@ -156,12 +156,18 @@ export class TeamStore {
     return cutAfterTurn(readLocalLines(this.parts.runs, run), begins)
   }
 
-  /** Sends the journals of runs that have ended without the store. Returns their ids. */
+  /**
+   * Sends the journals of runs that have ended without the store. Returns their ids. One that cannot be sent does not
+   * keep the locks of the others: its error comes last.
+   */
   async catchUp(signal: AbortSignal): Promise<readonly string[]> {
     const ended = this.#listOwedTurns().filter(
       (turn) => this.parts.processes.isGone(turn.process) || findTurnEnd(this.readTurn(turn)) !== null,
     )
-    for (const turn of ended) await this.closeTurn(turn, true, signal)
+    const errors: unknown[] = []
+    for (const turn of ended)
+      await this.closeTurn(turn, true, signal).catch(unlessAborted(signal, (error) => errors.push(error)))
+    if (errors.length > 0) throw errors[0]
     return [...new Set(ended.map(({ run }) => run))]
   }
 

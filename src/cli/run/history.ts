@@ -130,11 +130,20 @@ export const isResumable = ({ state, started, folded, finished }: RunSummary): b
     ? false
     : state === 'unfinished' || (folded !== null && finished !== null && !isRunFinal(finished) && folded.changed)
 
-/** The latest run that can be resumed. Throws `no-unfinished-run`. */
-export const findLatestResumableRun = (store: RunStore): RunSummary => {
-  const found = listRunSummaries(store).find(isResumable)
+/**
+ * The latest run that can be resumed, on `cluster` if that is given. A run whose cluster flags have all `flagValues`
+ * comes first: a colleague may name the cluster in another way. Throws `no-unfinished-run`.
+ */
+export const findLatestResumableRun = (
+  store: RunStore,
+  cluster?: string,
+  flagValues: readonly string[] = [],
+): RunSummary => {
+  const open = listReportableRuns(store, cluster).filter(isResumable)
+  const found = open.find(({ started }) => flagValues.every((each) => started?.clusterFlags?.includes(each))) ?? open[0]
   if (found !== undefined) return found
-  throw usageError('there is no unfinished run', 'kdr runs list', 'no-unfinished-run')
+  const where = cluster === undefined ? '' : ` on ${cluster}`
+  throw usageError(`there is no unfinished run${where}`, 'kdr runs list', 'no-unfinished-run')
 }
 
 /** Outcomes that count. A declined or refused run recovered nothing and did not try to. */

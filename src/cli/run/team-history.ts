@@ -1,6 +1,5 @@
 // The runs of this machine and those that colleagues share, as one store of runs. Where both have a run, the journal
 // that is further counts; if they have diverged, that of the backup store.
-import { existsSync } from 'node:fs'
 import { compareWithCopy, readLocalLines } from '../../backup/runs/journal-copy.ts'
 import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import type { CachedJournal } from '../../backup/runs/team-store.ts'
@@ -13,13 +12,7 @@ import { type Millis, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { openBusyLine } from '../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
-import {
-  addClusterArgs,
-  formatKdrCommand,
-  hasClusterFlags,
-  loadCommandConfig,
-  withClusterOfRun,
-} from '../wiring/cluster-names.ts'
+import { addClusterArgs, formatKdrCommand, hasClusterFlags, withClusterOfRun } from '../wiring/cluster-names.ts'
 import { openTeams, type Team } from '../wiring/team.ts'
 import type { TeamWorker } from '../wiring/team-worker.ts'
 import { openLocalState } from '../wiring/world.ts'
@@ -260,7 +253,8 @@ export const isFromColleague = ({ shared, lines }: RunSummary): boolean =>
 
 /**
  * The command for the cluster of a run. A colleague's paths and names may mean nothing here, so this machine's flags and
- * configuration come first. The identity of the cluster is checked later. Throws `other-cluster`.
+ * configuration come first. A journal from the store never chooses the configuration file: that has commands to run.
+ * The identity of the cluster is checked later. Throws `other-cluster`.
  */
 export const withClusterOfSummary = <Options extends Invocation['options']>(
   invocation: Invocation<Options>,
@@ -270,6 +264,5 @@ export const withClusterOfSummary = <Options extends Invocation['options']>(
   const { cluster, clusterFlags, config } = summary.started
   if (!isFromColleague(summary)) return withClusterOfRun(invocation, { cluster, clusterFlags, config })
   if (invocation.globals.cluster !== undefined || hasClusterFlags(invocation)) return invocation
-  const usesTheirs = config !== undefined && existsSync(config) && loadCommandConfig(invocation).path === null
-  return withClusterOfRun(invocation, { cluster, clusterFlags, config: usesTheirs ? config : undefined })
+  return withClusterOfRun(invocation, { cluster, clusterFlags })
 }

@@ -46,11 +46,22 @@ interface WorkerReply {
 
 /** How long the worker goes on after its kdr has ended. */
 const LINGER_MS: Millis = seconds(30)
+/** Node's names for requests to the file system and to the name server. */
+const THREAD_REQUEST_PATTERN = /^(?:FSReq|FileHandleCloseReq|GetAddrInfoReq)/
 
 export const openTeamFiles = ({ folder }: Pick<TeamWorkerSettings, 'folder'>) => ({
   cache: openStateFiles<CachedJournal>(join(folder, 'cache')),
   owed: openStateFiles<RunTurn>(join(folder, 'owed')),
 })
+
+/** null: a kill has cut the line, or a library has printed something of its own. */
+const parseMessage = (line: string): ReturnType<typeof parseJsonObject> => {
+  try {
+    return parseJsonObject(Buffer.from(line))
+  } catch {
+    return null
+  }
+}
 
 /** Keys go through the pipe, never through arguments. */
 export const startTeamWorker = (settings: TeamWorkerSettings, env: Invocation['env']): TeamWorker => {
@@ -65,10 +76,8 @@ export const startTeamWorker = (settings: TeamWorkerSettings, env: Invocation['e
   child.on('error', (error) => fail(`did not start: ${errorMessage(error)}`)).on('close', () => fail('has ended'))
   child.stdin.on('error', () => {})
   createInterface(child.stdout).on('line', (line) => {
-    // A library may print something of its own.
-    if (!line.startsWith('{"id":')) return
-    const reply = JSON.parse(line) as WorkerReply
-    waiting.get(reply.id)?.(reply)
+    const reply = parseMessage(line) as WorkerReply | null
+    if (reply !== null) waiting.get(reply.id)?.(reply)
   })
   let lastId = 0
   const call = (name: string, argument?: unknown): Promise<never> =>
@@ -116,10 +125,12 @@ export const serveTeamWorker = async (host: NodeJS.Process): Promise<void> => {
       error: { message: errorMessage(error), code: errorCode(error) ?? 'store-failed', exit, ...(hint && { hint }) },
     }
   }
+  // Only a kill ends a process whose threads hang: at its exit, Node waits for them, and no timer fires any more.
+  const kill = () => host.kill(host.pid, 'SIGKILL')
+  host.once('exit', () => host.getActiveResourcesInfo().some((name) => THREAD_REQUEST_PATTERN.test(name)) && kill())
   host.stdout.on('error', () => {})
   for await (const line of createInterface(host.stdin)) {
-    // A kill may cut the last line.
-    const request = parseJsonObject(Buffer.from(line))
+    const request = parseMessage(line)
     if (request === null) continue
     const work = answer(request['name'] as 'open', request['argument'] as never)
       .then((result) => ({ result }), toReply)
@@ -127,7 +138,6 @@ export const serveTeamWorker = async (host: NodeJS.Process): Promise<void> => {
       .finally(() => running.delete(work))
     running.add(work)
   }
-  // Only a kill ends a process whose threads hang.
-  setTimeout(() => host.kill(host.pid, 'SIGKILL'), LINGER_MS)
+  setTimeout(kill, LINGER_MS)
   await Promise.allSettled([opening?.then(({ finish }) => finish()), ...running])
 }

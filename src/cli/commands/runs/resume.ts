@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.ts'
+import { compact } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, onCode, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -14,6 +15,7 @@ import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
 import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
+import { printWrapped } from '../../output/text.ts'
 import {
   findLatestResumableRun,
   isResumable,
@@ -32,6 +34,7 @@ import {
   openRunHistory,
   withClusterOfSummary,
 } from '../../run/team-history.ts'
+import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -49,8 +52,10 @@ export const spec = defineCommand({
 
 type ResumeInvocation = InvocationOf<typeof spec>
 
-const chooseRun = (store: RunStore, named: string | undefined): RunSummary =>
-  named === undefined ? findLatestResumableRun(store) : readRunSummary(store, resolveRunId(store, named))
+const chooseRun = (store: RunStore, { args: [named], globals, options }: ResumeInvocation): RunSummary =>
+  named === undefined
+    ? findLatestResumableRun(store, globals.cluster, compact([options.namespace, options.context, options.project]))
+    : readRunSummary(store, resolveRunId(store, named))
 
 /**
  * A run of this machine comes first, and kdr waits only a moment for the store, to see whether a colleague has gone on
@@ -59,7 +64,7 @@ const chooseRun = (store: RunStore, named: string | undefined): RunSummary =>
 const findRunToResume = async (invocation: ResumeInvocation): Promise<ResumedRun> => {
   const [named] = invocation.args
   const own = await openLocalState(invocation.env)
-    .then(({ store }) => chooseRun(store, named))
+    .then(({ store }) => chooseRun(store, invocation))
     .catch(onCode(null, 'run-not-found', 'no-unfinished-run'))
   const also =
     own?.started &&
@@ -68,7 +73,7 @@ const findRunToResume = async (invocation: ResumeInvocation): Promise<ResumedRun
   const current = own && readRunSummary(history.store, own.run)
   if (current !== null && (named !== undefined || isResumable(current))) return { past: current, history }
   if (current !== null) invocation.terminal.err(`note: ${current.shared?.copy?.by} has ended run ${current.run}`)
-  return { past: chooseRun(history.store, named), history }
+  return { past: chooseRun(history.store, invocation), history }
 }
 
 /** Before the journal gets a line. The run itself checks again. Throws `locked`. */
@@ -137,6 +142,8 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     )
   requireTeamLock(invocation, resumed)
   const runInvocation = withClusterOfSummary(invocation, past)
+  if (past.started?.config !== undefined && loadCommandConfig(runInvocation).path === null)
+    printWrapped(invocation.terminal, `note: the run began with ${past.started.config}; name your own with --config`)
   if (id === RESTORE_RUNBOOK_ID)
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
   if (isPairRunKind(id)) {

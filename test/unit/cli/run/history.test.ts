@@ -48,3 +48,16 @@ it('skips copies, renamed folders and files that are not journals, and names the
     '20261204-d': 'line 1 is not a valid journal entry',
   })
 })
+
+it('resumes the latest run of the cluster that the command names', () => {
+  const store = createFileRunStore(root)
+  const runs = {
+    '20261201-a': { cluster: 'prod' },
+    '20261202-b': { cluster: 'eu/kafka', clusterFlags: ['--context', 'eu', '--namespace', 'kafka'] },
+    '20261203-c': { cluster: 'staging' },
+  }
+  for (const [run, fields] of Object.entries(runs)) writeRunJournal(store, run, [makeRunStarted(run, fields)])
+  expect(findLatestResumableRun(store, 'prod').run).toBe('20261201-a')
+  expect(findLatestResumableRun(store, undefined, ['kafka']).run).toBe('20261202-b')
+  expect(() => findLatestResumableRun(store, 'test')).toThrow('there is no unfinished run on test')
+})

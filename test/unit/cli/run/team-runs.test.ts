@@ -1,4 +1,5 @@
 // Two machines and one backup store: the second lock, the copy of the journal, and every way in which they can part.
+import { once } from 'node:events'
 import { chmodSync, readdirSync, readFileSync, rmSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
@@ -166,6 +167,21 @@ describe('a store that fails', () => {
     },
   )
 
+  it('frees the lock of an ended run, although an earlier journal cannot be sent', async () => {
+    const { folder, bob, startWaiting, finish } = setUp()
+    const ana = createTeamMachine(folder, 'ana', { keys: { missing: 'BACKUP_PASSPHRASE is not set' } })
+    const { run: earlier } = await finish(ana, { answer: () => false })
+    // Ids sort by the second in which a run began.
+    await eventually(() => expect(new Date().toISOString().slice(17, 19)).not.toBe(earlier.slice(13, 15)))
+    const second = await startWaiting(ana)
+    ana.state.link = 'down'
+    second.reply(true)
+    await second.result
+    ana.state.link = 'up'
+    await ana.readHistory()
+    expect((await bob.readHistory()).views[0]?.locks).toEqual([])
+  })
+
   it('says so once, and catches up during the run', async () => {
     const { ana, bob, see, startWaiting } = setUp()
     ana.state.link = 'down'
@@ -316,6 +332,24 @@ describe('steps of your own', () => {
     ] as const
     expect(await finish(bob, { ...resume, ...withSteps(ran, answers) })).toMatchObject({ exit: 'ok' })
     expect(ran).toEqual(['dns', 'unmute'])
+  })
+
+  it('are ended by a take-over', async () => {
+    const { ana, bob, room, runbook, finish } = setUp()
+    let isRunning = false
+    const execute: OwnStepExecutor['execute'] = async (_call, _facts, { signal }) => {
+      isRunning = true
+      await once(signal, 'abort')
+      return { state: 'timeout', detail: '', output: '' }
+    }
+    const { ownSteps, ownStepExecutor } = withSteps([]).more()
+    const steps = ownSteps.steps.map((own) => ({ ...own, timeout: 600_000 }))
+    const first = await ana.run(room, runbook, {
+      more: () => ({ ownSteps: { ...ownSteps, steps }, ownStepExecutor: { ...ownStepExecutor, execute } }),
+    })
+    await eventually(() => expect(isRunning).toBe(true))
+    await finish(bob, { takeOver: ana.runs.list()[0] ?? '' })
+    expect((await first.result).why).toContain('has taken the cluster over')
   })
 
   it('run after a take-over where the former holder cannot have been, and no longer on its machine', async () => {

@@ -1,12 +1,16 @@
 // Two clusters as logs in memory, served as real record batches: with transaction markers, aborted records, gaps and
 // headers, which the simulated brokers lack. Tests write to the logs whatever a mirror may have written.
+
+import { KdrError } from '../../src/errors.ts'
 import { BATCH_ATTRIBUTE } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
+import type { AclBinding } from '../../src/model/contents.ts'
 import { known } from '../../src/model/known.ts'
 import { REPLAYED_HEADER } from '../../src/model/pair/mirror.ts'
 import type { Clock } from '../../src/ports/clock.ts'
 import type { OffsetQuery, RecordInput, TopicPartition } from '../../src/ports/kafka.ts'
 import type { GroupOffsets, NewTopic } from '../../src/ports/kafka-backup.ts'
+import type { PairSide } from '../../src/ports/pair.ts'
 import type { WritePorts } from '../../src/ports/world.ts'
 import type { MirrorLink, MirrorSide } from '../../src/survey/mirror/records.ts'
 import { toStoredBatch } from './batches.ts'
@@ -84,6 +88,8 @@ export class MemoryCluster {
   readonly topics = new Map<string, MemoryLog[]>()
   readonly groups = new Map<string, Map<string, TopicPartition & { offset: bigint }>>()
   fetches = 0
+  isDown = false
+  acls: readonly AclBinding[] = []
 
   log(topic: string, partition = 0): MemoryLog {
     const logs = this.topics.get(topic) ?? []
@@ -95,6 +101,28 @@ export class MemoryCluster {
   commit(group: string, topic: string, offset: number, partition = 0): void {
     const offsets = this.groups.get(group) ?? new Map()
     this.groups.set(group, offsets.set(`${topic}-${partition}`, { topic, partition, offset: BigInt(offset) }))
+  }
+
+  #requireUp(): string {
+    if (this.isDown) throw new KdrError('no broker answered', { code: 'no-broker-answered' })
+    return 'memory'
+  }
+
+  /** With the further requests that kdr sends to a side of a pair. */
+  toPairSide(alias: string, cluster: string, clock: Clock): PairSide {
+    const fetch = async ({ topic }: TopicPartition, from: bigint) => {
+      const log = this.log(topic)
+      const records = log.read(Number(from)).map(({ offset, timestamp, key, value }) => ({
+        offset: BigInt(offset),
+        timestamp,
+        key: toBytes(key),
+        value: toBytes(value),
+      }))
+      return { records, next: BigInt(log.entries.length) }
+    }
+    const none = async () => known([], 'memory')
+    const backup = { ...this.side.backup, acls: async () => known(this.acls, 'memory'), quotas: none, scramUsers: none }
+    return { alias, cluster, ports: { clock, kafka: { ...this.side.kafka, fetch }, backup } } as unknown as PairSide
   }
 
   readonly side: MirrorSide = {
@@ -110,7 +138,7 @@ export class MemoryCluster {
     },
     backup: {
       topics: async (names) => ({
-        clusterId: 'memory',
+        clusterId: this.#requireUp(),
         brokers: [{ id: 1, endpoint: 'memory:9092', rack: null }],
         complete: known(true, 'memory'),
         missing: [],

@@ -23,9 +23,12 @@ beforeAll(() => {
   const clusters = {
     inside: { platform: { kubernetes: { namespace: 'kafka' } } },
     outside: { platform: { hosts: { ssh: ['kafka-1'] } } },
+    east: { kafka: { bootstrap: ['east:9092'] } },
+    west: { kafka: { bootstrap: ['west:9092'] } },
     folder: { platform: { kubernetes: { namespace: 'kafka', context: 'other' } }, backup: { store: '/backups' } },
   }
-  writeFileSync(join(kdr.home, 'kdr.yaml'), stringify({ clusters }))
+  const pairs = { shop: { clusters: { a: 'east', b: 'west' }, mirror: 'manual' } }
+  writeFileSync(join(kdr.home, 'kdr.yaml'), stringify({ clusters, pairs }))
 })
 afterAll(() => kdr.remove())
 
@@ -209,6 +212,39 @@ const CASES: readonly Case[] = [
       'kdr_unseen{cluster="folder",what="partitions"}': '0x4 1x15 0x20',
     },
     ...{ fires: 18, quiet: 25, labels: { what: 'partitions' }, summary: 'kdr cannot see partitions' },
+  },
+  {
+    alert: 'KafkaMirrorBehind',
+    source: 'kdr',
+    cluster: 'east',
+    series: { 'kdr_protect_mirror_lag_seconds{cluster="west",pair="shop"}': '1x4 90x9 1x20' },
+    ...{ fires: 10, quiet: 18, summary: 'The standby is 1m 30s behind' },
+  },
+  {
+    alert: 'KafkaMirrorBehind',
+    source: 'jmx',
+    cluster: 'west',
+    series: { 'kdr_mirror_lag_seconds{cluster="west",pair="shop"}': '1x4 stale _x9 1x20' },
+    ...{ fires: 10, quiet: 18, summary: 'The lag of the mirror is not known: no heartbeat is seen on the standby' },
+  },
+  {
+    alert: 'KafkaBookmarksOld',
+    source: 'kdr',
+    cluster: 'east',
+    series: { 'kdr_bookmarks_age_seconds{cluster="east",pair="shop"}': '3x4 600x14 3x20' },
+    ...{ fires: 18, quiet: 25, summary: 'The bookmarks on the standby are 10m 0s old' },
+  },
+  {
+    alert: 'KafkaStandbyUnready',
+    source: 'kdr',
+    cluster: 'east',
+    series: { 'kdr_readiness_check{cluster="east",check="mirror-topics",severity="high",result="fail"}': '1x20 stale' },
+    ...{
+      fires: 18,
+      quiet: 25,
+      labels: { check: 'mirror-topics' },
+      summary: 'The check mirror-topics of the standby fails',
+    },
   },
 ]
 

@@ -61,7 +61,7 @@ const judgeCopy = (log: MirrorLog, copy: string | null, missing: MissingRecords,
     const because = read === 0 ? 'there are no records to compare' : `${copy} has all ${plural(read, 'record')}`
     const note = hasExpired ? '; retention has removed older ones' : ''
     return {
-      state: log.compacted && !hasExpired ? 'compacted' : state,
+      state: log.compacted && log.hasSettings && !hasExpired ? 'compacted' : state,
       lost,
       sure: true,
       because: because + note,

@@ -193,7 +193,7 @@ export const findMissingRecords = async (
   { ignoreTime, onRead }: { readonly ignoreTime: boolean; readonly onRead?: (records: number) => void },
   signal: AbortSignal,
 ): Promise<MissingRecords> => {
-  const compacted = log.compacted || copy.compacted
+  const compacted = [log, copy].some((each) => each.compacted && each.hasSettings)
   const matcher = new RecordMatcher({ ignoreTime, compacted })
   const open = (side: MirrorSide, at: MirrorLog) => ({
     lists: readCommitted(side, at, at.start, at.end, signal),

@@ -41,7 +41,8 @@ export interface MirrorLog extends TopicPartition {
   /** The last stable offset. */
   readonly end: bigint
   readonly highWatermark: bigint
-  /** Also true if the setting cannot be read. */
+  readonly hasSettings: boolean
+  /** Also true without settings. */
   readonly compacted: boolean
   /** The brokers replace the timestamps. */
   readonly appendTime: boolean
@@ -82,6 +83,7 @@ export const describeMirrorLogs = async (
     const policy = config === null ? 'compact' : (config.get('cleanup.policy') ?? 'delete')
     const retention = Number(config?.get('retention.ms') ?? -1)
     const settings = {
+      hasSettings: config !== null,
       compacted: policy.includes('compact'),
       appendTime: config?.get('message.timestamp.type') === 'LogAppendTime',
       retention: retention >= 0 && policy.includes('delete') ? retention : null,

@@ -72,10 +72,11 @@ beforeAll(async () => {
     managed: { kafka: { bootstrap: [closed] }, schemaRegistry: { urls: [`http://${closed}`] } },
   }
   const steps = [{ title: 'Call the desk', before: 'run', scenarios: 'restore', effect: 'notify', command: ['true'] }]
+  const pairs = { shop: { clusters: { a: 'managed', b: 'containers' }, mirror: 'manual' } }
   const escalation = { levels: [{ role: 'on call', contacts: ['desk 7'] }] }
   writeFileSync(
     join(home, 'kdr.test.yaml'),
-    JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, steps, clusters }),
+    JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, steps, clusters, pairs }),
   )
 })
 afterAll(() => around.close())
@@ -94,6 +95,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`doctor ${CONFIG}`, 1, 'Node.js'],
   [`diagnose ${CONFIG} --cluster containers --timeout 30s`, 7, 'Cluster: containers (docker'],
   [`diagnose ${CONFIG} --cluster hosts --timeout 30s`, 7, 'no such host in this test'],
+  [`diagnose ${CONFIG} --cluster managed`, 7, 'kdr failover shop'],
   [`show multi-broker ${CONFIG}`, 0, 'Filled in for cluster **down**'],
   ['show disk-full --offline', 0, '# Disk full'],
   ['show partitions --offline', 0, '# Stuck partitions'],

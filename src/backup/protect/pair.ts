@@ -7,7 +7,7 @@ import type { PairSettings } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { PairPorts } from '../../ports/pair.ts'
 import { readMirroredHeartbeat } from '../../survey/mirror/mirror-topics.ts'
-import { getBookmarkAgeLimit, readActiveSide, readMirrorLink } from '../../survey/mirror/pair-state.ts'
+import { awaitsFailback, getBookmarkAgeLimit, readActiveSide, readMirrorLink } from '../../survey/mirror/pair-state.ts'
 import { formatDuration, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { type BookmarkWritePorts, createBookmarkSaver } from './bookmarks.ts'
 import { attemptTask, repeatEvery } from './protector.ts'
@@ -36,7 +36,7 @@ const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: Prot
     const { record, direction, unread } = await readActiveSide(opened.ports, SIDE_TIMEOUT_MS, signal)
     const { source, target } = direction
     if (record?.movingTo != null) throw noBookmarksError(`paused while run ${record.run} moves the clients`)
-    if (record?.unplanned === true)
+    if (awaitsFailback(record))
       throw noBookmarksError(`paused since the failover to ${source.cluster}: there is no mirror until kdr failback`)
     if (current?.link.route.source !== source.alias || clock.now() - current.readAt >= LINK_REFRESH_MS)
       current = { link: await readMirrorLink(pair.settings, direction, signal), readAt: clock.now() }

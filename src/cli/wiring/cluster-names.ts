@@ -234,6 +234,7 @@ export const substituteClusterFlags = (
 const STORE_COMMANDS = [
   'diagnose',
   'recover',
+  'failover',
   'verify',
   'assess',
   'drill',

@@ -3,7 +3,12 @@
 import { compact } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isTopicMirrored } from '../../model/pair/mirror.ts'
-import { getBookmarkAgeLimit, getMirrorLagLimit, type PairFacts } from '../../survey/mirror/pair-state.ts'
+import {
+  awaitsFailback,
+  getBookmarkAgeLimit,
+  getMirrorLagLimit,
+  type PairFacts,
+} from '../../survey/mirror/pair-state.ts'
 import { formatDuration, plural } from '../../units.ts'
 import {
   failReadiness,
@@ -29,7 +34,7 @@ const checkLag = ({ pair, source, target, record, lag, mirror, topics }: PairFac
     return failReadiness(`run ${record.run} has not finished moving the clients`, 'resume it', [
       `kdr runs resume ${record.run}`,
     ])
-  if (record?.unplanned === true)
+  if (awaitsFailback(record))
     return failReadiness(`since the failover to ${source}, no mirror copies its records`, `when ${target} is back`, [
       `kdr failback ${pair.name}`,
     ])
@@ -159,7 +164,7 @@ const defineCheck = (
     if (facts.pair?.known === false) return check === checkLag ? unknownReadiness(facts.pair.why) : null
     const pair = facts.pair?.value
     // During a move and after a failover, there is no mirror to judge: the first check says so.
-    const hasMirror = pair?.record == null || (pair.record.movingTo === null && !pair.record.unplanned)
+    const hasMirror = pair?.record == null || (pair.record.movingTo === null && !awaitsFailback(pair.record))
     return pair === undefined || (!hasMirror && check !== checkLag) ? null : check(pair, facts)
   },
 })

@@ -55,8 +55,6 @@ export interface MirrorSettings extends MirrorRoute {
   readonly isPaused: boolean
   /** One for each source connector. */
   readonly topics: readonly MirrorNameFilter[]
-  /** One for each connector that writes checkpoints. */
-  readonly groups: readonly MirrorNameFilter[]
   /** false: records of aborted transactions are copied as ordinary ones. */
   readonly readsCommitted: boolean
   readonly syncsOnTarget: boolean
@@ -83,14 +81,11 @@ export interface MirrorConnectorConfig {
 
 const splitList = (list: string): string[] => list.split(',').flatMap((item) => item.trim() || [])
 
-const DEFAULT_EXCLUDES = {
-  topics: 'mm2.*\\.internal, .*\\.replica, __.*',
-  groups: 'console-consumer-.*, connect-.*, __.*',
-}
+const DEFAULT_EXCLUDED_TOPICS = 'mm2.*\\.internal, .*\\.replica, __.*'
 
-const toNameFilter = (config: MirrorConnectorConfig['config'], kind: 'topics' | 'groups'): MirrorNameFilter => ({
-  include: splitList(config[kind] ?? '.*'),
-  exclude: splitList(config[`${kind}.exclude`] ?? config[`${kind}.blacklist`] ?? DEFAULT_EXCLUDES[kind]),
+const toNameFilter = (config: MirrorConnectorConfig['config']): MirrorNameFilter => ({
+  include: splitList(config['topics'] ?? '.*'),
+  exclude: splitList(config['topics.exclude'] ?? config['topics.blacklist'] ?? DEFAULT_EXCLUDED_TOPICS),
 })
 
 /** Java knows some syntax that JavaScript lacks. Such a pattern gives `otherwise`. */
@@ -111,11 +106,7 @@ export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | n
   !topic.startsWith('__') &&
   !isMirrorOwnTopic(topic, [route.source, route.target]) &&
   !(route.policy === 'default' && topic.startsWith(`${route.target}${route.separator}`)) &&
-  passesFilters(settings?.topics ?? [toNameFilter({}, 'topics')], topic)
-
-/** Whether the mirror writes checkpoints for this group. */
-export const isGroupMirrored = (settings: MirrorSettings | null, group: string): boolean =>
-  passesFilters(settings?.groups ?? [toNameFilter({}, 'groups')], group)
+  passesFilters(settings?.topics ?? [toNameFilter({})], topic)
 
 const hasReplayFilter = (config: MirrorConnectorConfig['config']): boolean =>
   splitList(config['transforms'] ?? '').some((name) => {
@@ -158,10 +149,7 @@ export const toMirrorSettings = (
     connectors: sources.map(({ name }) => name),
     enabled: configs.some((config) => isOn(config['enabled'])),
     isPaused: sources.every(({ isPaused }) => isPaused === true),
-    topics: configs.map((config) => toNameFilter(config, 'topics')),
-    groups: checkpoints
-      .filter((config) => isOn(config['emit.checkpoints.enabled']))
-      .map((config) => toNameFilter(config, 'groups')),
+    topics: configs.map(toNameFilter),
     readsCommitted: configs.every(
       (config) =>
         (config['source.consumer.isolation.level'] ?? config['consumer.isolation.level'])?.trim() === 'read_committed',

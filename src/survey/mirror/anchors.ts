@@ -19,7 +19,7 @@ import {
   readRecordsBefore,
 } from './records.ts'
 
-export interface RecordMark {
+interface RecordMark {
   /** How many offsets it is before the place. */
   readonly back: number
   readonly timestamp: Instant
@@ -85,7 +85,7 @@ export const readAnchor = async (
   return marks.length === 0 ? null : { offset, marks, latest }
 }
 
-export interface AnchorMatch {
+interface AnchorMatch {
   /** No record from the anchor's place on is only before this offset. */
   readonly offset: bigint
   /** About how many records before the place come from this offset on. */

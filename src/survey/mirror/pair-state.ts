@@ -55,6 +55,9 @@ export const readActiveSide = async (pair: PairPorts, timeout: Millis, signal: A
   return { record, direction: getMirrorDirection(pair, record?.active ?? primary.alias), unread }
 }
 
+/** After a failover, no mirror runs until a failback has seeded one. */
+export const awaitsFailback = (record: PairRecord | null): boolean => record?.unplanned === true && !record.seeded
+
 /** Throws if the target does not answer. */
 export const readMirrorLink = async (
   { policy }: PairSettings,
@@ -214,11 +217,10 @@ const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: Mi
     return here.value.filter((item) => !toKeys(item).every((key) => keys.has(key)))
   }
   // Under the default policy, MirrorMaker gives the readers of a topic their ACLs for its copy.
+  const theirKeys = new Set(valueOr(theirAcls, []).map(toAclKey))
   const hasCopy = (acl: AclBinding) =>
     acl.operation !== 'WRITE' &&
-    valueOr(theirAcls, []).some(
-      (other) => toAclKey(other) === toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }),
-    )
+    theirKeys.has(toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }))
   const missing = compare(acls, theirAcls, (acl) => [toAclKey(acl)]).filter(
     (acl) => route.policy === 'identity' || !hasCopy(acl),
   )

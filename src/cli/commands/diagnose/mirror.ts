@@ -9,7 +9,12 @@ import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
-import { getMirrorLagLimit, glanceAtPair, type MirrorGlance } from '../../../survey/mirror/pair-state.ts'
+import {
+  awaitsFailback,
+  getMirrorLagLimit,
+  glanceAtPair,
+  type MirrorGlance,
+} from '../../../survey/mirror/pair-state.ts'
 import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatUtcTime } from '../../output/text.ts'
@@ -56,7 +61,7 @@ export const isClusterDown = ({ verdict }: Diagnosis, { partitions }: Survey): b
 const judgeMirror = ({ pair, source, target, record, lag }: MirrorGlance): Pick<MirrorDiagnosis, 'state' | 'text'> => {
   if (record?.movingTo != null)
     return { state: 'moving', text: `run ${record.run} has not finished moving the clients` }
-  if (record?.unplanned === true)
+  if (awaitsFailback(record))
     return { state: 'failed-over', text: `none since the failover from ${target} to ${source}` }
   if (!lag.known) return { state: 'unknown', text: `lag not known: ${lag.why}` }
   const age = formatDuration(lag.value)

@@ -138,7 +138,7 @@ const openPair = () => {
   }
   const record = (fields: object) => {
     const moved = { revision: 1, at: 1, run: 'r1', active: 'b', movingTo: null, clusterIds: {}, policy: 'identity' }
-    const rest = { cut: [], unfenced: false, unplanned: false, sizeLimits: {}, held: [], replayFrom: [] }
+    const rest = { cut: [], unfenced: false, unplanned: false, sizeLimits: {} }
     const value = JSON.stringify({
       ...moved,
       ...rest,

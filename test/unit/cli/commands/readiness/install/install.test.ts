@@ -38,6 +38,15 @@ describe('metrics', () => {
   })
 })
 
+describe('the configuration of pods', () => {
+  it('has the other cluster of a pair, with its login in the Secret', () => {
+    const clusters = { west: { kafka: { bootstrap: ['west:9092'], sasl: { password: { env: 'WEST' } } } } }
+    const pairs = { pairs: { shop: { clusters: { a: 'east', b: 'west' } } }, clusters, unreachable: [] }
+    const config = buildPodConfig('east', {}, { platform: {}, backup: {}, base: '/', home: null, pairs })
+    expect(config).toMatchObject({ settings: { clusters, pairs: pairs.pairs }, variables: ['WEST'] })
+  })
+})
+
 describe('schedules', () => {
   const jobs = listScheduledJobs({ store: ODD, keepsByConfiguration: false, storeFlags: [], workers: null, lab: null })
   const plan = (kdr: readonly string[], more: Partial<HostSchedule> = {}): HostSchedule => ({

@@ -78,7 +78,7 @@ export const defineConnectionMistakeTests = (getNode: () => SecuredNode): void =
     for (const [at, flags] of sources.entries()) {
       const text = await run(7, ['diagnose', ...flags])
       expect(text.split(why), text).toHaveLength(2)
-      expect(text.split('Next:')[1]).toContain(settings[at])
+      expect(text.split(/By hand:|Next:/)[1]).toContain(settings[at])
       expect(text).not.toMatch(/brokers run|SSL routines/)
     }
   })
@@ -111,7 +111,7 @@ export const defineConnectionMistakeTests = (getNode: () => SecuredNode): void =
   it('tells a user without ACLs about permissions, and prints commands for an administrator', async () => {
     const node = getNode()
     const flags = ['--command-config', writeClientProperties(node, 'SASLPLAIN', scramLogin(LOGIN_PASSWORD, 'limited'))]
-    expect(await run(7, ['diagnose', ...flags])).toMatch(/lacks the permissions.*Next: ask an administrator/)
+    expect(await run(7, ['diagnose', ...flags])).toMatch(/lacks the permissions.*(By hand|Next): ask an administrator/)
     const doctor = await run(1, ['doctor', ...flags])
     expect(doctor).toMatch(
       /kafka-acls.sh \S+ \S+ --command-config admin.properties --add --allow-principal User:limited/,

@@ -51,7 +51,7 @@ const testProcessFaults = (getLab: () => ProcessTestLab): void => {
 
   it('refuses to restart broker 1 while broker 3 is down, and names the partitions: exit 5', async () => {
     await getLab().injectFault('kill-broker', 3)
-    expect(await expectRefusal(getLab(), 'single-broker', '--broker', '1')).toMatch(/min-isr.*__kdr_orders-0/)
+    expect(await expectRefusal(getLab(), 'single-broker', '--broker', '1', '-v')).toMatch(/min-isr.*__kdr_orders-0/)
   })
 
   it('refuses a second kdr, and names the run that holds the lock: exit 8', async () => {

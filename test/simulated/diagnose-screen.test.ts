@@ -69,13 +69,12 @@ const listLayoutProblems = (view: DiagnosisView, lines: readonly string[], maxRo
   const { verdict } = view.diagnosis
   const isRoomy = maxRows < 22
   const rows = sumBy(lines, ({ length }) => Math.ceil(length / 80))
-  const last = verdict === 'unknown' ? lines.findLast((line) => !line.startsWith(' ')) : lines.at(-1)
   return compact([
     rows > maxRows && `${rows} rows`,
     verdict === 'healthy' && rows !== 5 && 'healthy, but not five lines',
     lines.some((line) => line.length > 80 && (isRoomy || !/^.{9}kdr /.test(line))) && 'a line is too long',
     isRoomy && lines.some((line) => line.endsWith('…')) && 'a text is cut',
-    last?.startsWith('Next: ') !== true && 'Next: is not last',
+    lines.at(-1)?.startsWith('Next: ') !== true && 'Next: is not last',
     countLabel(lines, 'Do not:') > 3 && 'more than three warnings',
     lines.filter((line) => /^.{9}kdr recover/.test(line)).length > 1 && 'competing repairs',
     /\b1 (?:brokers|partitions|instances|voters)\b|undefined/.test(lines.join(' ')) && 'an odd sentence',

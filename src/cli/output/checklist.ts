@@ -174,7 +174,7 @@ export class Checklist {
     this.#announced.add(key)
     const reason = why.startsWith(`${title}: `) ? why.slice(`${title}: `.length) : why
     const label = UNLABELLED_FAILURE_KINDS.has(kind) ? '' : `${kind}: `
-    return this.#formatEntry(red(bad), key, `${label}${shortenRefusal(reason)}`)
+    return this.#formatEntry(red(bad), key, `${label}${this.#options.verbose ? reason : shortenRefusal(reason)}`)
   }
 
   #formatHeader(event: RunEventOfType<'run.started'>): readonly string[] {

@@ -39,8 +39,14 @@ const countEffects = (changes: readonly PlannedChange[]): string => {
     .join(', ')
 }
 
+interface PlanLines {
+  readonly lines: readonly string[]
+  /** The changes that have a row. */
+  readonly listed: readonly PlannedChange[]
+}
+
 /** In at most `rows` rows: whole sentences if they fit, else one row for each change, else only the first changes. */
-export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infinity): readonly string[] => {
+export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infinity): PlanLines => {
   const { columns } = layout.terminal
   const { done, changes, endsAt } = plan
   const clip = (text: string) => clipText(text, columns, getEllipsis(layout))
@@ -57,7 +63,7 @@ export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infi
     ...entries.flatMap(({ label, sentence }) => wrapText(sentence, columns, label, ' '.repeat(label.length))),
     ...end.flatMap((text) => wrapText(text.trim(), columns, '  ', '    ')),
   ]
-  if (whole.length <= rows) return whole
+  if (whole.length <= rows) return { lines: whole, listed: changes }
   const room = rows - head.length - end.length
   const shown = entries.length <= room ? entries.length : Math.max(0, room - 1)
   const rest = changes.slice(shown)
@@ -66,7 +72,7 @@ export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infi
     rest.length > 0 && `  ${getEllipsis(layout)} ${rest.length} more (? lists them): ${countEffects(rest)}`,
     ...end,
   ])
-  return [...head, ...lines.map(clip)]
+  return { lines: [...head, ...lines.map(clip)], listed: changes.slice(0, shown) }
 }
 
 /** `Change 2 of 5: …`, and what the gate says about it. Without a plan, the change has no number. */
@@ -99,10 +105,12 @@ export interface GateScreen {
 export const formatGateScreen = (
   layout: QuestionLayout,
   { gate, plan, showsPlan, hint }: GateScreen,
-): { readonly lines: readonly string[]; readonly isFolded: boolean } => {
-  const listPlan = (rows?: number) => (plan !== undefined && showsPlan ? formatPlan(layout, plan, rows) : [])
+): PlanLines & { readonly isFolded: boolean } => {
+  const listPlan = (rows: number): PlanLines =>
+    plan !== undefined && showsPlan ? formatPlan(layout, plan, rows) : { lines: [], listed: [] }
   const room = layout.terminal.rows - RESERVED_ROWS - hint.length - 1
   const whole = formatChange(layout, gate, plan)
-  const change = foldLines(layout, whole, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).length))
-  return { lines: [...listPlan(room - change.length), '', ...change, ...hint], isFolded: change !== whole }
+  const change = foldLines(layout, whole, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).lines.length))
+  const { lines, listed } = listPlan(room - change.length)
+  return { lines: [...lines, '', ...change, ...hint], listed, isFolded: change !== whole }
 }

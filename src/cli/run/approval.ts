@@ -12,6 +12,7 @@ import type {
   FailureHandler,
   FailurePrompt,
   GateAnswer,
+  PlannedChange,
 } from '../../engine/interaction.ts'
 import type { Effect } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
@@ -94,6 +95,22 @@ const decline = (answer: string): GateAnswer => ({ approved: false, by: 'operato
 /** A y/N question is the only kind that `--allow` or one answer for the whole plan can settle. */
 const isYesNo = ({ ask }: Gate): boolean => ask === 'yes'
 
+const listLaterYesNo = (plan: ChangePlan | undefined): readonly PlannedChange[] =>
+  plan?.changes.slice(1).filter(({ gate }) => isYesNo(gate)) ?? []
+
+/** The changes that have had a row in a plan on the screen. `a` answers no others. */
+class ListedChanges {
+  readonly #rows = new Set<string>()
+
+  add(changes: readonly PlannedChange[]): void {
+    for (const { key, sentence } of changes) this.#rows.add(`${key} ${sentence}`)
+  }
+
+  has({ key, sentence }: PlannedChange): boolean {
+    return this.#rows.has(`${key} ${sentence}`)
+  }
+}
+
 /** One gate at the terminal. */
 interface GateDialog {
   readonly prompt: TerminalPrompt
@@ -101,6 +118,7 @@ interface GateDialog {
   readonly gate: Gate
   readonly plan: ChangePlan | undefined
   readonly showsPlan: boolean
+  readonly listed: ListedChanges
   readonly signal: AbortSignal
 }
 
@@ -114,7 +132,8 @@ const printChangeIfFolded = ({ prompt, layout, gate, plan }: GateDialog): void =
 const explainGate = (dialog: GateDialog): void => {
   const { prompt, layout, gate, plan } = dialog
   const { commands = [], passed = [] } = gate
-  if (plan !== undefined && plan.changes.length > 1) prompt.print(formatPlan(layout, plan))
+  if (plan !== undefined && plan.changes.length > 1) prompt.print(formatPlan(layout, plan).lines)
+  dialog.listed.add(plan?.changes ?? [])
   printChangeIfFolded(dialog)
   if (commands.length + passed.length > 0) prompt.print([''])
   if (commands.length > 0)
@@ -131,7 +150,11 @@ const openGateQuestion = (dialog: GateDialog, message: string) => {
   return async (hint: string | null): Promise<string | null> => {
     for (;;) {
       const screen = { gate, plan, showsPlan }
-      const above = () => formatGateScreen(layout, { ...screen, hint: hint === null ? [] : prompt.wrap(hint) }).lines
+      const above = () => {
+        const { lines, listed } = formatGateScreen(layout, { ...screen, hint: hint === null ? [] : prompt.wrap(hint) })
+        dialog.listed.add(listed)
+        return lines
+      }
       showsPlan = false
       const typed = (await prompt.ask<string>({ type: 'input', message }, signal, above))?.trim() ?? null
       if (typed !== '?' || typed === gate.challenge) return typed
@@ -140,10 +163,19 @@ const openGateQuestion = (dialog: GateDialog, message: string) => {
   }
 }
 
+const formatYesNoAdvice = (dialog: GateDialog): string => {
+  const later = listLaterYesNo(dialog.plan)
+  if (later.length === 0) return 'Type y to do it; Enter declines.'
+  const forAll = `Type y to do it, a for all ${later.length + 1} y/N changes that are left; Enter declines.`
+  const onScreen = new Set(formatGateScreen(dialog.layout, { ...dialog, hint: dialog.prompt.wrap(forAll) }).listed)
+  return later.every((change) => onScreen.has(change) || dialog.listed.has(change))
+    ? forAll
+    : 'Type y to do it, a for the y/N changes that kdr has listed; Enter declines.'
+}
+
 const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {
-  const later = dialog.plan?.changes.slice(1).filter(({ gate }) => isYesNo(gate)).length ?? 0
-  const all = later === 0 ? '' : `, a for all ${later + 1} y/N changes that are left`
-  const advice = `Type y to do it${all}; Enter declines.`
+  const later = listLaterYesNo(dialog.plan).length
+  const advice = formatYesNoAdvice(dialog)
   const ask = openGateQuestion(dialog, `Do it now? (${later > 0 ? 'y/N/a/?' : 'y/N/?'})`)
   for (let attempt = 1; attempt <= MAX_ANSWER_ATTEMPTS; attempt += 1) {
     const typed = await ask(attempt > 1 || later > 0 ? advice : null)
@@ -213,14 +245,15 @@ const askFailureChoice = async (
 }
 
 const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): Approver => {
-  /** The gates that `a` has answered. Only for these very facts: another text needs another answer. */
+  /** The gates that `a` has answered. Only once, and for these very facts: another text needs another answer. */
   const allowed = new Set<string>()
+  const listed = new ListedChanges()
   const toFacts = ({ text }: Gate): string => text.join('\n')
   const findEarlierAnswer = (gate: Gate): GateAnswer | null => {
     if (!isYesNo(gate)) return null
     if (deps.allow?.includes(gate.effect) === true)
       return { approved: true, by: 'grant', answer: `--allow ${gate.effect}` }
-    return allowed.has(toFacts(gate)) ? { approved: true, by: 'operator', answer: 'a' } : null
+    return allowed.delete(toFacts(gate)) ? { approved: true, by: 'operator', answer: 'a' } : null
   }
   /** The revisions of the plan that kdr has last shown: anywhere, and above a question. */
   const shown = { anywhere: 0, atQuestion: 0 }
@@ -229,7 +262,9 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
     ask: async (gate, signal, plan) => {
       const revision = plan?.revision ?? 0
       const earlier = findEarlierAnswer(gate)
-      const showsPlan = revision > (earlier === null ? shown.atQuestion : shown.anywhere)
+      const later = listLaterYesNo(plan)
+      const isNextUnlisted = isYesNo(gate) && later[0] !== undefined && !listed.has(later[0])
+      const showsPlan = earlier === null ? revision > shown.atQuestion || isNextUnlisted : revision > shown.anywhere
       shown.anywhere = revision
       if (earlier !== null) {
         const hint = earlier.by === 'operator' ? prompt.wrap('allowed by your answer for the plan') : []
@@ -237,10 +272,10 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
         return earlier
       }
       shown.atQuestion = revision
-      const dialog = { prompt, layout: deps, gate, plan, showsPlan, signal }
+      const dialog = { prompt, layout: deps, gate, plan, showsPlan, listed, signal }
       const answer = await (isYesNo(gate) ? askYesNo(dialog) : askChallenge(dialog))
       if (isYesNo(gate) && answer.answer === 'a')
-        for (const later of plan?.changes.slice(1) ?? []) allowed.add(toFacts(later.gate))
+        for (const change of later) if (listed.has(change)) allowed.add(toFacts(change.gate))
       return answer
     },
   }

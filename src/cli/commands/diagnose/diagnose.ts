@@ -63,8 +63,10 @@ const formatDiagnosisLogLine = ({ diagnosis, survey, run, command, mirror }: Dia
   return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis, survey)}: ${parts.join('; ')}`
 }
 
+/** Scripts run `next` with the flags of a recovery, so it never follows or resumes a run: that is `run.next`. */
 const toDiagnosisJson = (view: DiagnosisView): unknown => {
-  const { cluster, survey, diagnosis, impact, openRun, doNot, next, instead, mirror } = view
+  const { cluster, survey, diagnosis, impact, openRun, doNot, mirror } = view
+  const { next, instead } = openRun === null ? view : buildDiagnosisView(view, survey, diagnosis, null, mirror)
   const { verdict, brokers, because, evidence, compound, incidents, notSeen } = diagnosis
   return {
     schema: 'kdr/diagnosis/1',
@@ -87,6 +89,8 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
       state: openRun.state,
       by: openRun.by,
       hasLock: openRun.hasLock,
+      next: view.next,
+      instead: view.instead,
     },
     mirror: mirror && {
       ...pick(mirror, ['pair', 'source', 'target', 'state', 'text']),

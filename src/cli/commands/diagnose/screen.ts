@@ -141,13 +141,13 @@ const formatChoices = ({ mirror }: DiagnosisView, style: TextStyle, width: numbe
     return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...own])
   })
 
-/** A repair that needs several lines stands above `Next:`, which stays the last line. It gets `rows` at most. */
+/** Advice that needs several lines stands above `Next:`, which stays the last line. It gets `rows` at most. */
 const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows: number): readonly string[] => {
-  const { command, instead, diagnosis } = view
+  const { command, instead } = view
   if (command !== null) return labelLines('Next:', [style.bold(command)])
   if (instead === null) return labelLines('Next:', ['nothing to repair'])
   const advice = fitAdvice(instead, rows - 1, width, style)
-  if (advice.length === 1 || diagnosis.verdict === 'unknown') return labelLines('Next:', advice)
+  if (advice.length === 1) return labelLines('Next:', advice)
   return [...labelLines('By hand:', advice), ...labelLines('Next:', ['do the above, then run kdr diagnose again'])]
 }
 

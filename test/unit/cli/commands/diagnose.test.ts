@@ -27,6 +27,7 @@ it('speaks of no platform for a cluster that only --bootstrap names', async () =
   expect(code).toBe(7)
   expect(out.split('\n')[0]).toBe(`Cluster: ${address}`)
   expect(out).not.toMatch(/platform|process/)
+  expect(out.trimEnd().split('\n').at(-1)).toMatch(/^Next: /)
 })
 
 it('follows the run that has the lock, and resumes it when its process is gone', async () => {
@@ -37,8 +38,8 @@ it('follows the run that has the lock, and resumes it when its process is gone',
   expect(out.trimEnd().split('\n').at(-1)).toBe(`Next:    kdr runs show ${RUN} --follow`)
   await lock.release()
   expect(JSON.parse((await kdr(['diagnose', '--output', 'json'])).out)).toMatchObject({
-    run: { id: RUN, scenario: 'zookeeper', state: 'crashed', by: 'u@h', hasLock: false },
-    next: ['runs', 'resume', RUN],
+    run: { id: RUN, scenario: 'zookeeper', state: 'crashed', by: 'u@h', hasLock: false, next: ['runs', 'resume', RUN] },
+    next: ['recover', 'zookeeper', '--cluster', 'mine'],
     incidents: [{ next: ['recover', 'zookeeper', '--cluster', 'mine'] }, { consequenceOf: 'zookeeper' }],
   })
 })

@@ -114,6 +114,28 @@ describe('the questions of a plan', () => {
     )
   })
 
+  const starts = Array.from({ length: 30 }, (_, at): Gate => ({ ...yes, text: [`start n${at} (restart, on prod)`] }))
+
+  it.each([
+    ['are answered by a only as far as the plan was listed', [`a${ENTER}`, ENTER], false],
+    ['are all answered by a after a question mark has listed them', [`?${ENTER}`, `a${ENTER}`], true],
+  ])('%s', async (_, typed, approved) => {
+    const { approver, interruption, shown } = atTerminal(typed)
+    await approver.ask(yes, interruption.signal, planOf([yes, ...starts]))
+    expect(shown()).toContain('a for the y/N changes that kdr has listed')
+    expect(await approver.ask(starts[0] as Gate, interruption.signal)).toMatchObject({ answer: 'a' })
+    expect(await approver.ask(starts[29] as Gate, interruption.signal)).toMatchObject({ approved })
+  })
+
+  it('are listed again if their words have changed, and a answers each only once', async () => {
+    const { approver, interruption, shown } = atTerminal([`y${ENTER}`, `a${ENTER}`, ENTER])
+    await approver.ask(yes, interruption.signal, planOf([yes, second]))
+    await approver.ask(yes, interruption.signal, planOf([yes, later]))
+    expect(shown()).toContain('2. restart  start kafka3 on an empty disk')
+    expect(await approver.ask(later, interruption.signal)).toMatchObject({ approved: true })
+    expect(await approver.ask(later, interruption.signal)).toMatchObject({ approved: false })
+  })
+
   it('have no answer for all where the plan has only one', async () => {
     const { approver, interruption } = atTerminal([`a${ENTER}`, ENTER])
     expect((await approver.ask(yes, interruption.signal, planOf([yes, type]))).approved).toBe(false)

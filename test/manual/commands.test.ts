@@ -14,7 +14,7 @@ const commandsOf = (page: string): readonly string[] => {
   const inText = listCodeSpans(text.replaceAll(/^```[\s\S]*?^```$/gm, ''))
   // An ellipsis or a bar stands for several commands, a shell's brackets for what only a shell can run.
   return [...lines, ...inText]
-    .map((line) => line.replace(/^npx /, '').replace(/ > \S+$/, ''))
+    .map((line) => line.replace(/^npx /, '').replace(/ (> \S+|&)$/, ''))
     .filter((line) => /^kdr [a-z-]/.test(line) && !/[…|(]/.test(line))
 }
 

@@ -98,6 +98,17 @@ export const listFencedTopics = (
   })
 }
 
+/** Who may write to one of these topics by these ACLs, and is not named in a fence of ACLs. */
+export const listUnfencedWriters = (fence: PairFence, acls: readonly AclBinding[], topics: readonly string[]) => {
+  if (fence.kind !== 'acl') return []
+  const covers = ({ resourceName: name, patternType }: AclBinding) =>
+    name === '*' || topics.some((topic) => (patternType === 'PREFIXED' ? topic.startsWith(name) : topic === name))
+  const letsWrite = ({ resourceType, permission, operation }: AclBinding) =>
+    resourceType === 'TOPIC' && permission === 'ALLOW' && ['WRITE', 'ALL'].includes(operation)
+  const others = acls.filter((acl) => !fence.principals.includes(acl.principal) && letsWrite(acl) && covers(acl))
+  return unique(others.map(({ principal }) => principal))
+}
+
 /** Why kdr cannot tell which topics are fenced; null: it can. */
 export const explainUnseenFence = ({ contents, rights }: Survey, { kind }: PairFence): string | null => {
   if (!contents.known) return contents.why

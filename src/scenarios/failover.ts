@@ -1,9 +1,9 @@
 // The three moves between a primary and its standby: an unplanned failover, a planned one, and the failback. They are
 // runbooks of a pair, not scenarios of one cluster, so `kdr recover` does not offer them.
 import { pick } from '../collections.ts'
-import { type Decision, phase, type Runbook, type RunbookPart, type Step } from '../engine/step.ts'
+import { type Decision, isWriteStep, phase, type Runbook, type RunbookPart, type Step } from '../engine/step.ts'
 import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../judgement/findings.ts'
-import { strandedSavedGuard } from '../judgement/guards/pair.ts'
+import { canDrainGuard, replayReadGuard, strandedSavedGuard } from '../judgement/guards/pair.ts'
 import { getPairRecord } from '../judgement/pair.ts'
 import { DEFAULT_PAIR_SETTINGS, type PairRunKind } from '../model/pair/pair.ts'
 import type { Survey } from '../model/survey.ts'
@@ -56,7 +56,15 @@ const stopSourceApplications = (move: PairMove): readonly Step[] => {
     return move.kind === 'failover' && 'unknown' in resolution ? { nothing: resolution.unknown } : resolution
   }
   const preview: Step['preview'] = (target, commands) => ({ ...step.preview(target, commands), changes: [] })
-  return [onSource(move, { ...step, title, why: 'They would go on using the side that is left.', resolve, preview })]
+  const stop = onSource(move, {
+    ...step,
+    title,
+    why: 'They would go on using the side that is left.',
+    resolve,
+    preview,
+  })
+  // Those of the fence, which comes next: once the applications are stopped, a refusal is an outage.
+  return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, canDrainGuard, replayReadGuard] } : stop]
 }
 
 const startTargetApplications = ({ target }: PairMove): readonly Step[] => {

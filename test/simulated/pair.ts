@@ -73,6 +73,8 @@ export interface SimPairOptions {
   readonly policy?: MirrorPolicy
   readonly fence?: PairFence
   readonly bookmarks?: boolean
+  /** Those that the configuration names for both clusters. They run on the primary. */
+  readonly applications?: readonly string[]
   readonly forward?: MirrorConfig
   readonly reverse?: MirrorConfig
 }
@@ -112,14 +114,17 @@ export class SimPair {
   lastFencedAt = 0
   #saveBookmarks: ((signal: AbortSignal) => Promise<unknown>) | null = null
   #sent = 0
+  readonly #applications: readonly string[]
 
   constructor({
     seed = 1,
     mirror = 'service',
     policy = 'identity',
     fence = { kind: 'acl', principals: [APP] },
+    applications = [],
     ...more
   }: SimPairOptions = {}) {
+    this.#applications = applications
     const open = (alias: Alias, other: Alias) =>
       openSimulation({
         seed: seed * 2 + Number(alias === 'b'),
@@ -129,10 +134,12 @@ export class SimPair {
         ids: [1],
         combined: 1,
         topics: alias === 'a' ? PRIMARY_TOPICS : [OFFSETS],
-        applications:
-          mirror === 'connect'
+        applications: [
+          ...applications.map((name) => ({ name, topic: 'orders', replicas: Number(alias === 'a') })),
+          ...(mirror === 'connect'
             ? []
-            : [{ name: `mirror-${other}`, topic: 'heartbeats', replicas: Number(alias === 'b') }],
+            : [{ name: `mirror-${other}`, topic: 'heartbeats', replicas: Number(alias === 'b') }]),
+        ],
         rights:
           alias === 'a'
             ? {
@@ -318,7 +325,14 @@ export class SimPair {
       const world: World = {
         name,
         kind: 'lab',
-        settings,
+        settings: {
+          ...settings,
+          rebuild: {
+            deployment: [],
+            event: null,
+            applications: this.#applications.map((name) => ({ name, health: [] })),
+          },
+        },
         ports,
         observe,
         write,

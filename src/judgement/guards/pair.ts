@@ -9,6 +9,7 @@ import { isTopicMirrored, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { MirrorView, Survey } from '../../model/survey.ts'
+import type { Instant } from '../../units.ts'
 import { buildRefusal, buildUnknownRefusal, forceAsLoss, joinTruncated } from '../findings.ts'
 import {
   findClusterId,
@@ -74,22 +75,38 @@ export const rightPairGuard = buildPairGuard('right-pair', (now) => {
   return null
 })
 
-export const primaryLostGuard = buildPairGuard('one-writer', (now) => {
-  const { from, settings } = getPair(now)
-  if (!isSourceServing(now)) return null
-  const instead = `kdr failover ${settings.name} --planned moves the clients without a loss`
-  return buildRefusal(
-    'one-writer',
-    `${from.cluster} still serves every mirrored partition`,
-    [from.cluster],
-    instead,
-    FORCIBLE,
-  )
-})
+/** `getSilentSince`: a heartbeat after this time shows that the primary is lost only to kdr. */
+export const primaryLostGuard = (getSilentSince: () => Instant) =>
+  buildPairGuard('one-writer', (now) => {
+    const { from, settings, source, incoming } = getPair(now)
+    if (!source.contents.known && valueOr(incoming.heartbeat, 0) > getSilentSince()) {
+      const because = `the mirror still copies new heartbeats from ${from.cluster}; only kdr gets no answer: ${source.contents.why}`
+      return buildRefusal('one-writer', because, [from.cluster], `kdr diagnose --cluster ${from.cluster}`, FORCIBLE)
+    }
+    if (!isSourceServing(now)) return null
+    const instead = `kdr failover ${settings.name} --planned moves the clients without a loss`
+    return buildRefusal(
+      'one-writer',
+      `${from.cluster} still serves every mirrored partition`,
+      [from.cluster],
+      instead,
+      FORCIBLE,
+    )
+  })
 
 export const oneWriterGuard = buildPairGuard('one-writer', (now) => {
   const { from, to, isPlanned, settings } = getPair(now)
   const access = judgeWriteAccess(now, 'source')
+  if (isCancelling(now) && isPlanned && access === 'unknown') {
+    const because = `kdr cannot see ${from.cluster}, which a later failover may have opened`
+    return buildRefusal(
+      'one-writer',
+      because,
+      [to.cluster],
+      `make sure that no client writes to ${from.cluster}`,
+      FORCIBLE,
+    )
+  }
   if (access === 'down' || isCancelling(now)) return null
   const growing = listRestlessTopics(now, 'source', listMovedTopics(now))
   if (growing.length > 0)
@@ -268,6 +285,9 @@ export const strandedSavedGuard = (getSaved: () => { readonly records: number; r
 
 /** On the old primary the stranded records lie before the new ones, so such a group could go on only before both. */
 export const replayReadGuard = buildPairGuard('replay-read', (now) => {
+  const { from, settings } = getPair(now)
+  // The record keeps the last replay, with the offsets of the standby, until the next switch.
+  if (from.alias !== settings.standby.alias) return null
   const { cut, replay } = getPairRecord(now)
   const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
   const between = [...listGroupsOf(getPair(now).source)].filter(([, { offsets }]) =>

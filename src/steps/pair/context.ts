@@ -174,6 +174,8 @@ export const updatePairRecord = async (
   await appendByKey(world, target, PAIR_RECORD_TOPIC, records, signal)
   if (!pair.source.contents.known) return
   if (pair.isPlanned) return appendByKey(world, source, PAIR_RECORD_TOPIC, records, signal)
+  // A source that misses the switch would take this record for that of a move that can still be taken back.
+  if (record.active !== target.alias) return
   const limit = world.clock.deadline(seconds(2), signal)
   await raceAbort(appendByKey(world, source, PAIR_RECORD_TOPIC, records, limit), limit).catch(
     unlessAborted(signal, () => {}),

@@ -174,7 +174,7 @@ export const recordCut = (move: PairMove): Decision<MoveCut> =>
       if (unserved.length > 0) return { unknown: `kdr cannot read where ${joinTruncated(unserved)} ends` }
       const behind = isMoveProjected(now)
         ? []
-        : await listUndrained(toMirrorLink(move.incoming, incoming), moved, signal)
+        : await listUndrained(toMirrorLink(move.incoming, incoming), getPair(now), moved, signal)
       if (behind.length > 0)
         return {
           blocked: `${to.cluster} lacks records: ${joinTruncated(behind, 3)}`,

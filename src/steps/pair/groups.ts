@@ -4,8 +4,9 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
+import { getPair, getPairRecord, hasSwitched, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { isGroupRunning } from '../../model/contents.ts'
+import { toSourceTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
@@ -17,7 +18,7 @@ import { formatDuration, type Millis, minutes, plural, seconds } from '../../uni
 import { isMoveProjected, type PairMove, resolveOnPair, startReadDeadline } from './context.ts'
 import { listWatchedCut, type MoveCut } from './cut.ts'
 import { listRereadLines } from './plan.ts'
-import { type SourceSettingsReader, toGroupOffsets } from './settings.ts'
+import type { SourceSettingsReader } from './settings.ts'
 
 export interface MovedPositions {
   readonly positions: readonly GroupPosition[]
@@ -48,6 +49,20 @@ const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): 
     return { ...position, offset, reread, rereadIfIdle: reread }
   })
 }
+
+/**
+ * Where the mirror renames topics, producers now write to `orders` beside `a.orders`. Without an offset there, a group
+ * would skip what they write before it joins.
+ */
+const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] =>
+  positions.flatMap((position) => {
+    const at = { ...position, topic: toSourceTopic(getPair(now).incoming.route, position.topic) ?? position.topic }
+    const extent = listTopicsOf(now).get(at.topic)?.partitions[at.partition]
+    const isCommitted = listGroupsOf(now).get(at.group)?.offsets.get(at) !== undefined
+    if (at.topic === position.topic || extent?.known !== true || isCommitted) return [position]
+    const rereadIfIdle = position.rereadIfIdle === null ? null : 0
+    return [position, { ...at, offset: extent.value.start, metadata: '', reread: 0, rereadIfIdle }]
+  })
 
 const hasMembers = (now: Survey, group: string): boolean =>
   isGroupRunning(listGroupsOf(now).get(group) ?? { state: 'Dead' })
@@ -89,7 +104,7 @@ export const findPositions = (
       const ends = cut.value().partitions.map(({ topic, partition, end }) => ({ topic, partition, offset: end }))
       const known = isPlanned
         ? { bookmarks: await takeBookmarks(link, signal) }
-        : { alsoGroups: toGroupOffsets((await readSettings(world)).metadata?.groups ?? []) }
+        : { alsoGroups: (await readSettings(world)).groups }
       const { positions, missing, notes } = await findGroupPositions(link, { ...known, ends }, signal)
       const lacking = missing.map((row) => `${row.group} in ${formatPartition(row)}`)
       const running = unique(positions.map(({ group }) => group)).filter((group) => hasMembers(now, group))
@@ -102,7 +117,10 @@ export const findPositions = (
         shared.length > 0 && `kdr does not move share groups: ${joinTruncated(shared)}`,
       ])
       return {
-        target: { positions: move.kind === 'failback' ? placeAroundStranded(now, positions) : positions, notes: all },
+        target: {
+          positions: move.kind === 'failback' ? placeAroundStranded(now, positions) : addPlainTopics(now, positions),
+          notes: all,
+        },
       }
     }),
     summary: ({ positions, notes }) =>

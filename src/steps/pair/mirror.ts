@@ -4,7 +4,7 @@
 import { compact } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'
-import { findEndOffset, mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
+import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
@@ -179,7 +179,10 @@ const listSeeds = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRe
     (topic.startsWith('__') || isMirrorOwnTopic(topic, [pair.from.alias, pair.to.alias]) ? [] : partitions).map(
       (_, partition) => {
         const at = { topic, partition }
-        const first = (findEndOffset(destination, at) ?? 0n) === 0n ? 0n : (lacking.get(at) ?? ends.get(at) ?? 0n)
+        const copy = listTopicsOf(destination).get(topic)?.partitions[partition]
+        // A partition without a leader is not an empty one.
+        const isEmpty = copy === undefined || (copy.known && copy.value.end === 0n)
+        const first = isEmpty ? 0n : (lacking.get(at) ?? ends.get(at) ?? 0n)
         // MirrorMaker finds the key only with its fields in this order.
         const key = { cluster: pair[which].route.source, partition, topic }
         return { partition: key, offset: first === 0n ? null : { offset: Number(first - 1n) } }
@@ -335,6 +338,7 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
       if (which === 'incoming' && !isMoveProjected(now) && getPairRecord(now).isSourceClosed) {
         const behind = await listUndrained(
           toMirrorLink(direction, mirror),
+          getPair(now),
           listMovedTopics(now),
           startReadDeadline(world),
         )

@@ -9,6 +9,7 @@ import {
   getPairRecord,
   hasSwitched,
   isCancelling,
+  judgeWriteAccess,
   listMovedCopies,
   listMovedTopics,
   listTopicsOf,
@@ -24,7 +25,7 @@ import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { formatDuration, formatInstant, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { explainNoAcls } from '../restore/permissions.ts'
 import { type PairMove, resolveOnPair, SHORT_BUDGET, startReadDeadline } from './context.ts'
-import { type SourceSettingsReader, toGroupOffsets } from './settings.ts'
+import type { SourceSettingsReader } from './settings.ts'
 
 export interface MovePlan {
   /** `finish`: an earlier run has come as far as the switch. `cancel`: one in the other direction has not. */
@@ -88,8 +89,13 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
     why: 'The clusters themselves record which side is active, so every machine sees the same.',
     budget: SHORT_BUDGET,
     // Its brokers may have to start in a certain order, which the recoveries know.
-    resolve: async (world) =>
-      explainSilence(await world.survey(), to, `bring it back first: kdr diagnose --cluster ${to}`) ?? resolve(world),
+    resolve: async (world) => {
+      const now = await world.survey()
+      const explain = (side: Survey, cluster: string) =>
+        explainSilence(side, cluster, `bring it back first: kdr diagnose --cluster ${cluster}`)
+      const needsSource = move.kind === 'failback' && !getPair(now).record.known
+      return explain(now, to) ?? (needsSource ? explain(getPair(now).source, from) : null) ?? resolve(world)
+    },
     summary: ({ task, topics, leftOut }) =>
       ({
         move: `${plural(topics, 'mirrored topic')}${leftOut.length === 0 ? '' : `; NOT MIRRORED: ${joinTruncated(leftOut)}`}`,
@@ -120,6 +126,9 @@ const findNewestRecordTime = async (now: Survey, world: ReadWorld, signal: Abort
   return newest > 0 ? newest : null
 }
 
+/** MirrorMaker sends one each second by default. */
+const HEARTBEAT_WAIT_MS = seconds(3)
+
 export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader): Decision<LossForecast> =>
   decide<LossForecast>({
     id: 'forecast-loss',
@@ -127,11 +136,13 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
     why: 'Tasks stay RUNNING when their source is dead. Only mirrored heartbeats show when records last crossed.',
     budget: { expected: seconds(5), deadline: minutes(30) },
     resolve: resolveOnPair<LossForecast>(async (now, world) => {
-      const { incoming, to } = getPair(now)
+      const { incoming, source, from, to } = getPair(now)
       if (hasSwitched(now)) return { target: { at: now.takenAt, copiedAt: null, by: 'record', groups: [], notes: [] } }
       const signal = startReadDeadline(world)
-      const { metadata, origin } = await readSettings(world)
-      const alsoGroups = toGroupOffsets(metadata?.groups ?? [])
+      // The next heartbeat would show that the primary lives.
+      const isFresh = incoming.heartbeat.known && now.takenAt - incoming.heartbeat.value < 2 * HEARTBEAT_WAIT_MS
+      if (isFresh && judgeWriteAccess(now, 'source') === 'unknown') await world.clock.sleep(HEARTBEAT_WAIT_MS, signal)
+      const { metadata, origin, groups: alsoGroups } = await readSettings(world)
       const { positions, missing, notes } = await findGroupPositions(
         toMirrorLink(move.incoming, incoming),
         { alsoGroups },
@@ -150,6 +161,7 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
           by: incoming.heartbeat.known ? 'heartbeat' : 'record',
           groups: summarizeGroupPositions(positions),
           notes: compact([
+            !source.contents.known && `${from.cluster} does not answer: ${source.contents.why}`,
             lacking.length > 0 && `${to.cluster} lacks all or part of ${joinTruncated(lacking, 10)}`,
             metadata === null && `kdr cannot bring the ACLs, quotas, settings and schemas: ${origin}`,
             incoming.settings?.readsCommitted === false &&
@@ -200,7 +212,7 @@ export const acceptFailoverLoss = (
     title: `Accept that ${target.cluster} lacks the newest records`,
     why: 'The mirror is always behind. kdr never fails over by itself.',
     effect: 'lose-data',
-    guards: [primaryLostGuard],
+    guards: [primaryLostGuard(() => Math.max(forecast.value().at, forecast.value().copiedAt ?? 0))],
     budget: SHORT_BUDGET,
     losses: () => ({
       partitions: [],

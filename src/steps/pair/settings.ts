@@ -33,7 +33,9 @@ import { createMissingAcls, createMissingQuotas } from '../restore/permissions.t
 import { appendByKey, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
 
 interface SourceSettings {
-  readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers' | 'groups'> | null
+  readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
+  /** Without them, a group that has neither a bookmark nor a checkpoint would get no position. */
+  readonly groups: readonly GroupOffsets[]
   /** The last value of each key in the registry's topic. */
   readonly schemas: ReadonlyMap<string, Buffer | null>
   /** Where they come from, or why there are none. */
@@ -46,12 +48,13 @@ export type SourceSettingsReader = (world: ReadWorld) => Promise<SourceSettings>
 
 const toNoSettings = (origin: string): SourceSettings => ({
   metadata: null,
+  groups: [],
   schemas: new Map(),
   origin,
   incomplete: [],
 })
 
-export const toGroupOffsets = (groups: readonly GroupBackup[]): readonly GroupOffsets[] =>
+const toGroupOffsets = (groups: readonly GroupBackup[]): readonly GroupOffsets[] =>
   groups.map((group) => ({ ...group, offsets: group.offsets.map((row) => ({ ...row, offset: BigInt(row.offset) })) }))
 
 const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<SourceSettings> => {
@@ -67,9 +70,18 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   const schemas = await readCompactedTopic(source, move.source.schemasTopic, signal).catch(
     unlessAborted(signal, (error) => void incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)),
   )
-  const relevant = incomplete.filter((text) => /ACLs|quotas|SCRAM|schemas/.test(text))
+  const groups = await source.ports.backup
+    .groupOffsets(move.kind === 'failover' ? null : [], signal)
+    .catch(
+      unlessAborted(
+        signal,
+        (error) => void incomplete.push(`kdr could not read the consumer groups: ${errorMessage(error)}`),
+      ),
+    )
+  const relevant = incomplete.filter((text) => /ACLs|quotas|SCRAM|schemas|consumer groups/.test(text))
   return {
-    metadata: { ...metadata, groups: [] },
+    metadata,
+    groups: groups ?? [],
     schemas: schemas ?? new Map(),
     origin: source.cluster,
     incomplete: relevant,
@@ -100,7 +112,13 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
   if (chosen === undefined) return toNoSettings(`${store.location} has no backup of ${from.cluster}`)
   const metadata = await (await openArchive(store, chosen.name, keyring, signal)).metadata(signal)
   const incomplete = chosen.status === 'complete' ? [] : [`${chosen.name} is incomplete`]
-  return { metadata, schemas: toSchemaValues(metadata.schemas), origin: `${chosen.name} of ${chosen.date}`, incomplete }
+  return {
+    metadata,
+    groups: toGroupOffsets(metadata.groups),
+    schemas: toSchemaValues(metadata.schemas),
+    origin: `${chosen.name} of ${chosen.date}`,
+    incomplete,
+  }
 }
 
 /** Reads once. A store that does not answer must not hold up a failover, so it throws only in a planned move. */

@@ -18,8 +18,10 @@ import {
   judgeWriteAccess,
   listFencedTopics,
   listMovedCopies,
+  listMovedTopics,
   listPairTopics,
   listTopicsOf,
+  listUnfencedWriters,
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -229,7 +231,10 @@ const listOpenItems = async (
   const { conflicts } = await findMissingSchemas(move, now, settings, world.clock.deadline(minutes(5)))
   const noMirror = explainNoOutgoingMirror(move, now)
   const lacking = getPairRecord(now).stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
+  const writers = listUnfencedWriters(move.settings.fence, settings.metadata?.acls ?? [], listMovedTopics(now))
   return compact([
+    writers.length > 0 &&
+      `${joinTruncated(writers)} can write to BOTH CLUSTERS: name every application in pairs.${move.settings.name}.fence`,
     move.kind === 'failover' &&
       judgeWriteAccess(now, 'source') === 'down' &&
       `${from.cluster} is not fenced when it starts: keep clients away until kdr failback runs`,
@@ -238,7 +243,7 @@ const listOpenItems = async (
       !outgoing.heartbeat.known &&
       `no heartbeat has shown yet that the mirror to ${from.cluster} copies: kdr readiness`,
     incoming.route.policy === 'default' &&
-      `consumers must read both ${toTargetTopic(incoming.route, 'TOPIC')} and TOPIC, the latter from its start`,
+      `consumers must read both ${toTargetTopic(incoming.route, 'TOPIC')} and TOPIC`,
     plan.value().leftOut.length > 0 &&
       `not mirrored, so only on ${from.cluster}: ${joinTruncated(plan.value().leftOut)}`,
     settings.metadata === null && `kdr has brought no ACLs, quotas, settings and schemas: ${settings.origin}`,

@@ -49,7 +49,8 @@ export const hasLastRecord = async (
   if (anchor === null) return true
   const copy = readCopy()
   if (!copy.appendTime && anchor.marks.every(({ timestamp }) => timestamp >= 0)) {
-    const match = await locateAnchor(target, copy, anchor, { withReplayed }, signal)
+    // After a failback, the copy of a stranded record is a replayed one.
+    const match = await locateAnchor(target, copy, anchor, { withReplayed: true }, signal)
     return typeof match !== 'string' && match.hasLast
   }
   // Without timestamps, an equal record may be an earlier one. So the copy must end with the same records.
@@ -62,12 +63,14 @@ interface DrainOptions {
   readonly topics?: readonly string[]
   /** The mirror leaves out the records that kdr has replayed. */
   readonly ignoreReplayed?: boolean
+  /** Logs whose records before these offsets are not meant to be copied. */
+  readonly leftOut?: readonly MirrorOffset[]
 }
 
 /** The partitions of the source whose last committed record is not known to be on the target. */
 export const findUndrained = async (
   link: MirrorLink,
-  { topics: names, ignoreReplayed = false }: DrainOptions,
+  { topics: names, ignoreReplayed = false, leftOut = [] }: DrainOptions,
   signal: AbortSignal,
 ): Promise<{ readonly examined: number; readonly behind: readonly (TopicPartition & { readonly why: string })[] }> => {
   const { source, target, route, settings } = link
@@ -78,9 +81,11 @@ export const findUndrained = async (
   const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
   const logs = await describeMirrorLogs(source, partitions, signal)
   const copies = await describeExistingLogs(target, partitions.map(toCopy), signal)
+  const bounds = new PartitionMap(leftOut.map((row) => [row, row.offset]))
   const explain = async (at: TopicPartition): Promise<string | null> => {
     const log = requireMirrorLog(logs, at)
     if (log.end < log.highWatermark) return 'a transaction is open'
+    if (log.end === bounds.get(at) && requireMirrorLog(copies, toCopy(at)).end > 0n) return null
     const isCopied = await hasLastRecord(link, log, () => requireMirrorLog(copies, toCopy(at)), !ignoreReplayed, signal)
     return isCopied ? null : 'its last record is not on the other cluster'
   }
@@ -261,7 +266,9 @@ const findStrandedInLog = async (
   for await (const records of readCommitted(source, log, from, log.end, signal))
     for (const { timestamp } of records) [count, earliest] = [count + 1, Math.min(earliest, Number(timestamp))]
   if (count === 0) return { count, ranges: [], exact: true }
-  if (copy.appendTime) return { count, ranges: [{ from, to: log.end }], exact: false }
+  // An empty copy may not exist at all.
+  if (copy.appendTime || copy.end === 0n)
+    return { count, ranges: [{ from, to: log.end }], exact: copy.end === 0n && (copied ?? -1n) < 0n }
   // Both from the same time on, so that equal records before `from` do not count for later ones.
   const missing = await findMissingRecords(
     link,
@@ -318,7 +325,9 @@ export const findStranded = async (
     if (log.end < log.highWatermark) throw unreadableLogError(at, 'a transaction is still open')
     const place = { topic: toTargetTopic(route, at.topic), partition: at.partition }
     const [end, copied] = [ends?.get(place), copiedUpTo?.get(at)]
-    const whole = end === undefined ? { ...log, ...place, start: 0n, end: 0n } : requireMirrorLog(copies, place)
+    // The mirror had not created it yet, or it was deleted since.
+    const isAbsent = copies.get(place) === undefined
+    const whole = isAbsent ? { ...log, ...place, start: 0n, end: 0n } : requireMirrorLog(copies, place)
     const copy = { ...whole, end: clampOffset(end ?? 0n, whole) }
     const tail = await readAnchor(target, copy, copy.end, { thorough: true }, signal)
     const found = await findStrandedInLog(link, log, copy, tail, end === undefined ? undefined : copied, signal)

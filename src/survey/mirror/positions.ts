@@ -287,6 +287,9 @@ export const findGroupPositions = async (
     bookmarkedAt: history?.at ?? null,
     notes: compact([
       !saved.known && `${saved.why}: kdr uses ${fallback}, so groups may read many records again`,
+      !saved.known &&
+        alsoGroups.length === 0 &&
+        'kdr knows no group without a checkpoint: such a group MAY SKIP records, by its auto.offset.reset',
       ...notes,
       settings?.isOld === true &&
         'this MirrorMaker is older than 3.5: its checkpoints can skip records, and are not used',

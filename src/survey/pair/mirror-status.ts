@@ -68,7 +68,16 @@ const listConnectUrls = async ({ connectUrls, ports }: PairSide, signal: AbortSi
         roles.includes('connect') && address !== undefined ? [`http://${address}`] : [],
       )
 
-const isHalted = ({ state }: { readonly state: string }): boolean => state === 'STOPPED' || state === 'PAUSED'
+const HALTED_STATES = ['STOPPED', 'PAUSED']
+
+/** Before Kafka 3.5 a connector can only be paused, and its failed task then stays FAILED. */
+const isHalted = ({
+  state,
+  tasks,
+}: {
+  readonly state: string
+  readonly tasks: readonly { readonly state: string }[]
+}) => HALTED_STATES.includes(state) && tasks.every((task) => [...HALTED_STATES, 'FAILED'].includes(task.state))
 
 const readConnectors = async (side: PairSide, url: string, names: readonly string[], signal: AbortSignal) => {
   const all = compact(await Promise.all(names.map((name) => side.connectors.describe(url, name, signal))))
@@ -80,7 +89,7 @@ const readConnectors = async (side: PairSide, url: string, names: readonly strin
   const describe = ({ name, state, tasks }: (typeof all)[number]) =>
     `${name} is ${state}${tasks.some((task) => task.state === 'FAILED') ? ', with a FAILED task' : ''}`
   return {
-    state: parts.every(isHalted) ? 'stopped' : running,
+    state: all.every(isHalted) ? 'stopped' : running,
     detail: all.map(describe).join(', '),
     place: { cluster: side.cluster, address: url },
     connectors: all,

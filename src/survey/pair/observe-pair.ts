@@ -120,9 +120,19 @@ const listLaggingTopics = async (link: MirrorLink, topics: readonly string[], si
 }
 
 /** The partitions of these topics whose last record is not on the target, each with the reason. */
-export const listUndrained = async (link: MirrorLink, topics: readonly string[], signal: AbortSignal) => {
+export const listUndrained = async (
+  link: MirrorLink,
+  { record, from, settings }: Pick<PairView, 'record' | 'from' | 'settings'>,
+  topics: readonly string[],
+  signal: AbortSignal,
+) => {
   if (topics.length === 0) return []
-  const { behind } = await findUndrained(link, { topics, ignoreReplayed: link.settings?.dropsReplayed ?? true }, signal)
+  // Stranded records that a failback has not replayed never reach the standby.
+  const last = valueOr(record, null)
+  const stranded = from.alias === settings.primary.alias && last?.replay.length === 0 ? last.stranded : null
+  const leftOut = (stranded?.partitions ?? []).flatMap((row) => (row.count > 0 ? { ...row, offset: row.end } : []))
+  const ignoreReplayed = link.settings?.dropsReplayed ?? true
+  const { behind } = await findUndrained(link, { topics, ignoreReplayed, leftOut }, signal)
   return behind.map((at) => `${formatPartition(at)}: ${at.why}`)
 }
 
@@ -170,6 +180,12 @@ const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
   }
 }
 
+/** The primary may have missed a failover. Without the standby, its record counts only if it shows an open move. */
+const doubtPrimaryRecord = (own: PairView['record'], other: PairView['record'] | null, { cluster }: PairSide) =>
+  other?.known === false && valueOr(own, null)?.movingTo == null
+    ? unknown<never>(`${cluster} may have a newer record: ${other.why}`, other.by)
+    : null
+
 /** A survey with the aspect `pair` reads all of it again, and the contents of the target. */
 export const createPairObserver = (input: PairObserverInput): Observer => {
   const { ports, isPlanned, timeout } = input
@@ -211,7 +227,8 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
     const incoming = readIn.known ? readIn.value : toUnseenMirror(direction, policy ?? 'identity', readIn.why)
     const outgoing = readOut.known ? readOut.value : toUnseenMirror(back, incoming.route.policy, readOut.why)
     // Without the names that the mirror gives, no step can tell which topics it is about.
-    const record: PairView['record'] = own.known ? mapKnown(readIn, () => newest) : own
+    const doubt = to === ports.primary ? doubtPrimaryRecord(own, other, from) : null
+    const record: PairView['record'] = own.known ? (doubt ?? mapKnown(readIn, () => newest)) : own
     const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, restless }
     const now = { ...target, pair: { ...view, behind: unknownNotAsked('mirror') } }
     const readBehind = async (limit: AbortSignal) => {
@@ -219,6 +236,7 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
       const [link, topics] = [toMirrorLink(direction, incoming), input.listTopics(now)]
       return listUndrained(
         link,
+        view,
         aspects.includes('drained') ? topics : await listLaggingTopics(link, topics, each),
         each,
       )

@@ -1,6 +1,6 @@
 // Reads the record of a pair's active side from its clusters.
 import * as v from 'valibot'
-import { parseJsonObject } from '../../collections.ts'
+import { compact, parseJsonObject } from '../../collections.ts'
 import { MIRROR_POLICIES, PAIR_RECORD_TOPIC, type PairRecord } from '../../model/pair/pair.ts'
 import type { PairSide } from '../../ports/pair.ts'
 import { readCompactedTopic } from './mirror-status.ts'
@@ -64,6 +64,6 @@ export const readPairRecord = async (
   return parsed.output
 }
 
-/** A side that was down during a move has an old record. */
+/** A side that was down during a move has an old record, which may have the same revision. */
 export const pickNewestRecord = (records: readonly (PairRecord | null)[]): PairRecord | null =>
-  records.reduce((newest, each) => ((each?.revision ?? 0) > (newest?.revision ?? 0) ? each : newest), null)
+  compact(records).toSorted((a, b) => b.revision - a.revision || b.at - a.at)[0] ?? null

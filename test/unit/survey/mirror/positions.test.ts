@@ -278,7 +278,10 @@ describe('checkpoints', () => {
       { partition: 0, offset: 41n, method: 'checkpoint', reread: 59, rereadIfIdle: null },
       { partition: 1, offset: 0n, method: 'log-start', reread: 7 },
     ])
-    expect(notes).toEqual([expect.stringContaining("no bookmarks: kdr uses MirrorMaker's checkpoints")])
+    expect(notes).toEqual([
+      expect.stringContaining("no bookmarks: kdr uses MirrorMaker's checkpoints"),
+      expect.stringContaining('MAY SKIP'),
+    ])
   })
 
   it('do not count if they are from before a rewind', async () => {

@@ -1,0 +1,130 @@
+// The moves of a pair whose life goes on: topics come and go, one side is out of kdr's reach, it fails over again.
+import { expect, it } from 'vitest'
+import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
+import { toAclKey } from '../../src/model/contents.ts'
+import { seconds } from '../../src/units.ts'
+import { APP_ACL, SimPair, type SimPairOptions } from './pair.ts'
+import { appendRecord, REPLAY_FILTER, readLog } from './pair-mirror.ts'
+
+const WHOLE = { lost: [], duplicated: 0, skipped: { billing: [], audit: [] } }
+const openPair = (options?: SimPairOptions) => new SimPair({ mirror: 'connect', ...options }).warmUp()
+
+const move = async (pair: SimPair, ...args: Parameters<SimPair['run']>) => {
+  const result = await pair.run(...args)
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+  await pair.wait(seconds(6))
+  return result
+}
+
+const failOverAndReturn = async (pair: SimPair) => {
+  await move(await pair.losePrimary(), 'failover')
+  await pair.returnPrimary()
+  return pair
+}
+
+const listValues = (...args: Parameters<typeof readLog>) => readLog(...args).map(({ value }) => String(value))
+
+it('fails back with topics that only one side has', async () => {
+  const pair = await openPair()
+  appendRecord(pair.a, 'retired', 0, 'key', 'mirrored')
+  await pair.wait(seconds(2))
+  pair.forward.isFrozen = true
+  for (const topic of ['retired', 'just-created']) appendRecord(pair.a, topic, 0, 'key', 'stranded')
+  await failOverAndReturn(pair)
+  deleteSimTopic(pair.b, 'retired')
+  appendRecord(pair.b, 'created-since', 0, 'key', 'new')
+  await move(pair, 'failback')
+  for (const cluster of [pair.a, pair.b]) {
+    expect(listValues(cluster, 'just-created')).toEqual(['stranded'])
+    expect(listValues(cluster, 'created-since')).toEqual(['new'])
+  }
+  expect(await pair.audit()).toMatchObject(WHOLE)
+})
+
+it('fails over and back twice', async () => {
+  const pair = await openPair()
+  for (const _ of [1, 2]) await move(await failOverAndReturn(pair), 'failback')
+  expect(await pair.audit()).toMatchObject(WHOLE)
+})
+
+it.each([true, false])('drains a log that ends with a stranded record; replay: %s', async (replay) => {
+  const pair = await openPair({ forward: REPLAY_FILTER })
+  appendRecord(pair.a, 'quiet', 0, 'key', 'mirrored')
+  await pair.wait(seconds(2))
+  pair.forward.isFrozen = true
+  appendRecord(pair.a, 'quiet', 0, 'key', 'stranded')
+  await move(await failOverAndReturn(pair), 'failback', { replay })
+  await move(pair, 'failover-planned')
+  expect(listValues(pair.b, 'quiet')).toEqual(replay ? ['mirrored', 'stranded'] : ['mirrored'])
+})
+
+it('does not take a primary for lost while the mirror copies from it', async () => {
+  const pair = await openPair()
+  pair.a.hooks.hangs = () => true
+  const refused = await pair.run('failover', { unfenced: true })
+  expect(refused).toMatchObject({ exit: 'refused', why: expect.stringContaining('still copies new heartbeats') })
+  expect(pair.forward.state).toBe('RUNNING')
+})
+
+it("does not trust the old primary's record while the standby does not answer", async () => {
+  const pair = await openPair()
+  await move(pair, 'failover', {
+    force: ['one-writer'],
+    unfenced: true,
+    // The primary sees the move begin, and misses the switch.
+    onEvent: (event) => {
+      pair.isCutOff ||= event.type === 'step.started' && event.step === 'fence-source'
+    },
+  })
+  await pair.returnPrimary()
+  pair.b.hooks.hangs = () => true
+  const effects = pair.a.effects.length
+  // Its lock can still be taken, as on any platform that answers.
+  const result = await pair.run('failback', { overrides: { lock: pair.sims.a.lock } })
+  expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('west does not answer') })
+  expect([pair.clients, pair.a.effects.length]).toEqual(['b', effects])
+})
+
+it('names the writers that the fence does not stop', async () => {
+  const pair = await openPair()
+  const acl = { ...APP_ACL, principal: 'User:batch', resourceName: 'ord', patternType: 'PREFIXED' } as const
+  pair.a.security.acls?.set(toAclKey(acl), acl)
+  const { report } = await move(pair, 'failover-planned')
+  expect(report?.open).toContainEqual(expect.stringMatching(/^User:batch can write to BOTH/))
+})
+
+it('leaves the applications running while a group has not read the replay', async () => {
+  const pair = await failOverAndReturn(await openPair({ applications: ['shop'] }))
+  pair.consume('audit')
+  expect((await pair.run('failback')).why).toContain('replay-read')
+  expect(pair.b.applications).toMatchObject([{ name: 'shop', replicas: 1 }])
+})
+
+it('gives the groups an offset in the topics that producers use under the default policy', async () => {
+  const pair = await (await openPair({ policy: 'default' })).losePrimary()
+  await move(pair, 'failover')
+  expect(pair.b.groups.get('audit')?.offsets.get('orders-1')?.offset).toBe(0n)
+})
+
+it('sets a group that only a primary that still answers knows of', async () => {
+  const pair = await openPair({ bookmarks: false })
+  pair.forward.isFrozen = true
+  const offsets = new Map(pair.a.groups.get('audit')?.offsets)
+  pair.a.groups.set('new', { state: 'Empty', protocolType: 'consumer', offsets })
+  const { report } = await move(pair, 'failover', { force: ['one-writer'] })
+  expect(report?.groups).toContainEqual(expect.objectContaining({ name: 'new', method: 'log-start' }))
+})
+
+it('does not copy a log back whose copy had no leader when kdr seeded the mirror', async () => {
+  const pair = await openPair()
+  const orders = pair.a.partition('orders', 1)
+  const { leader } = orders ?? {}
+  await move(pair, 'failover-planned', {
+    onEvent: (event) => {
+      if (event.type === 'step.started' && /^(seed|start)-outgoing-mirror$/.test(event.step))
+        Object.assign(orders ?? {}, { leader: event.step.startsWith('seed') ? -1 : leader })
+    },
+  })
+  await pair.audit()
+  expect(pair.listValues('a', 'orders')).toEqual(pair.listValues('b', 'orders'))
+})

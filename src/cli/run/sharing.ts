@@ -38,7 +38,7 @@ export const endsWithin = (
 export type CommandFormatter = (...words: readonly string[]) => string
 
 /** Without --take-over, a run gets only the lock of a process that is proven gone. */
-export const listResumeWords = (run: string, lock: TeamLock | null | undefined): readonly string[] => [
+export const listResumeWords = (run: string, lock: Pick<TeamLock, 'alive'> | null | undefined): readonly string[] => [
   'runs',
   'resume',
   run,

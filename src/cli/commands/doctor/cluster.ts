@@ -22,8 +22,10 @@ import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
+import { listResumeWords } from '../../run/sharing.ts'
 import { findTeamOfRun } from '../../run/team-deps.ts'
 import { openRunHistory } from '../../run/team-history.ts'
+import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
@@ -226,7 +228,8 @@ const checkLockIsFree = async (invocation: Invocation, world: World, { target }:
   if (held === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${shared || world.lock.covers}`)
   const { run, user, host, pid, since } = held.holder
   const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`
-  const takeOver = `kdr runs resume ${shellQuote(run)}, or start a new run with --take-over ${shellQuote(run)}`
+  const resume = formatKdrCommand(listResumeWords(run, held))
+  const takeOver = `${resume}, or start a new run with --take-over ${shellQuote(run)}`
   if (held.alive === 'unknown')
     return check.unknown(`${holder}; kdr cannot see from here whether that run still works`, takeOver)
   if (held.alive) return check.fail(`${holder}; that run is still working`, `wait for that run, or ask ${user}`)

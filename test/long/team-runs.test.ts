@@ -2,6 +2,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { GetObjectCommand, ListObjectsV2Command } from '@aws-sdk/client-s3'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -84,7 +85,14 @@ it('a colleague sees the run live, is refused a run, and finishes the first one 
   child.kill('SIGSTOP')
   let id = ''
   try {
-    await waitUntil('the store has the run', async () => (await bob.listRuns()).length > 0, 60_000)
+    const showsIntent = async (): Promise<boolean> => {
+      // A stopped kdr sends nothing.
+      child.kill('SIGCONT')
+      await sleep(200)
+      child.kill('SIGSTOP')
+      return (await bob.kdr(['runs', 'show', ...NDJSON])).out.includes('"step.intent"')
+    }
+    await waitUntil('the store has the intent', showsIntent, 120_000)
     const [live] = await bob.listRuns()
     expect(live).toMatchObject({ result: 'under way', shared: { alive: true } })
     id = live?.run ?? ''
@@ -93,7 +101,7 @@ it('a colleague sees the run live, is refused a run, and finishes the first one 
     const seen = flattenOutput(expectExit(await guest.kdr(['runs', 'list', '--store', STORE]), 0))
     expect(seen).toMatch(/1 encrypted run.*prod is locked by run/)
     const shown = watchOutput('"step.intent"')
-    const following = bob.kdr(['runs', 'show', '--follow', ...NDJSON], shown)
+    const following = bob.kdr(['runs', 'show', id, '--follow', ...NDJSON], shown)
     await Promise.race([shown.printed, following])
     child.kill('SIGKILL')
     expect(flattenOutput(expectExit(await following, 6))).toContain(`kdr runs resume ${id}`)

@@ -8,7 +8,12 @@ import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunStore, StateFiles, TeamLock } from '../../ports/run-store.ts'
 import type { ProcessLiveness } from '../../ports/workers.ts'
-import { type ArchiveEncrypter, createArchiveEncrypter, createArchiveKeyring } from '../format/encryption.ts'
+import {
+  type ArchiveEncrypter,
+  type ArchiveKeyring,
+  createArchiveEncrypter,
+  createArchiveKeyring,
+} from '../format/encryption.ts'
 import { findBackup } from '../read/catalog.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import {
@@ -77,6 +82,7 @@ export class TeamStore {
   readonly parts: TeamStoreParts
   /** The last copy of each journal that this process has seen or written. */
   readonly #copies = new Map<string, StoredJournalCopy>()
+  #keyring: Promise<ArchiveKeyring> | undefined
   #encrypter: ArchiveEncrypter | null | undefined
 
   constructor(parts: TeamStoreParts) {
@@ -130,21 +136,26 @@ export class TeamStore {
 
   /** One copy that cannot be read does not hide the others. */
   async #fetchJournal(run: string, listed: ObjectVersion, signal: AbortSignal): Promise<CachedJournal> {
-    const { store, runs, keys } = this.parts
+    const { store, runs } = this.parts
     let cached: CachedJournal = { source: describeSource(listed), header: null, lines: null, error: null }
     try {
       const found = await readVersion(store, listed, signal)
       if (found === null) throw new KdrError('it was deleted', { code: 'no-such-object' })
       cached = { ...cached, source: describeSource(found), header: parseCopyHeader(found.content) }
       if (compareWithCopy(readLocalLines(runs, run), cached.header) !== 'behind') return cached
-      const openKeyring = () =>
-        createArchiveKeyring({ identities: keys.identities, passphrases: compact([keys.passphrase]) })
-      return { ...cached, lines: await decodeJournalCopy(found.content, openKeyring) }
+      return { ...cached, lines: await decodeJournalCopy(found.content, () => this.#openKeyring()) }
     } catch (error) {
       if (signal.aborted || hasCode(error, 'store-unreachable')) throw error
       const isEncrypted = hasCode(error, 'wrong-key', 'bad-key')
       return { ...cached, error: { message: errorMessage(error), isEncrypted } }
     }
+  }
+
+  /** Only once: it remembers what a passphrase has opened, which takes a second for each turn. */
+  #openKeyring(): Promise<ArchiveKeyring> {
+    const { identities, passphrase } = this.parts.keys
+    this.#keyring ??= createArchiveKeyring({ identities, passphrases: compact([passphrase]) })
+    return this.#keyring
   }
 
   #listOwedTurns(): readonly RunTurn[] {

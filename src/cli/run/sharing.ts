@@ -51,7 +51,7 @@ export const teamLockedError = (lock: TeamLock, format: CommandFormatter, code =
   const verb = lock.alive === false ? 'continue that run' : `make sure that the kdr of ${user} has stopped, then`
   const hint =
     lock.alive === true
-      ? `follow it: ${format('runs', 'show', run, '--follow')}; to stop it and go on here, add ${takeOver}`
+      ? `follow it: ${format('runs', 'show', run, '--follow')}; to stop it instead, repeat your command with ${takeOver}`
       : `${verb}: ${format(...listResumeWords(run, lock))}; or start a new run with ${takeOver}`
   return new KdrError(describeTeamLock(lock), { code, exit: 'locked', hint })
 }

@@ -59,11 +59,12 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
   const { store, views, encrypted, notes } = await openRunHistory(invocation)
   const runs = listRunSummaries(store)
+  const locks = views.flatMap((view) => view.locks)
   if (terminal.format === 'json') {
     terminal.json({ schema: 'kdr/runs/1', runs: runs.map(toRunListJson), encrypted, notes })
     return 'ok'
   }
-  if (runs.length === 0) terminal.err(notes.length === 0 ? 'No runs yet.' : 'No runs that kdr can read.')
+  if (runs.length === 0) terminal.err(notes.length + locks.length === 0 ? 'No runs yet.' : 'No runs that kdr can read.')
   const rows = runs.map((summary) => [
     shortenRunId(summary.run),
     summary.started?.at.slice(0, 16).replace('T', ' ') ?? '?',
@@ -80,7 +81,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
   const open = runs.find(isResumable)
   if (open !== undefined) terminal.err(formatOpenRun(open, createRunsCommandFormatter(invocation)))
-  for (const lock of views.flatMap(({ locks }) => locks))
+  for (const lock of locks)
     if (!runs.some((each) => each.run === lock.holder.run)) printWrapped(terminal, describeTeamLock(lock))
   return 'ok'
 }

@@ -113,8 +113,10 @@ export const describeBackups = (kafka: LabVersion) =>
       })
       expectExit(result, [1, 6, 130])
       expect(await backups.names()).toEqual([full])
-      // Verification results are not backups either.
-      expect(readdirSync(backups.store).filter((name) => name !== 'verified' && !name.startsWith(full))).toEqual([])
+      // Verification results and shared runs are not backups either.
+      expect(
+        readdirSync(backups.store).filter((name) => !['verified', 'runs'].includes(name) && !name.startsWith(full)),
+      ).toEqual([])
     })
 
     it('backs up the new records incrementally', async () => {

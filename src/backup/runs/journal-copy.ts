@@ -70,7 +70,7 @@ const toPosition = (lines: readonly string[], seq: number): JournalPosition => (
 })
 
 /** By the hash chain, the journal then also has every line before it. */
-export const hasJournalLine = (lines: readonly string[], { seq, sha256 }: JournalPosition): boolean =>
+const hasJournalLine = (lines: readonly string[], { seq, sha256 }: JournalPosition): boolean =>
   seq < lines.length && toPosition(lines, seq).sha256 === sha256
 
 export const findLastTurn = (lines: readonly string[]): JournalPosition =>

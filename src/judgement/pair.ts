@@ -36,12 +36,13 @@ export const listTopicsOf = ({ contents }: Survey): ReadonlyMap<string, TopicCon
 const isMoved = ({ incoming, outgoing }: PairView, topic: string): boolean =>
   isTopicMirrored(incoming.route, incoming.settings ?? outgoing.settings, topic)
 
-/** By their names on the source. */
+/** By their names on the source. If that does not answer, the copies show them. */
 export const listMovedTopics = (now: Survey): readonly string[] => {
   const pair = getPair(now)
-  const names = pair.isPlanned
-    ? [...listTopicsOf(pair.source).keys()]
-    : [...listTopicsOf(now).keys()].flatMap((topic) => toSourceTopic(pair.incoming.route, topic) ?? [])
+  const names =
+    pair.isPlanned && pair.source.contents.known
+      ? [...listTopicsOf(pair.source).keys()]
+      : [...listTopicsOf(now).keys()].flatMap((topic) => toSourceTopic(pair.incoming.route, topic) ?? [])
   return names.filter((topic) => isMoved(pair, topic)).sort()
 }
 

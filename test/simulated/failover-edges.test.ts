@@ -81,8 +81,23 @@ it("does not trust the old primary's record while the standby does not answer", 
   const effects = pair.a.effects.length
   // Its lock can still be taken, as on any platform that answers.
   const result = await pair.run('failback', { overrides: { lock: pair.sims.a.lock } })
-  expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('west does not answer') })
+  expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('west does not answer: ') })
   expect([pair.clients, pair.a.effects.length]).toEqual(['b', effects])
+})
+
+it('opens the primary again if the standby is lost in a planned move', async () => {
+  const pair = await openPair()
+  await pair.run('failover-planned', {
+    onEvent: (event) => {
+      if (event.type === 'step.started' && event.step === 'wait-for-drain') pair.b.hooks.hangs = () => true
+    },
+  })
+  expect(pair.canWrite('a')).toBe(false)
+  const overrides = { lock: pair.sims.a.lock }
+  expect((await pair.run('failback', { overrides })).why).toContain('kdr cannot see west')
+  const { why, exit, report } = await pair.run('failback', { overrides, force: ['one-writer'] })
+  expect([exit, pair.canWrite('a')], why).toEqual(['ok', true])
+  expect(report?.open.join()).toContain('west does not answer')
 })
 
 it('names the writers that the fence does not stop', async () => {

@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'
 import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import { getPair, getPairRecord, isCancelling, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
@@ -330,6 +330,8 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
       const { state, place, detail, isPaused, control } = mirror
       const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
       if (reason !== null || state === 'running') return { nothing: reason ?? detail }
+      // The clients must get their cluster back even so.
+      if (isCancelling(now) && !getPair(now).source.contents.known) return { nothing: detail }
       if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
         return { nothing: detail }
       if (control !== 'manual' && place === null)

@@ -226,7 +226,11 @@ const listOpenItems = async (
   { plan, found, readSettings }: ReportInputs,
 ) => {
   const { from, to, incoming, outgoing } = getPair(now)
-  if (plan.value().task === 'cancel') return []
+  if (plan.value().task === 'cancel')
+    return compact([
+      !getPair(now).source.contents.known &&
+        `${from.cluster} does not answer, and its mirror may be stopped: kdr readiness`,
+    ])
   const settings = await readSettings(world)
   const { conflicts } = await findMissingSchemas(move, now, settings, world.clock.deadline(minutes(5)))
   const noMirror = explainNoOutgoingMirror(move, now)

@@ -180,12 +180,6 @@ const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
   }
 }
 
-/** The primary may have missed a failover. Without the standby, its record counts only if it shows an open move. */
-const doubtPrimaryRecord = (own: PairView['record'], other: PairView['record'] | null, { cluster }: PairSide) =>
-  other?.known === false && valueOr(own, null)?.movingTo == null
-    ? unknown<never>(`${cluster} may have a newer record: ${other.why}`, other.by)
-    : null
-
 /** A survey with the aspect `pair` reads all of it again, and the contents of the target. */
 export const createPairObserver = (input: PairObserverInput): Observer => {
   const { ports, isPlanned, timeout } = input
@@ -199,6 +193,7 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
   const [left, reached] = [pick(from, ['alias', 'cluster']), pick(to, ['alias', 'cluster'])]
   const constant = { settings: ports.settings, from: left, to: reached, isPlanned }
   const [watchSource, watchTarget] = [createGrowthWatch(clock), createGrowthWatch(clock)]
+  let isOwnTrusted = to !== ports.primary
   return async (aspects, base, signal, ...rest) => {
     if (!aspects.includes('pair')) {
       const now = await input.observeTarget(aspects, base, signal, ...rest)
@@ -226,8 +221,10 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
     ])
     const incoming = readIn.known ? readIn.value : toUnseenMirror(direction, policy ?? 'identity', readIn.why)
     const outgoing = readOut.known ? readOut.value : toUnseenMirror(back, incoming.route.policy, readOut.why)
+    // The primary may have missed a failover. Without the standby, its record counts only if it has shown an open move.
+    isOwnTrusted ||= valueOr(own, null)?.movingTo != null
+    const doubt = other?.known === false && !isOwnTrusted ? other : null
     // Without the names that the mirror gives, no step can tell which topics it is about.
-    const doubt = to === ports.primary ? doubtPrimaryRecord(own, other, from) : null
     const record: PairView['record'] = own.known ? (doubt ?? mapKnown(readIn, () => newest)) : own
     const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, restless }
     const now = { ...target, pair: { ...view, behind: unknownNotAsked('mirror') } }

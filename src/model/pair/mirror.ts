@@ -27,7 +27,7 @@ export const toSourceTopic = (route: MirrorRoute, topic: string): string | null 
 
 /** Where a dedicated MirrorMaker keeps its configuration, its progress and its translated offsets. */
 export const isMirrorStateTopic = (topic: string): boolean =>
-  /^mm2-.+[._-]internal$|[._-]checkpoints[._-]+internal$/.test(topic)
+  /^mm2-.+[._-]internal$|(?:^|[._-])checkpoints[._-]+internal$/.test(topic)
 
 /**
  * Also the heartbeats. `device.heartbeats` may be a topic of an application, so a prefix counts only if it is one of

@@ -161,7 +161,7 @@ const commitUntilSettled = async (
     if (wrong.length > 0) since = clock.monotonic()
     if (settle > 0) {
       world.reportProgress({
-        detail: `the offsets have stayed for ${formatDuration(clock.monotonic() - since)} of ${formatDuration(settle)}`,
+        detail: `waiting until no task of the mirror has overwritten the offsets for ${formatDuration(settle)}`,
       })
       await clock.sleep(seconds(1), stopping)
     }

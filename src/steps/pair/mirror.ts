@@ -301,15 +301,17 @@ export const seedMirror = (
 interface StartMirrorTarget extends MirrorTarget {
   /** Its newest mirrored heartbeat before the start; null: it has none. */
   readonly heartbeat: number | null
+  /** The other direction stores its configuration under the usual name, so this one will once it has started. */
+  readonly storesConfig: boolean
 }
 
-const checkMirrorRuns = (mirror: MirrorView, { place, heartbeat }: StartMirrorTarget): StepProgress => {
+const checkMirrorRuns = (mirror: MirrorView, { place, heartbeat, storesConfig }: StartMirrorTarget): StepProgress => {
   const { state, detail, isPaused, settings } = mirror
   if (isPaused === true || (place !== null && state !== 'running')) return { state: 'not-started', detail }
   if (mirror.heartbeat.known && mirror.heartbeat.value > (heartbeat ?? 0))
     return { state: 'done', detail: `${detail}; a new heartbeat has crossed` }
   if (heartbeat !== null) return { state: 'under-way', detail: `${detail}, but no new heartbeat has crossed` }
-  if (place !== null && settings === null && isPaused !== undefined)
+  if (place !== null && settings === null && (storesConfig || isPaused !== undefined))
     return { state: 'under-way', detail: `${detail}, but has not stored its configuration` }
   return { state: 'done', detail: `${detail}; it has mirrored no heartbeat yet` }
 }
@@ -346,7 +348,9 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
         )
         if (behind.length === 0) return { nothing: 'it has copied every record' }
       }
-      return { target: { place, heartbeat: state === 'stopped' ? valueOr(mirror.heartbeat, null) : null } }
+      const heartbeat = state === 'stopped' ? valueOr(mirror.heartbeat, null) : null
+      const opposite = getPair(now)[which === 'incoming' ? 'outgoing' : 'incoming']
+      return { target: { place, heartbeat, storesConfig: control === 'service' && opposite.isPaused !== undefined } }
     }),
     preview: (target) => ({
       sentence:

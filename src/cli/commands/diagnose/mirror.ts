@@ -67,7 +67,7 @@ const judgeMirror = ({ pair, source, target, record, lag }: MirrorGlance): Pick<
   const age = formatDuration(lag.value)
   return lag.value > getMirrorLagLimit(pair)
     ? { state: 'behind', text: `${age} without a new heartbeat from ${source} on ${target}` }
-    : { state: 'copying', text: `last heartbeat from ${source} on ${target}: ${age} old` }
+    : { state: 'copying', text: `${age} since the last heartbeat from ${source} on ${target}` }
 }
 
 const describeFailoverLoss = ({ at, lag, bookmarks, source }: MirrorGlance): string => {
@@ -101,7 +101,11 @@ const adviseOnMirror = (
     copying: null,
     unknown: null,
     moving: `finish the move: kdr runs resume ${record?.run}`,
-    'failed-over': `when ${target} works again: kdr failback ${pair.name}`,
+    'failed-over': `keep clients away from ${target}; ${
+      record?.policy === 'default'
+        ? `fill it from ${source} as a new standby`
+        : `when it works again: kdr failback ${pair.name}`
+    }`,
     behind: cluster === source ? "read the mirror's log" : `diagnose ${source}; if it works, read the mirror's log`,
   })[state]
 

@@ -67,7 +67,16 @@ describe('the records of a real MirrorMaker', () => {
     expect(settings).toMatchObject({
       value: { enabled: true, readsCommitted: true, syncsGroups: true, syncInterval: 5000, isOld: false },
     })
-    const names = ['orders', 'x.replica', 'b.events', 'heartbeats', 'device.heartbeats', '__own', 'connect-offsets']
+    const names = [
+      'orders',
+      'x.replica',
+      'checkpoints.internal',
+      'b.events',
+      'heartbeats',
+      'device.heartbeats',
+      '__own',
+      'connect-offsets',
+    ]
     expect(names.filter((name) => isTopicMirrored(route, settings.known ? settings.value : null, name))).toEqual([
       'orders',
       'device.heartbeats',

@@ -13,6 +13,7 @@ import {
   toBookmarksTopic,
 } from '../../survey/mirror/bookmarks.ts'
 import { MIRROR_READ_CONCURRENCY, type MirrorLink, requireMirrorLog } from '../../survey/mirror/records.ts'
+import { shareReads } from '../../survey/mirror/shared-reads.ts'
 import { GIB, type Instant, MIB, type Millis, minutes } from '../../units.ts'
 
 /** A reader goes back to the beginning of a series. */
@@ -97,13 +98,14 @@ export const createBookmarkSaver = (
       .sort((a, b) => a.entry.readAt - b.entry.readAt || Number(b.resting) - Number(a.resting))
       .slice(0, MAX_ANCHORS_PER_ROUND)
     const fresh = new Set<LogAnchor>()
+    const shared = shareReads(source)
     const problems = new Map<string, string>()
     await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ entry, offset }) => {
       const { row, anchors, due } = entry
       entry.readAt = at
       if (problems.has(formatPartition(row))) return
       const read = async () => {
-        const anchor = await readAnchor(source, requireMirrorLog(logs, row), offset, {}, signal)
+        const anchor = await readAnchor(shared, requireMirrorLog(logs, row), offset, {}, signal)
         if (anchor !== null) fresh.add(anchor)
         anchors.set(offset, anchor ?? anchors.get(offset) ?? null)
         due.delete(offset)

@@ -40,6 +40,9 @@ const MARKS_PER_ANCHOR = 8
 /** How many records kdr reads to count the equal ones. */
 const LOOKBACK_RECORDS = { quick: 2048, thorough: 100_000 }
 
+/** Searches for the same time can share a request. */
+const toWholeSecond = (time: Instant): Instant => Math.floor(time / 1000) * 1000
+
 const toFingerprint = ({ timestamp, hash }: Pick<RecordMark, 'timestamp' | 'hash'>): string => `${timestamp} ${hash}`
 
 interface AnchorOptions {
@@ -163,7 +166,9 @@ export const locateAnchor = async (
   const earliest = Math.min(...marks.map(({ timestamp }) => timestamp))
   // The mirror's producer stamps a record that has no timestamp.
   const { ignoreTime = log.appendTime || earliest < 0, withReplayed = false } = options
-  const from = options.from ?? (await findOffsetSince(side, log, earliest - (ignoreTime ? CLOCK_SLACK_MS : 0), signal))
+  const from =
+    options.from ??
+    (await findOffsetSince(side, log, toWholeSecond(earliest) - (ignoreTime ? CLOCK_SLACK_MS : 0), signal))
   const scan = await scanForMarks(side, log, from, anchor, { ignoreTime, withReplayed }, signal)
   const found = marks.flatMap((mark, at) => {
     const copy = scan.copies[at]?.slice(0, mark.nth).at(-1)

@@ -24,6 +24,7 @@ import {
   readCommitted,
   requireMirrorLog,
 } from './records.ts'
+import { shareReads } from './shared-reads.ts'
 
 export interface BookmarkedGroup {
   readonly group: string
@@ -94,8 +95,9 @@ export const takeBookmarks = async (link: MirrorLink, signal: AbortSignal): Prom
   const wanted = mirrored.flatMap((row) =>
     [...new Set(row.groups.map(({ offset }) => offset))].map((offset) => ({ row, offset })),
   )
+  const shared = shareReads(source)
   await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ row, offset }) => {
-    const anchor = await readAnchor(source, requireMirrorLog(logs, row), offset, { thorough: true }, signal)
+    const anchor = await readAnchor(shared, requireMirrorLog(logs, row), offset, { thorough: true }, signal)
     if (anchor !== null) row.anchors.push(anchor)
   })
   const ends = mirrored.map(({ topic, partition }) => ({

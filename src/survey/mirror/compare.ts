@@ -24,6 +24,7 @@ import {
   requireMirrorLog,
   unreadableLogError,
 } from './records.ts'
+import { shareReads } from './shared-reads.ts'
 
 /** Those of these partitions that the cluster has. */
 export const describeExistingLogs = async (
@@ -81,12 +82,19 @@ export const findUndrained = async (
   const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
   const logs = await describeMirrorLogs(source, partitions, signal)
   const copies = await describeExistingLogs(target, partitions.map(toCopy), signal)
+  const shared = { source: shareReads(source), target: shareReads(target) }
   const bounds = new PartitionMap(leftOut.map((row) => [row, row.offset]))
   const explain = async (at: TopicPartition): Promise<string | null> => {
     const log = requireMirrorLog(logs, at)
     if (log.end < log.highWatermark) return 'a transaction is open'
     if (log.end === bounds.get(at) && requireMirrorLog(copies, toCopy(at)).end > 0n) return null
-    const isCopied = await hasLastRecord(link, log, () => requireMirrorLog(copies, toCopy(at)), !ignoreReplayed, signal)
+    const isCopied = await hasLastRecord(
+      shared,
+      log,
+      () => requireMirrorLog(copies, toCopy(at)),
+      !ignoreReplayed,
+      signal,
+    )
     return isCopied ? null : 'its last record is not on the other cluster'
   }
   const behind = await mapConcurrently(partitions, MIRROR_READ_CONCURRENCY, async (at) => {

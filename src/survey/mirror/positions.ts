@@ -22,6 +22,7 @@ import {
   type MirrorOffset,
   requireMirrorLog,
 } from './records.ts'
+import { shareReads } from './shared-reads.ts'
 
 /** The most exact first. */
 const POSITION_METHODS = ['bookmark', 'checkpoint', 'log-start'] as const
@@ -261,7 +262,7 @@ export const findGroupPositions = async (
   ])
   const history = valueOr(saved, null)
   const distrusted = new Set<string>()
-  const context = { link, history, isPlanned, distrusted }
+  const context = { link: { ...link, target: shareReads(target) }, history, isPlanned, distrusted }
   const existing = listTopicPartitions(topics)
   const { byPartition, missing } = collectSources(context, checkpoints, alsoGroups, existing)
   const needed = existing.filter((at) => byPartition.has(formatPartition(at)))

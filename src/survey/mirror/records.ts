@@ -34,7 +34,7 @@ export interface MirrorOffset extends TopicPartition {
 }
 
 /** How many partitions kdr reads at a time. */
-export const MIRROR_READ_CONCURRENCY = 16
+export const MIRROR_READ_CONCURRENCY = 64
 
 export interface MirrorLog extends TopicPartition {
   readonly start: bigint

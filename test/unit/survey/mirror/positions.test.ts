@@ -245,6 +245,15 @@ describe('bookmarks', () => {
     expect(b.log('__kdr_bookmarks_a').entries.at(-1)?.value?.length).toBeLessThan(120)
   })
 
+  it('of many groups are found with a few requests', async () => {
+    const { a, b, save, place } = openCopiedPair(600)
+    for (let offset = 100; offset < 500; offset += 1) a.commit(`group-${offset}`, 't', offset)
+    await save(500)
+    const { positions } = await place()
+    expect(positions.map(({ offset }) => Number(offset))).toEqual(Array.from({ length: 401 }, (_, at) => 100 + at))
+    expect(a.fetches + b.fetches).toBeLessThan(100)
+  })
+
   it('of two processes are not mixed, and records of a later version are passed over', async () => {
     const { a, b, link, save, first, time } = openCopiedPair(100)
     await save(10)

@@ -1,0 +1,87 @@
+// Lets thousands of searches in one cluster share their requests: one ListOffsets for all partitions that ask for the
+// same time, and one fetch for all groups that stand near each other.
+import { groupBy } from '../../collections.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { createSerialQueue } from '../../ports/async.ts'
+import type { OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import type { RawFetchResult } from '../../ports/kafka-backup.ts'
+import { type Instant, MIB } from '../../units.ts'
+import type { MirrorSide } from './records.ts'
+
+const MAX_CACHED_BYTES = 32 * MIB
+
+interface TimeQuestion extends TopicPartition {
+  readonly time: Instant
+  readonly answer: (result: Promise<readonly OffsetResult[]>) => void
+}
+
+/** Questions that come while a request is under way go into the next ones. */
+const shareTimeQueries = ({ kafka }: MirrorSide): MirrorSide['kafka']['offsets'] => {
+  const answers = new Map<string, Promise<readonly OffsetResult[]>>()
+  const enqueue = createSerialQueue()
+  const waiting: TimeQuestion[] = []
+  const askWaiting = (signal: AbortSignal) =>
+    Promise.allSettled(
+      Array.from(
+        groupBy(waiting.splice(0), ({ time }) => time),
+        ([time, questions]) => {
+          const places = questions.map(({ topic, partition }) => ({ topic, partition }))
+          const rows = kafka.offsets({ kind: 'since', time }, places, signal)
+          for (const [at, { answer }] of questions.entries()) answer(rows.then((all) => all.slice(at, at + 1)))
+          return rows
+        },
+      ),
+    )
+  return (query, partitions, signal) => {
+    const [at, ...others] = partitions
+    if (query.kind !== 'since' || at === undefined || others.length > 0) return kafka.offsets(query, partitions, signal)
+    const key = `${formatPartition(at)} ${query.time}`
+    const result =
+      answers.get(key) ??
+      new Promise<readonly OffsetResult[]>((answer) => {
+        waiting.push({ topic: at.topic, partition: at.partition, time: query.time, answer })
+        void enqueue(() => askWaiting(signal))
+      })
+    answers.set(key, result)
+    return result
+  }
+}
+
+interface CachedFetch {
+  readonly from: bigint
+  readonly next: bigint
+  readonly result: RawFetchResult
+}
+
+const shareFetches = ({ backup }: MirrorSide): MirrorSide['backup']['fetchRaw'] => {
+  const queues = new Map<string, ReturnType<typeof createSerialQueue>>()
+  const cached = new Map<string, CachedFetch[]>()
+  let bytes = 0
+  return (at, from, options, signal) => {
+    const name = formatPartition(at)
+    const enqueue = queues.get(name) ?? createSerialQueue()
+    queues.set(name, enqueue)
+    return enqueue(async () => {
+      const found = cached.get(name)?.find((each) => each.from <= from && from < each.next)
+      if (found !== undefined) return found.result
+      const fetched = await backup.fetchRaw(at, from, options, signal)
+      const result = { ...fetched, batches: Buffer.from(fetched.batches), release: () => {} }
+      fetched.release()
+      bytes += result.batches.length
+      if (bytes > MAX_CACHED_BYTES) {
+        cached.clear()
+        bytes = result.batches.length
+      }
+      const next = ([...walkBatches(result.batches)].at(-1)?.lastOffset ?? -1n) + 1n
+      cached.set(name, [...(cached.get(name) ?? []), { from, next, result }])
+      return result
+    })
+  }
+}
+
+/** For one task with one signal, which reads the ends of the logs before their records. */
+export const shareReads = (side: MirrorSide): MirrorSide => ({
+  kafka: { configs: side.kafka.configs, offsets: shareTimeQueries(side) },
+  backup: { topics: side.backup.topics, groupOffsets: side.backup.groupOffsets, fetchRaw: shareFetches(side) },
+})

@@ -18,7 +18,16 @@ export const getPairRecord = (now: Survey): PairRecord => {
   const { record, settings, incoming } = getPair(now)
   const none = { revision: 0, at: 0, run: '', movingTo: null, clusterIds: {}, cut: [], sizeLimits: {}, replay: [] }
   const flags = { isSourceClosed: false, unfenced: false, unplanned: false, seeded: true, stranded: null }
-  return valueOr(record, null) ?? { ...none, ...flags, active: settings.primary.alias, policy: incoming.route.policy }
+  const lists = { copiedBack: [], fencedTopics: [] }
+  return (
+    valueOr(record, null) ?? {
+      ...none,
+      ...flags,
+      ...lists,
+      active: settings.primary.alias,
+      policy: incoming.route.policy,
+    }
+  )
 }
 
 /** The record names the target as the active side: all that is left is to open it. */
@@ -99,15 +108,34 @@ export const listFencedTopics = (
   })
 }
 
-/** Who may write to one of these topics by these ACLs, and is not named in a fence of ACLs. */
-export const listUnfencedWriters = (fence: PairFence, acls: readonly AclBinding[], topics: readonly string[]) => {
-  if (fence.kind !== 'acl') return []
+/** The topics that have any part of the fence, also deleted ones. */
+export const listTopicsToOpen = (now: Survey, side: Survey): readonly string[] => {
+  const topics = unique([...listPairTopics(now), ...getPairRecord(now).fencedTopics])
+  return listFencedTopics(side, getPair(now).settings.fence, topics, 'some')
+}
+
+/** Who may write to one of these topics by these ACLs. */
+const listWriters = (acls: readonly AclBinding[], topics: readonly string[]): readonly string[] => {
   const covers = ({ resourceName: name, patternType }: AclBinding) =>
     name === '*' || topics.some((topic) => (patternType === 'PREFIXED' ? topic.startsWith(name) : topic === name))
   const letsWrite = ({ resourceType, permission, operation }: AclBinding) =>
     resourceType === 'TOPIC' && permission === 'ALLOW' && ['WRITE', 'ALL'].includes(operation)
-  const others = acls.filter((acl) => !fence.principals.includes(acl.principal) && letsWrite(acl) && covers(acl))
-  return unique(others.map(({ principal }) => principal))
+  return unique(acls.filter((acl) => letsWrite(acl) && covers(acl)).map(({ principal }) => principal))
+}
+
+/** Those of them that a fence of ACLs does not name. */
+export const listUnfencedWriters = (fence: PairFence, acls: readonly AclBinding[], topics: readonly string[]) =>
+  fence.kind === 'acl' ? listWriters(acls, topics).filter((principal) => !fence.principals.includes(principal)) : []
+
+/** The applications that these ACLs of the target let write to no moved topic. Only a fence of ACLs has their names. */
+export const listLockedOutWriters = (now: Survey, acls: readonly AclBinding[]): readonly string[] => {
+  const { settings, from } = getPair(now)
+  const writers = listWriters(acls, listMovedTopics(now))
+  if (writers.includes('User:*')) return []
+  if (settings.fence.kind === 'acl') return settings.fence.principals.filter((name) => !writers.includes(name))
+  // One writer may be the mirror.
+  const mirror = listWriters(acls, [`${from.alias}.checkpoints.internal`]).find((name) => writers.includes(name))
+  return writers.some((name) => name !== mirror) ? [] : ['the applications']
 }
 
 /** Why kdr cannot tell which topics are fenced; null: it can. */

@@ -13,6 +13,7 @@ import { asPartOfMove, beforeSwitch, onSource, PAIR_ASPECTS, type PairMove } fro
 import { recordCut, waitForConsumers, waitUntilCaughtUp, waitUntilDrained } from '../steps/pair/cut.ts'
 import { acceptUnfenced, fenceSource, fenceTarget, holdBrokersDown } from '../steps/pair/fence.ts'
 import { findPositions, setGroups } from '../steps/pair/groups.ts'
+import { findLateWrites, judgeLateWrites } from '../steps/pair/late-writes.ts'
 import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '../steps/pair/mirror.ts'
 import { acceptFailoverLoss, checkPair, forecastLoss } from '../steps/pair/plan.ts'
 import { leaveOutStranded, replayStranded } from '../steps/pair/replay.ts'
@@ -23,7 +24,7 @@ import {
   saveStrandedRecords,
   verifyStrandedArchive,
 } from '../steps/pair/stranded.ts'
-import { finishMove, reportMove, switchActiveSide, verifyMove } from '../steps/pair/switch.ts'
+import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../steps/pair/switch.ts'
 import { type FoundApplications, startApplications, stopApplications } from '../steps/rebuild/applications.ts'
 import { hours } from '../units.ts'
 import { buildInspectionPhase } from './phases.ts'
@@ -78,6 +79,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
   const readSettings = createSourceSettingsReader(move)
   const cut = recordCut(move)
   const found = findPositions(move, cut, readSettings)
+  const late = findLateWrites(move)
   const why = 'A mirror that goes on appends old records to new ones, and overwrites the offsets of groups.'
   const mirrorBack = phase(
     'mirror-back',
@@ -109,9 +111,16 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         ...startTargetApplications(move),
         sendCanaryRecords({ through: () => [], thresholds }),
         verifyMove(move),
+        ...(move.kind === 'failback' ? [late.step, judgeLateWrites(late)] : []),
       ),
       ...(move.kind === 'failover' ? [] : [mirrorBack]),
-      phase('finish', 'Finish', finishMove(move), reportMove(move, { plan, found, readSettings })),
+      phase(
+        'finish',
+        'Finish',
+        finishMove(move),
+        reportMove(move, { plan, found, late, readSettings }),
+        ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
+      ),
     ],
   }
 }

@@ -166,7 +166,7 @@ it('a resumed run shows the rest of its plan, and one answer covers it', async (
   const first = await runAtTerminal(composeRebuild(loss).deps)
   for (const number of [1, 2]) {
     const screen = await pane.waitFor(new RegExp(`Change ${number} of[\\s\\S]*decline:$`))
-    pane.press([...screen.matchAll(/Type (.*) to do it/g)].at(-1)?.[1] ?? '', 'Enter')
+    pane.press([...screen.matchAll(/Type "?(.*?)"? to do it/g)].at(-1)?.[1] ?? '', 'Enter')
   }
   await pane.waitFor(/Change 3 of[\s\S]*\(y\/N\/a\/\?\)$/)
   pane.press('C-c')

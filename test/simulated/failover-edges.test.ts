@@ -1,6 +1,7 @@
 // The moves of a pair whose life goes on: topics come and go, one side is out of kdr's reach, it fails over again.
 import { expect, it } from 'vitest'
 import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
 import { toAclKey } from '../../src/model/contents.ts'
 import { seconds } from '../../src/units.ts'
 import { APP_ACL, SimPair, type SimPairOptions } from './pair.ts'
@@ -142,4 +143,73 @@ it('does not copy a log back whose copy had no leader when kdr seeded the mirror
   })
   await pair.audit()
   expect(pair.listValues('a', 'orders')).toEqual(pair.listValues('b', 'orders'))
+})
+
+it.each(['failover', 'failover-planned'] as const)(
+  'names a record that was written beside the reverse mirror of a %s',
+  async (kind) => {
+    const pair = await openPair()
+    await (kind === 'failover' ? failOverAndReturn(pair) : move(pair, kind))
+    let offset = 0
+    const onEvent = (event: RunEvent) => {
+      if (event.type === 'step.intent' && event.step === 'finish-move') pair.kill()
+      if (event.type !== 'step.started' || event.step !== 'wait-for-mirror') return
+      offset = readLog(pair.a, 'orders', 1).length
+      appendRecord(pair.a, 'orders', 1, 'key', 'of a super user')
+      // A second copy is no such record.
+      const { key = null, value = null, timestamp } = readLog(pair.a, 'orders', 0).at(-1) ?? {}
+      appendRecord(pair.a, 'orders', 0, key, value, timestamp)
+    }
+    await expect(pair.run('failback', { onEvent })).rejects.toThrow()
+    const { outcome, exit, why, report } = (await pair.resume('failback')) ?? {}
+    expect([outcome, exit, pair.forward.state], why).toEqual(['unverified', 'breached', 'RUNNING'])
+    for (const text of [why, report?.open[0]])
+      expect(text).toContain(`mirror: 1 record of orders-1 from offset ${offset} on.`)
+  },
+)
+
+it('does not call a failover without a backup complete until the applications may write', async () => {
+  const pair = await (await openPair()).losePrimary()
+  pair.backups.objects.clear()
+  expect(await pair.run('failover')).toMatchObject({
+    exit: 'stopped',
+    why: expect.stringContaining('lets User:shop write'),
+  })
+  expect(pair.clients).toBe('b')
+  pair.b.security.acls?.set(toAclKey(APP_ACL), APP_ACL)
+  expect(await pair.resume('failover')).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+})
+
+it('says that the forward mirror has run again after the cut', async () => {
+  const pair = await failOverAndReturn(await openPair())
+  pair.forward.setState('RUNNING')
+  await pair.wait(seconds(2))
+  pair.forward.setState('STOPPED')
+  const { report } = await move(pair, 'failback')
+  expect(report?.open).toContainEqual(expect.stringMatching(/has run again.*orders-0.*DOUBLED/))
+})
+
+it('saves stranded schemas, and does not replay them', async () => {
+  const pair = await openPair()
+  appendRecord(pair.a, '_schemas', 0, 'first', 'mirrored')
+  await pair.wait(seconds(2))
+  pair.forward.isFrozen = true
+  appendRecord(pair.a, '_schemas', 0, 'second', 'stranded')
+  const { report } = await move(await failOverAndReturn(pair), 'failback')
+  expect(report?.open.join()).toContain(`_schemas are NOT REPLAYED`)
+  expect(report?.open.join()).not.toContain('DOUBLED')
+  await move(pair, 'failover-planned')
+  expect(listValues(pair.b, '_schemas')).toEqual(['mirrored'])
+})
+
+it('lifts the fence of a topic that was deleted on both sides', async () => {
+  const pair = await openPair()
+  appendRecord(pair.a, 'ord', 0, 'key', 'value')
+  await pair.wait(seconds(2))
+  const own = { ...APP_ACL, resourceName: 'secret-', patternType: 'PREFIXED', permission: 'DENY' } as const
+  pair.a.security.acls?.set(toAclKey(own), own)
+  await move(pair, 'failover-planned')
+  for (const cluster of [pair.a, pair.b]) deleteSimTopic(cluster, 'ord')
+  await move(pair, 'failback')
+  expect([...(pair.a.security.acls?.values() ?? [])]).toEqual([APP_ACL, own])
 })

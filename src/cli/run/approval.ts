@@ -193,7 +193,8 @@ const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
   // The operator types for the whole statement, so all of it is at least in the scrollback.
   printChangeIfFolded(dialog)
   const purpose = gate.manual ? 'when you have done it' : 'to do it'
-  const ask = openGateQuestion(dialog, `Type ${gate.challenge} ${purpose}, Enter to decline:`)
+  const text = gate.challenge?.includes(' ') ? `"${gate.challenge}"` : gate.challenge
+  const ask = openGateQuestion(dialog, `Type ${text} ${purpose}, Enter to decline:`)
   for (let left = MAX_ANSWER_ATTEMPTS; left > 0; left -= 1) {
     const answer = await ask(
       left === MAX_ANSWER_ATTEMPTS ? null : `The text does not match; ${plural(left, 'attempt')} left.`,

@@ -93,6 +93,17 @@ export interface StrandedFindings {
   readonly exact: boolean
   /** The stranded records that a group gets twice: `records` by its commits, `atMost` if it had read beyond them. */
   readonly readTwice: readonly { readonly group: string; readonly records: number; readonly atMost: number }[]
+  /** The partitions in which the forward mirror has copied stranded records after the cut. */
+  readonly copiedAfterCut: readonly string[]
+}
+
+/** A part of a log of the primary that only the reverse mirror should have written, from `seed` of the standby on. */
+export interface CopiedBackRange {
+  readonly topic: string
+  readonly partition: number
+  readonly from: bigint
+  readonly to: bigint
+  readonly seed: bigint
 }
 
 /** A partition of the standby that gets stranded records. */
@@ -136,6 +147,10 @@ export interface PairRecord {
   /** Of the last failback. `archive` is null if there were no records to save. */
   readonly stranded: (StrandedFindings & { readonly archive: string | null }) | null
   readonly replay: readonly ReplayedPartition[]
+  /** What the failback to `active` has to compare after its switch. */
+  readonly copiedBack: readonly CopiedBackRange[]
+  /** Every topic that kdr has fenced by ACLs. An ACL outlives its topic. */
+  readonly fencedTopics: readonly string[]
 }
 
 export interface MirrorStatus {

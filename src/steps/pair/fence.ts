@@ -1,6 +1,6 @@
 // Keeps applications from writing to the side that is not active: by a fence, by stopping its brokers, or, if kdr can
 // do neither, by the word of the operator.
-import { pick } from '../../collections.ts'
+import { pick, unique } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -17,6 +17,7 @@ import {
   listMovedTopics,
   listPairTopics,
   listTopicsOf,
+  listTopicsToOpen,
   SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import { toAclKey } from '../../model/contents.ts'
@@ -52,19 +53,33 @@ const setSizeLimits = async (
   if (refused !== undefined) throw new Error(`cannot change ${SIZE_LIMIT_KEY} of ${refused.join(': ')}`)
 }
 
-const raiseFence = (writer: PairSideWriter, fence: PairFence, topics: readonly string[], signal: AbortSignal) =>
-  fence.kind === 'size'
-    ? setSizeLimits(
-        writer,
-        topics.map((topic) => [topic, FENCING_SIZE]),
-        signal,
-      )
-    : writer.restore.createAcls(listFenceAcls(fence, topics), signal)
+const raiseFence = async (
+  world: WriteWorld,
+  move: PairMove,
+  which: 'source' | 'target',
+  topics: readonly string[],
+  signal: AbortSignal,
+) => {
+  const [writer, { fence }] = [getWriter(world, move.incoming[which]), move.settings]
+  if (fence.kind === 'size')
+    return setSizeLimits(
+      writer,
+      topics.map((topic) => [topic, FENCING_SIZE]),
+      signal,
+    )
+  const addTopics = (now: Survey) => {
+    const before = getPairRecord(now).fencedTopics
+    const fencedTopics = unique([...before, ...topics])
+    return fencedTopics.length === before.length ? null : { fencedTopics }
+  }
+  await updatePairRecord(world, move, addTopics, signal)
+  return writer.restore.createAcls(listFenceAcls(fence, topics), signal)
+}
 
 export const liftFence = async (world: WriteWorld, move: PairMove, which: 'source' | 'target', signal: AbortSignal) => {
   const now = await world.survey(PAIR_ASPECTS)
   const { fence } = move.settings
-  const topics = listFencedTopics(which === 'source' ? getPair(now).source : now, fence, listPairTopics(now), 'some')
+  const topics = listTopicsToOpen(now, which === 'source' ? getPair(now).source : now)
   if (topics.length === 0) return
   const writer = getWriter(world, move.incoming[which])
   if (fence.kind === 'acl') return writer.restore.deleteAcls(listFenceAcls(fence, topics), signal)
@@ -115,8 +130,9 @@ const previewFence = (cluster: string, fence: PairFence, { topics }: FenceTarget
 }
 
 /** Only ACLs can tell the applications from the mirror, which still has to write there. */
-export const fenceTarget = ({ settings: { fence }, incoming: { target } }: PairMove): Step =>
-  act<FenceTarget>({
+export const fenceTarget = (move: PairMove): Step => {
+  const [{ fence }, { target }] = [move.settings, move.incoming]
+  return act<FenceTarget>({
     id: 'fence-target',
     title: `Keep applications from writing to ${target.cluster} before the switch`,
     why: 'Records that are written to both sides can be put in no order afterwards.',
@@ -131,10 +147,11 @@ export const fenceTarget = ({ settings: { fence }, incoming: { target } }: PairM
       return topics.length === 0 ? { nothing: 'it is fenced' } : { target: { topics } }
     }),
     preview: (topics, commands) => previewFence(target.cluster, fence, topics, commands),
-    act: (world, { topics }, signal) => raiseFence(getWriter(world, target), fence, topics, signal),
+    act: (world, { topics }, signal) => raiseFence(world, move, 'target', topics, signal),
     expect: (now, { topics }) => projectFence(now, fence, topics),
     done: (now, topics) => checkFence(now, fence, topics),
   })
+}
 
 export const fenceSource = (move: PairMove): Step => {
   const {
@@ -171,7 +188,7 @@ export const fenceSource = (move: PairMove): Step => {
       ],
     }),
     act: async (world, { topics }, signal) => {
-      if (fence.kind !== 'stop') await raiseFence(getWriter(world, source), fence, topics, signal)
+      if (fence.kind !== 'stop') await raiseFence(world, move, 'source', topics, signal)
       await updatePairRecord(world, move, () => ({ isSourceClosed: true }), signal)
     },
     expect: (now, { topics }) => {

@@ -188,7 +188,8 @@ const METHOD_NAMES = {
 const describeReread = ({ group, method, bookmarkAge, reread, rereadIfIdle }: RereadForecast): string => {
   const age = method === 'bookmark' && (bookmarkAge ?? 0) >= 1000 ? ` of ${formatDuration(bookmarkAge ?? 0)} ago` : ''
   const ifIdle = rereadIfIdle === null || rereadIfIdle === reread ? '' : `, ${rereadIfIdle} if it has not read since`
-  return `group ${group} goes on at ${METHOD_NAMES[method]}${age}: it reads at most ${plural(reread, 'record')} again${ifIdle}`
+  const amount = reread === 0 ? 'no record' : `at most ${plural(reread, 'record')}`
+  return `group ${group} goes on at ${METHOD_NAMES[method]}${age}: it reads ${amount} again${ifIdle}`
 }
 
 const MAX_LISTED_GROUPS = 15

@@ -110,10 +110,14 @@ const replayPartition = async (
   return { ...at, from: row.from, to: progress.to ?? row.cut, records: progress.records }
 }
 
-/** A partition that the standby lacks keeps its records on the old primary, where its groups go on reading. */
-const listReplayable = (now: Survey, findings: StrandedFindings): readonly ReturnedPartition[] =>
+/**
+ * A partition that the standby lacks keeps its records on the old primary, where its groups go on reading. The standby's
+ * registry may have given the id of a stranded schema to another one.
+ */
+const listReplayable = ({ target }: PairMove, now: Survey, findings: StrandedFindings): readonly ReturnedPartition[] =>
   listStrandedPartitions(findings).filter(
-    ({ topic, partition }) => listTopicsOf(getPair(now).source).get(topic)?.partitions[partition],
+    ({ topic, partition }) =>
+      topic !== target.schemasTopic && listTopicsOf(getPair(now).source).get(topic)?.partitions[partition],
   )
 
 const isReplayFinished = (now: Survey): boolean => {
@@ -128,7 +132,7 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
       const from = findEndOffset(getPair(now).source, { topic, partition }) ?? 0n
       return { topic, partition, from, to: null, records: 0 }
     }
-    return { replay: listReplayable(now, findings).map(toRow) }
+    return { replay: listReplayable(move, now, findings).map(toRow) }
   }
   await updatePairRecord(world, move, begin, signal)
   const now = await world.survey(PAIR_ASPECTS)
@@ -143,7 +147,7 @@ const replayAll = async (world: WriteWorld, move: PairMove, findings: StrandedFi
     world.reportProgress({ detail: 'replaying', measure: { ...measure } })
   }
   const stopping = createSharedSignal(signal, world.interruptSignal)
-  const replayed = await mapConcurrently(listReplayable(now, findings), 4, (row) => {
+  const replayed = await mapConcurrently(listReplayable(move, now, findings), 4, (row) => {
     const overrides = listTopicsOf(getPair(now).source).get(row.topic)?.overrides
     const limit = Number(overrides && valueOr(overrides, null)?.get(SIZE_LIMIT_KEY)) || MAX_BATCH_BYTES
     const bounds = { cut: ends.get(row) ?? 0n, from: starts.get(row) ?? 0n, maxBytes: Math.min(limit, MAX_BATCH_BYTES) }
@@ -161,7 +165,7 @@ export const replayStranded = (move: PairMove, found: Decision<StrandedFindings>
     guards: [replayFilterGuard, saved],
     budget: { expected: seconds(10), deadline: minutes(20) },
     resolve: resolveOnPair((now) => {
-      const records = sumBy(listReplayable(now, found.value()), ({ count }) => count)
+      const records = sumBy(listReplayable(move, now, found.value()), ({ count }) => count)
       return records === 0 || isReplayFinished(now)
         ? { nothing: 'no record is left to replay' }
         : { target: { records } }
@@ -209,7 +213,7 @@ export const leaveOutStranded = (move: PairMove, found: Decision<StrandedFinding
       challenge: String(records),
     }),
     resolve: resolveOnPair((now) => {
-      const records = sumBy(listReplayable(now, found.value()), ({ count }) => count)
+      const records = sumBy(listReplayable(move, now, found.value()), ({ count }) => count)
       return records === 0 || isReplayFinished(now) ? { nothing: 'no record is left out' } : { target: { records } }
     }),
     preview: ({ records }) => `leave out ${plural(records, 'stranded record')}`,

@@ -18,6 +18,7 @@ import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { findStranded, type StrandedRecords } from '../../survey/mirror/compare.ts'
+import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { saveCopy } from '../data/replace-topic.ts'
@@ -25,7 +26,7 @@ import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
 
 const MAX_OFFSET = 2n ** 63n - 1n
-const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [] }
+const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
 
 export const listStrandedPartitions = ({ partitions }: StrandedFindings) => partitions.filter(({ count }) => count > 0)
 export const countStranded = ({ partitions }: StrandedFindings): number => sumBy(partitions, ({ count }) => count)
@@ -62,6 +63,28 @@ const listUnsettled = (now: Survey): readonly string[] => {
   ]
 }
 
+/** The mirror's own offsets show it: they have moved on since the cut, to records that the standby lacked then. */
+const listCopiedAfterCut = async (
+  { outgoing }: PairMove,
+  now: Survey,
+  rows: readonly StrandedRecords[],
+  signal: AbortSignal,
+) => {
+  const noted = valueOr(await readSourceOffsets(outgoing.target.ports, getPair(now).outgoing.route, signal), [])
+  const reached = new PartitionMap(noted.map((row) => [row, row.offset]))
+  const before = new PartitionMap(getPairRecord(now).cut.map((row) => [row, row.copied]))
+  const hasMoved = (row: StrandedRecords) => {
+    const offset = reached.get(row) ?? -1n
+    return row.ranges.some(({ from }) => from <= offset) && offset > (before.get(row) ?? -1n)
+  }
+  return rows.filter(hasMoved).map(formatPartition)
+}
+
+export const describeCopiedAfterCut = ({ copiedAfterCut }: StrandedFindings): string | false =>
+  copiedAfterCut.length > 0 &&
+  `the forward mirror has run again after the failover: records of ${joinTruncated(copiedAfterCut)} are DOUBLED, ` +
+    'and groups read more again than kdr forecasts'
+
 const describeFindings = (findings: StrandedFindings): string => {
   const rows = listStrandedPartitions(findings)
   const lacking = findings.partitions.filter(({ lacksFrom }) => lacksFrom !== null).map(formatPartition)
@@ -71,6 +94,7 @@ const describeFindings = (findings: StrandedFindings): string => {
       : `${findings.exact ? '' : 'at most '}${plural(countStranded(findings), 'stranded record')} in ${joinTruncated(rows.map(formatPartition))}`,
     lacking.length > 0 &&
       `records from before the failover are gone from ${joinTruncated(lacking)}, and are copied back too`,
+    describeCopiedAfterCut(findings),
   ]).join('; ')
 }
 
@@ -84,7 +108,10 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       const { seeded, stranded, cut } = getPairRecord(first)
       // Since the seeds, the mirror may have appended records there.
       if (seeded || hasSwitched(first))
-        return { target: stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice']) }
+        return {
+          target:
+            stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice', 'copiedAfterCut']),
+        }
       const now = await surveyUntil(world, (each) => listUnsettled(each).length === 0, {
         aspects: [...PAIR_ASPECTS, 'transactions'],
         timeout: minutes(16),
@@ -104,8 +131,14 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
         ...pick(row, ['topic', 'partition', 'end', 'ranges', 'count']),
         lacksFrom: row.sourceLostRecords ? await findFirstLacking(move, row, signal) : null,
       }))
+      const copiedAfterCut = await listCopiedAfterCut(move, now, ours, signal)
       return {
-        target: { partitions, exact: ours.every(({ exact }) => exact), readTwice: countReadTwice(now, partitions) },
+        target: {
+          partitions,
+          exact: ours.every(({ exact }) => exact),
+          readTwice: countReadTwice(now, partitions),
+          copiedAfterCut,
+        },
       }
     }),
     summary: describeFindings,

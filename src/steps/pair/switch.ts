@@ -16,11 +16,11 @@ import {
   hasSwitched,
   isCancelling,
   judgeWriteAccess,
-  listFencedTopics,
+  listLockedOutWriters,
   listMovedCopies,
   listMovedTopics,
-  listPairTopics,
   listTopicsOf,
+  listTopicsToOpen,
   listUnfencedWriters,
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
@@ -34,21 +34,31 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { listUnrestoredUsers } from '../rebuild/users-and-configs.ts'
-import { PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET, updatePairRecord } from './context.ts'
+import { explainNoAcls } from '../restore/permissions.ts'
+import {
+  isMoveProjected,
+  PAIR_ASPECTS,
+  type PairMove,
+  projectRecord,
+  resolveOnPair,
+  SHORT_BUDGET,
+  updatePairRecord,
+} from './context.ts'
 import { listWatchedCut, type MoveCut } from './cut.ts'
 import { liftFence } from './fence.ts'
 import type { MovedPositions } from './groups.ts'
+import { type LateWrites, listCopiedBack } from './late-writes.ts'
 import { explainNoOutgoingMirror } from './mirror.ts'
 import type { MovePlan } from './plan.ts'
 import { findMissingSchemas, type SourceSettingsReader } from './settings.ts'
-import { countStranded } from './stranded.ts'
+import { countStranded, describeCopiedAfterCut, listStrandedPartitions } from './stranded.ts'
 
 /** Why applications cannot write to the target yet; null: they can. */
 const explainClosedTarget = (now: Survey): string | null => {
   const { record, settings, to } = getPair(now)
   if (!record.known) return record.why
   if (!hasSwitched(now)) return `the record does not name ${to.cluster} as the active side`
-  const fenced = listFencedTopics(now, settings.fence, listPairTopics(now), 'some')
+  const fenced = listTopicsToOpen(now, now)
   return explainUnseenFence(now, settings.fence) ?? (fenced.length === 0 ? null : `${joinTruncated(fenced)} is fenced`)
 }
 
@@ -57,7 +67,10 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
   const toSwitched = (now: Survey): Partial<PairRecord> | null => {
     if (hasSwitched(now)) return null
     const unplanned = move.kind === 'failover'
-    const findings = move.kind === 'failback' ? {} : { stranded: null, replay: [] }
+    const findings =
+      move.kind === 'failback'
+        ? { copiedBack: listCopiedBack(move, now, cut.value().partitions) }
+        : { stranded: null, replay: [], copiedBack: [] }
     const unfenced = unplanned && getPairRecord(now).unfenced
     return {
       active: alias,
@@ -216,6 +229,7 @@ export const PAIR_REPORT_STEP_ID = 'report-move'
 interface ReportInputs {
   readonly plan: Decision<MovePlan>
   readonly found: Decision<MovedPositions>
+  readonly late: Decision<LateWrites>
   readonly readSettings: SourceSettingsReader
 }
 
@@ -223,7 +237,7 @@ const listOpenItems = async (
   move: PairMove,
   now: Survey,
   world: ReadWorld,
-  { plan, found, readSettings }: ReportInputs,
+  { plan, found, late, readSettings }: ReportInputs,
 ) => {
   const { from, to, incoming, outgoing } = getPair(now)
   if (plan.value().task === 'cancel')
@@ -234,9 +248,17 @@ const listOpenItems = async (
   const settings = await readSettings(world)
   const { conflicts } = await findMissingSchemas(move, now, settings, world.clock.deadline(minutes(5)))
   const noMirror = explainNoOutgoingMirror(move, now)
-  const lacking = getPairRecord(now).stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
+  const { stranded } = getPairRecord(now)
+  const hasStrandedSchemas =
+    stranded !== null && listStrandedPartitions(stranded).some(({ topic }) => topic === move.target.schemasTopic)
+  const lacking = stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
   const writers = listUnfencedWriters(move.settings.fence, settings.metadata?.acls ?? [], listMovedTopics(now))
   return compact([
+    late.valueOrNull()?.problem,
+    stranded !== null && describeCopiedAfterCut(stranded),
+    hasStrandedSchemas &&
+      `the stranded records of ${move.target.schemasTopic} are NOT REPLAYED, because ${from.cluster} may have given ` +
+        `their ids to other schemas: compare those in ${stranded.archive} with both registries`,
     writers.length > 0 &&
       `${joinTruncated(writers)} can write to BOTH CLUSTERS: name every application in pairs.${move.settings.name}.fence`,
     move.kind === 'failover' &&
@@ -296,3 +318,32 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
     }),
     summary: ({ open }) => plural(open.length, 'open item'),
   }).step
+
+/** The last step of a failover: the clients get the standby even if kdr had no ACLs to bring. */
+export const verifyWriteAcls = ({ incoming: { target } }: PairMove, readSettings: SourceSettingsReader): Step =>
+  inspect<null>({
+    id: 'verify-acls',
+    title: `Verify that the applications may write to ${target.cluster}`,
+    why: 'MirrorMaker copies no permission to write.',
+    budget: SHORT_BUDGET,
+    resolve: resolveOnPair<null>(async (now, world) => {
+      // A run is rehearsed first, and a refusal there would keep the clients from the standby.
+      if (isMoveProjected(now)) return { nothing: 'kdr checks this after the switch' }
+      const { metadata, origin, incomplete } = await readSettings(world)
+      if (metadata !== null && (metadata.acls.length > 0 || incomplete.length === 0))
+        return { nothing: `kdr has brought the ACLs of ${origin}` }
+      const noAcls = explainNoAcls(now)
+      if (noAcls !== null) return { nothing: noAcls }
+      const acls = await world.backup.acls(world.clock.deadline(minutes(1)))
+      if (!acls.known) return { unknown: `the ACLs of ${target.cluster} could not be read: ${acls.why}` }
+      const lockedOut = listLockedOutWriters(now, acls.value)
+      if (lockedOut.length === 0) return { target: null }
+      return {
+        blocked:
+          `${target.cluster} is active, but kdr sees no ACL that lets ${joinTruncated(lockedOut)} write there, ` +
+          `and had none to bring: ${origin}`,
+        hint: 'create the ACLs with kafka-acls, then: kdr runs resume',
+      }
+    }),
+    summary: () => 'they have ACLs to write',
+  })

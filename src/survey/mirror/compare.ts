@@ -240,6 +240,24 @@ export const findMissingRecords = async (
   }
 }
 
+/** The offsets of the records of `log` that are no copies of records in `original`. The link leads from `log` to it. */
+export const findForeignOffsets = async (
+  link: Pick<MirrorLink, 'source' | 'target'>,
+  log: MirrorLog,
+  original: MirrorLog,
+  signal: AbortSignal,
+): Promise<readonly bigint[]> => {
+  const { records, stoppedAt } = await findMissingRecords(link, log, original, { ignoreTime: log.appendTime }, signal)
+  const foreign = new Set(records.map(({ fingerprint }) => fingerprint))
+  // A mirror may copy a record twice. Without timestamps, a second copy looks like any equal record.
+  if (foreign.size > 0 && !log.appendTime)
+    for await (const list of readCommitted(link.target, original, original.start, original.end, signal))
+      for (const record of list) foreign.delete(`${record.timestamp} ${hashKeyAndValue(record)}`)
+  const offsets = records.filter(({ fingerprint }) => foreign.has(fingerprint)).map(({ offset }) => offset)
+  if (offsets.length === 0 && stoppedAt !== null) throw unreadableLogError(log, 'too many records are there twice')
+  return offsets
+}
+
 /** The records of a partition of the source that never reached the target. */
 export interface StrandedRecords extends TopicPartition {
   /** The last stable offset of the source. */

@@ -129,8 +129,13 @@ export const listUndrained = async (
   if (topics.length === 0) return []
   // Stranded records that a failback has not replayed never reach the standby.
   const last = valueOr(record, null)
-  const stranded = from.alias === settings.primary.alias && last?.replay.length === 0 ? last.stranded : null
-  const leftOut = (stranded?.partitions ?? []).flatMap((row) => (row.count > 0 ? { ...row, offset: row.end } : []))
+  const stranded = from.alias === settings.primary.alias ? last?.stranded : null
+  const replayed = new Set(last?.replay.map(formatPartition))
+  // The mirror copies the whole of a partition that the standby lacked.
+  const shared = new Set(last?.cut.filter(({ copied }) => copied !== null).map(formatPartition))
+  const leftOut = (stranded?.partitions ?? [])
+    .filter((row) => row.count > 0 && shared.has(formatPartition(row)) && !replayed.has(formatPartition(row)))
+    .map((row) => ({ ...row, offset: row.end }))
   const ignoreReplayed = link.settings?.dropsReplayed ?? true
   const { behind } = await findUndrained(link, { topics, ignoreReplayed, leftOut }, signal)
   return behind.map((at) => `${formatPartition(at)}: ${at.why}`)

@@ -24,6 +24,7 @@ const StrandedSchema = v.object({
   ),
   exact: v.boolean(),
   readTwice: v.array(v.object({ group: v.string(), records: v.number(), atMost: v.number() })),
+  copiedAfterCut: v.optional(v.array(v.string()), []),
   archive: v.nullable(v.string()),
 })
 
@@ -45,6 +46,11 @@ const PairRecordSchema = v.object({
   replay: v.array(
     v.object({ ...PARTITION_ENTRIES, from: OffsetSchema, to: v.nullable(OffsetSchema), records: v.number() }),
   ),
+  copiedBack: v.optional(
+    v.array(v.object({ ...PARTITION_ENTRIES, from: OffsetSchema, to: OffsetSchema, seed: OffsetSchema })),
+    [],
+  ),
+  fencedTopics: v.optional(v.array(v.string()), []),
 })
 
 /** The same on every machine, whatever its configuration calls the pair. */

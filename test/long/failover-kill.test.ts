@@ -40,7 +40,8 @@ const moveWithKills: PairDrillRequest['move'] = async (kind, sink) => {
     })
   let last = await run(kind, NAME, '--store', store)
   while (last.signal === 'SIGKILL') last = await run('runs', 'resume')
-  expectExit(last, 0, `the ${kind}, after the kills\n${readFileSync(getKillsFile(kind), 'utf8')}`)
+  const lastKill = readFileSync(getKillsFile(kind), 'utf8').trim().split('\n').at(-1)
+  expectExit(last, 0, `the ${kind}, resumed after ${lastKill},`)
   const result = parseEvents(last).findLast(({ type }) => type === 'run.finished') as unknown as RunResult
   return { result, claims: reporter.report() }
 }

@@ -175,11 +175,13 @@ class PairDrill {
       this.#findings.push(`the clients do not work on ${to.side.cluster} after the ${kind}`)
     }
     const events: EventSink = (event) => {
+      // A resumed run announces its steps again.
+      if (this.#active === to) return
       const step = event.type === 'step.started' ? event.step : null
       if (step === 'wait-for-consumers') void this.#load.stopReading()
       // The standby still has the clients then, so the primary must refuse them.
-      if (step === 'fence-source' && kind === 'failback') waits.push(this.#checkFence(to))
-      if (event.type !== 'phase.started' || event.phase !== 'redirect' || this.#active === to) return
+      if (step === 'fence-source' && kind === 'failback' && waits.length === 0) waits.push(this.#checkFence(to))
+      if (event.type !== 'phase.started' || event.phase !== 'redirect') return
       this.#active = to
       this.#load.moveTo(to)
       waits.push(suppressUnhandledRejection(awaitClients()))

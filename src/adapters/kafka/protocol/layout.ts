@@ -8,6 +8,8 @@ import type { WireReader, WireWriter } from './wire.ts'
 export interface WireLayout<In, Out = In> {
   readonly write: (writer: WireWriter, value: In) => unknown
   readonly read: (reader: WireReader) => Out
+  /** It writes the same for every request. A value has no such field, and a journalled one throws if asked for it. */
+  readonly isConstant?: true
   /** Converts each value before it is written. */
   readonly from: <T>(convert: (value: T) => In) => WireLayout<T, Out>
   /** Converts each value after it is read. */
@@ -66,8 +68,14 @@ export const arrayOf = <In, Out>(item: WireLayout<In, Out>) =>
 
 export const i32s = arrayOf(i32)
 
+const asConstant = <Out>(layout: WireLayout<undefined, Out>): WireLayout<undefined, Out> => ({
+  ...layout,
+  isConstant: true,
+})
+
 /** A field of a request that always has this value. */
-export const fixed = <In>(layout: WireLayout<In, unknown>, value: NoInfer<In>) => layout.from((_: undefined) => value)
+export const fixed = <In>(layout: WireLayout<In, unknown>, value: NoInfer<In>) =>
+  asConstant(layout.from((_: undefined) => value))
 
 /** A field of a response that kdr does not use. */
 export const skipped = (layout: AnyLayout) => layout.map(() => undefined)
@@ -97,14 +105,19 @@ const readFields = <T>(reader: WireReader, fields: LayoutFields, into: Record<st
 export const untagged = <Fields extends LayoutFields>(fields: Fields) =>
   defineLayout<StructInput<Fields>, DecodedFields<Fields>>(
     (writer, value) => {
-      for (const key in fields) fields[key]?.write(writer, (value as Record<string, never> | null)?.[key] as never)
+      for (const key in fields) {
+        const field = fields[key]
+        field?.write(writer, (field.isConstant ? undefined : (value as Record<string, never> | null)?.[key]) as never)
+      }
     },
     (reader) => readFields(reader, fields, {}),
   )
 
-const NO_TAGS = defineLayout<undefined, void>(
-  (writer) => writer.tags(),
-  (reader) => reader.tags(),
+const NO_TAGS = asConstant(
+  defineLayout<undefined, void>(
+    (writer) => writer.tags(),
+    (reader) => reader.tags(),
+  ),
 )
 
 /** Fields that end with tagged fields: kdr sends none, and skips those that it gets. */

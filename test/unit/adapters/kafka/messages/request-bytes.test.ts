@@ -2,6 +2,7 @@
 // with real ones.
 import { expect, it } from 'vitest'
 import { WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
+import { throwOnMissingField } from '../../../../../src/engine/journal-values.ts'
 import { KAFKA_MESSAGES } from '../../../../helpers/kafka-messages.ts'
 
 const DISK = 'AAAAAAAAAAAAAAAAAAAAAg'
@@ -75,7 +76,9 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
 it('every request keeps its bytes', () => {
   const requests = KAFKA_MESSAGES.map(({ name, version, message }) => {
     const writer = new WireWriter()
-    message.encode(writer, SAMPLES[name] ?? null)
+    // A resumed run commits offsets that it has read from its journal.
+    const sample = name === 'OffsetCommit' ? throwOnMissingField(SAMPLES[name], 'step') : SAMPLES[name]
+    message.encode(writer, sample ?? null)
     return [`${name}: key ${message.key}, v${version}`, writer.finish().toString('hex')]
   })
   expect(Object.fromEntries(requests)).toMatchSnapshot()

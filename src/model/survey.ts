@@ -184,6 +184,8 @@ export interface Survey {
 /** One direction of a pair's mirror. */
 export interface MirrorView extends Omit<MirrorStatus, 'connectors'> {
   readonly control: MirrorControl['kind']
+  /** An earlier survey has found it. Connect answers nothing for up to a minute while it stops a connector. */
+  readonly wasSeen?: boolean
   readonly route: MirrorRoute
   /** null: they could not be read, or are those of a MirrorMaker that only sends heartbeats. */
   readonly settings: MirrorSettings | null

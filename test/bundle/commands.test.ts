@@ -110,6 +110,9 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
   ['drill complete-loss --simulated --protect', 0, 'kdr protect lost the records of'],
   ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],
+  [`failover ${CONFIG} --dry-run`, 5, 'does not answer'],
+  [`failback other ${CONFIG}`, 2, 'there is no pair other'],
+  ['show failover --planned --offline', 0, 'Keep applications from writing to the primary'],
   ['drill failover --platform kubernetes', 5, 'is not marked disposable'],
   [
     `drill single-broker --platform kubernetes ${CONFIG} --cluster pods --fault hang-broker`,

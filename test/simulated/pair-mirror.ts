@@ -18,12 +18,7 @@ export const readLog = (cluster: SimCluster, topic: string, partition = 0): read
   return found === undefined ? [] : cluster.getLog(1, found).records
 }
 
-export const ensureTopic = (
-  cluster: SimCluster,
-  name: string,
-  partitions = 1,
-  configs: Record<string, string> = {},
-) => {
+const ensureTopic = (cluster: SimCluster, name: string, partitions = 1, configs: Record<string, string> = {}) => {
   if (!cluster.topics.has(name)) createSimTopic(cluster, { name, assignments: Array(partitions).fill([1]), configs })
 }
 

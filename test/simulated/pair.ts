@@ -40,7 +40,7 @@ const APP = 'User:shop'
 const TICK_MS = 500
 
 /** `prices` is compacted. */
-export const PARTITIONS = [
+const PARTITIONS = [
   ['orders', 0],
   ['orders', 1],
   ['prices', 0],

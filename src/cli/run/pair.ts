@@ -278,7 +278,8 @@ export const runPairMove = async (
     // The last survey of a run that has failed may be from before its last change.
     const signal = world.ports.clock.deadline(FINAL_SURVEY_TIMEOUT_MS)
     const look = () => world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey)
-    reporter.setSurvey(result.exit === 'ok' ? result.survey : await look())
+    const hasChanged = result.outcome !== 'refused' && result.outcome !== 'declined'
+    if (hasChanged) reporter.setSurvey(result.exit === 'ok' ? result.survey : await look())
     return result
   }
   return withPairRun(invocation, pair, request, async (run) => {

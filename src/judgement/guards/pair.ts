@@ -127,7 +127,7 @@ const refuseUnseenMirror = (mirror: MirrorView): GuardRefusal | null =>
         `${mirror.detail}; if the mirror runs again, it appends old records to new ones`,
         [nameMirror(mirror)],
         'make sure that it cannot start again',
-        FORCIBLE,
+        { ...FORCIBLE, lacksData: mirror.wasSeen === true },
       )
     : null
 

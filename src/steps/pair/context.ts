@@ -31,7 +31,7 @@ import { retryWhileUnknown } from '../polling.ts'
 import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
 
 /** What the configuration says about one cluster. */
-export interface PairClusterInput {
+interface PairClusterInput {
   /** In the order in which they start. */
   readonly applications: readonly { readonly name: string; readonly health: readonly string[] }[]
   readonly schemasTopic: string
@@ -183,7 +183,7 @@ export const updatePairRecord = async (
 }
 
 /** What the record says from the first change of a move on; null: it says so already. */
-export const beginMove = (now: Survey): Partial<PairRecord> | null => {
+const beginMove = (now: Survey): Partial<PairRecord> | null => {
   const { to, source } = getPair(now)
   const { movingTo, sizeLimits } = getPairRecord(now)
   if (movingTo === to.alias || hasSwitched(now)) return null

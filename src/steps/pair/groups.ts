@@ -14,7 +14,7 @@ import type { WriteWorld } from '../../ports/world.ts'
 import { takeBookmarks } from '../../survey/mirror/bookmarks.ts'
 import { findGroupPositions, type GroupPosition, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
-import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import { isMoveProjected, type PairMove, resolveOnPair, startReadDeadline } from './context.ts'
 import { listWatchedCut, type MoveCut } from './cut.ts'
 import { listRereadLines } from './plan.ts'
@@ -160,9 +160,8 @@ const commitUntilSettled = async (
     )
     if (wrong.length > 0) since = clock.monotonic()
     if (settle > 0) {
-      world.reportProgress({
-        detail: `waiting until no task of the mirror has overwritten the offsets for ${formatDuration(settle)}`,
-      })
+      const measure = { done: Math.floor((clock.monotonic() - since) / 1000), total: settle / 1000, unit: 'seconds' }
+      world.reportProgress({ detail: 'watching that no task of the mirror overwrites them', measure })
       await clock.sleep(seconds(1), stopping)
     }
     const read = new Map(

@@ -2,7 +2,7 @@
 // is a service of the platform, and kdr also pauses its connectors in the state that it stores: so it copies nothing if
 // a reboot, a second instance, or the MirrorMaker of the other direction starts it.
 import { compact } from '../../collections.ts'
-import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Guard, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'
 import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, isCancelling, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
@@ -62,6 +62,18 @@ const listMirrorCommands = (direction: MirrorDirection, { place }: MirrorTarget,
   return control.connectors.map((name) => `curl -X PUT ${shellQuote(toUrl(name))}`)
 }
 
+const explainUnseenMirror = ({ settings }: PairMove, { detail, wasSeen }: MirrorView): StepResolution<never> =>
+  wasSeen ? { unknown: detail } : { blocked: detail, hint: `check pairs.${settings.name}.mirror` }
+
+/** A worker is silent while it stops a connector, and refuses while it rebalances. Each request may be repeated. */
+const retryOnConnect = ({ clock }: WriteWorld, request: () => Promise<void>, signal: AbortSignal): Promise<void> =>
+  retry(clock, request, {
+    when: (error) => hasCode(error, 'connect-silent', 'connect-refused'),
+    every: seconds(2),
+    timeout: minutes(2),
+    signal,
+  })
+
 /** Does nothing for a mirror that has stored no state under the usual name. */
 const storeTargetState = async (
   world: WriteWorld,
@@ -87,7 +99,8 @@ const setMirrorRunning = async (
   if (control.kind === 'connect') {
     if (place === null) return
     const { connectors } = getWriter(world, findPlaceSide(direction, place))
-    for (const name of control.connectors) await connectors[run ? 'resume' : 'stop'](place.address, name, signal)
+    for (const name of control.connectors)
+      await retryOnConnect(world, () => connectors[run ? 'resume' : 'stop'](place.address, name, signal), signal)
     return
   }
   await storeTargetState(world, direction, run ? 'STARTED' : 'PAUSED', signal)
@@ -208,15 +221,9 @@ const writeSeeds = async (
   if (into === null || seeds.length === 0) return
   if (direction.control.kind === 'connect' && place !== null) {
     const { connectors } = getWriter(world, findPlaceSide(direction, place))
-    // Connect refuses while it has not yet removed the tasks of a connector that was only paused.
-    await connectors.stop(place.address, into, signal)
-    const schedule = {
-      when: (error: unknown) => hasCode(error, 'connect-refused'),
-      every: seconds(2),
-      attempts: 10,
-      signal,
-    }
-    return retry(world.clock, () => connectors.setOffsets(place.address, into, seeds, signal), schedule)
+    // A connector that is only paused takes no offsets.
+    await retryOnConnect(world, () => connectors.stop(place.address, into, signal), signal)
+    return retryOnConnect(world, () => connectors.setOffsets(place.address, into, seeds, signal), signal)
   }
   const records = seeds.map(({ partition, offset }) => ({
     key: Buffer.from(JSON.stringify([SOURCE_CONNECTOR, partition])),
@@ -261,9 +268,8 @@ export const seedMirror = (
       const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
       if (reason !== null || getPairRecord(now).seeded) return { nothing: reason ?? 'it is seeded' }
       if (!pair.source.contents.known) return { unknown: `${pair.from.cluster}: ${pair.source.contents.why}` }
-      const { place, control, settings, detail } = pair[which]
-      if (control !== 'manual' && place === null)
-        return { blocked: detail, hint: `check pairs.${move.settings.name}.mirror` }
+      const { place, control, settings } = pair[which]
+      if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])
       // A dedicated mirror with other names for its topics would ignore the seeds.
       const [primary, standby] = move.kind === 'failback' ? [move.outgoing, pair.source] : [move.incoming, now]
       const topic = listTopicsOf(standby).has(nameOffsetsTopic(primary)) ? nameOffsetsTopic(direction) : null
@@ -336,8 +342,7 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
       if (isCancelling(now) && !getPair(now).source.contents.known) return { nothing: detail }
       if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
         return { nothing: detail }
-      if (control !== 'manual' && place === null)
-        return { blocked: detail, hint: `check pairs.${move.settings.name}.mirror` }
+      if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])
       // A resumed run has drained and stopped it already.
       if (which === 'incoming' && !isMoveProjected(now) && getPairRecord(now).isSourceClosed) {
         const behind = await listUndrained(

@@ -75,8 +75,10 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
   const resolve = resolveOnPair<MovePlan>((now) => {
     const { source, incoming } = getPair(now)
     const moved = new Set(listMovedTopics(now))
+    // What the standby had at the cut without a mirror is its own.
+    const own = new Set(move.kind === 'failback' ? getPairRecord(now).cut.map(({ topic }) => topic) : [])
     const leftOut = [...listTopicsOf(source).keys()].filter(
-      (topic) => !moved.has(topic) && isTopicMirrored(incoming.route, null, topic),
+      (topic) => !moved.has(topic) && !own.has(topic) && isTopicMirrored(incoming.route, null, topic),
     )
     const begun = isCancelling(now) ? 'cancel' : 'finish'
     return (

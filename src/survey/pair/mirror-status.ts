@@ -142,7 +142,7 @@ const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLoo
   if (control.kind !== 'service' || found === null)
     return { ...common, state: 'unknown', detail: 'the operator runs it by hand', place: null }
   if (typeof found === 'string')
-    return { ...common, state: 'unknown', detail: `kdr cannot find ${control.name}: ${found}`, place: null }
+    return { ...common, state: 'unknown', detail: `kdr cannot see ${control.name}: ${found}`, place: null }
   const { side, application, nodes } = found
   const place = { cluster: side.cluster, address: control.name }
   const states = nodes.map(({ state }) => valueOr(state, 'unknown'))
@@ -167,6 +167,6 @@ export const readMirrorStatus = async (
   if (control.kind !== 'connect') return readDedicatedStatus(direction, { signal, timeout })
   const found = await findMirrorConnectors(direction, control.connectors, { signal, timeout })
   if (typeof found !== 'string') return found
-  const detail = `kdr cannot find ${control.connectors.join(', ')}: ${found}`
+  const detail = `kdr cannot see ${control.connectors.join(', ')}: ${found}`
   return { state: 'unknown', detail, place: null, connectors: [] }
 }

@@ -21,7 +21,7 @@ import { pickNewestRecord, readPairRecord } from './record.ts'
 type Observer = ReturnType<typeof createSurveyTaker>
 
 /** A topic that has not grown for so long is quiet. */
-export const QUIET_MS: Millis = seconds(3)
+const QUIET_MS: Millis = seconds(3)
 /** A planned move begins only when the mirror is closer than this: producers wait while it copies the rest. */
 const MAX_LAG_MS: Millis = seconds(30)
 const SILENCE = { after: seconds(2), askAgain: seconds(30) } as const
@@ -155,10 +155,13 @@ export interface PairObserverInput {
   readonly timeout: Millis
 }
 
-const createSourceReader = ({ observeSource, applications, timeout }: PairObserverInput, { ports }: PairSide) => {
+const createSourceReader = (
+  { observeSource, applications, timeout, isPlanned }: PairObserverInput,
+  { ports }: PairSide,
+) => {
   const { clock, backup } = ports
-  const readNodes = createSilenceCache<Survey>(clock, ({ members }) => !members.known)
-  const readKafka = createSilenceCache<Survey>(clock, ({ contents }) => !contents.known)
+  const readNodes = createSilenceCache<Survey>(clock, ({ members }) => !members.known && !isPlanned)
+  const readKafka = createSilenceCache<Survey>(clock, ({ contents }) => !contents.known && !isPlanned)
   const aspects: readonly SurveyAspect[] = applications.length === 0 ? ['members'] : ['members', 'applications']
   return async (signal: AbortSignal): Promise<Survey> => {
     const platform = await readNodes(() => observeSource(aspects, null, signal, { applications, deployment: [] }))
@@ -177,11 +180,17 @@ const createSourceReader = ({ observeSource, applications, timeout }: PairObserv
 }
 
 const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
-  const readStatus = createSilenceCache<MirrorStatus>(direction.target.ports.clock, ({ state }) => state === 'unknown')
+  let wasSeen = false
+  const { clock } = direction.target.ports
+  const readStatus = createSilenceCache<MirrorStatus>(clock, ({ state }) => state === 'unknown' && !wasSeen)
   return async (scope: RequestScope, policy: MirrorPolicy | null, answers: boolean): Promise<Known<MirrorView>> => {
     if (!answers) return unknown(`${direction.target.cluster} does not answer`, 'Metadata')
     const status = await readStatus(() => readMirrorStatus(direction, scope.surveySignal, timeout))
-    return readKnown(scope, timeout, 'mirror', (signal) => readMirrorView(direction, status, policy, signal))
+    wasSeen ||= status.place !== null
+    const view = await readKnown(scope, timeout, 'mirror', (signal) =>
+      readMirrorView(direction, status, policy, signal),
+    )
+    return mapKnown(view, (read) => ({ ...read, wasSeen }))
   }
 }
 

@@ -68,7 +68,7 @@ const describeRpo = (loss: ReportLoss): string => {
     targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${formatSeconds(targetSeconds)}`
   const summary = `${describeLostAmount(loss)}; target: ${target}`
   if (accepted.length === 0) return summary
-  const partitions = accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')
+  const partitions = accepted.includes('all') ? 'every partition' : accepted.join(', ')
   return `${summary}; loss accepted for ${partitions}`
 }
 

@@ -37,6 +37,7 @@ export const MODULES_NEEDING_BROKERS: readonly string[] = [
   'backup/shards/shard-files.ts',
   'cli/commands/backup/restore/shard.ts',
   'cli/commands/backup/create/shard.ts',
+  'lab/standby/clients.ts',
   'steps/checks/assess-loss.ts',
 ]
 

@@ -1,7 +1,7 @@
 // Kills kdr in each of the three moves, and resumes. One run is killed around every effect in turn. With KDR_KILLS=all,
 // a new pair is also killed at each single line of the journal.
 import { describe, expect, it } from 'vitest'
-import type { PairRunKind } from '../../src/model/pair/pair.ts'
+import { PAIR_RUN_KINDS, type PairRunKind } from '../../src/model/pair/pair.ts'
 import { SimPair } from './pair.ts'
 
 const PREPARE: Readonly<Record<PairRunKind, (pair: SimPair) => Promise<unknown>>> = {
@@ -33,7 +33,11 @@ const describeEnd = async (pair: SimPair, kind: PairRunKind) => {
   }
 }
 
-describe.each(['failover', 'failover-planned', 'failback'] as const)('%s', (kind) => {
+const KILLS_ALL = process.env['KDR_KILLS'] === 'all'
+/** A failback has every step of a planned move. */
+const KINDS: readonly PairRunKind[] = KILLS_ALL ? PAIR_RUN_KINDS : ['failover', 'failback']
+
+describe.each(KINDS)('%s', (kind) => {
   const runUnkilled = async () => {
     const pair = await prepare(kind)
     const { run, outcome, why, events } = await pair.run(kind)
@@ -60,7 +64,7 @@ describe.each(['failover', 'failover-planned', 'failback'] as const)('%s', (kind
     expect(await describeEnd(pair, kind)).toEqual(end)
   })
 
-  it.runIf(process.env['KDR_KILLS'] === 'all')(
+  it.runIf(KILLS_ALL)(
     'ends the same if it is killed at any line',
     async () => {
       const { end, lines } = await runUnkilled()

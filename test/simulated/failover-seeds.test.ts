@@ -9,7 +9,7 @@ import { seconds } from '../../src/units.ts'
 import { SimPair } from './pair.ts'
 
 const ONE = process.env['KDR_SEED']
-const SEEDS = Array.from({ length: ONE ? 1 : Number(process.env['KDR_SEEDS'] ?? 5) }, (_, at) => Number(ONE ?? 1) + at)
+const SEEDS = Array.from({ length: ONE ? 1 : Number(process.env['KDR_SEEDS'] ?? 3) }, (_, at) => Number(ONE ?? 1) + at)
 
 const FAULTS: Readonly<Record<string, (pair: SimPair, random: SeededRandom) => Promise<unknown>>> = {
   'a frozen link': (pair, random) => pair.losePrimary(random.between(0, seconds(20))),

@@ -28,7 +28,8 @@ const failBack = async (pair: SimPair, options?: Parameters<SimPair['run']>[1]) 
 const listLatestPrices = (pair: SimPair, alias: 'a' | 'b') =>
   new Map(readLog(pair[alias], 'prices').map(({ key, value }) => [String(key), String(value)]))
 
-describe.each(['service', 'connect', 'manual'] as const)('with the mirror as %s', (mirror) => {
+// failover-kill.test.ts does the same with a service.
+describe.each(['connect', 'manual'] as const)('with the mirror as %s', (mirror) => {
   it('fails over, and comes back with every record once', async () => {
     const { pair, result } = await failOver({ mirror })
     expect([...(pair.b.security.acls?.values() ?? [])]).toEqual([APP_ACL])
@@ -55,26 +56,22 @@ describe.each(['service', 'connect', 'manual'] as const)('with the mirror as %s'
     expect(listLatestPrices(pair, 'b')).toEqual(listLatestPrices(pair, 'a'))
   })
 
-  // failover-kill.test.ts moves a service as planned.
-  it.skipIf(mirror === 'service')(
-    'moves as planned and back: nothing is lost or read twice, and one side takes writes',
-    async () => {
-      const pair = await openPair({ mirror })
-      for (const kind of ['failover-planned', 'failback'] as const) {
-        const result = await pair.run(kind)
-        expect(result, result.why).toMatchObject({ ...RECOVERED, rpoRecords: 0 })
-        await pair.wait(seconds(10))
-      }
-      expect(await pair.audit()).toEqual({
-        lost: [],
-        duplicated: 0,
-        skipped: NO_SKIP,
-        reread: { billing: 0, audit: 0 },
-      })
-      expect(pair.listValues('b', 'orders')).toEqual(pair.listValues('a', 'orders'))
-      expect(pair.bothWritable).toEqual([])
-    },
-  )
+  it('moves as planned and back: nothing is lost or read twice, and one side takes writes', async () => {
+    const pair = await openPair({ mirror })
+    for (const kind of ['failover-planned', 'failback'] as const) {
+      const result = await pair.run(kind)
+      expect(result, result.why).toMatchObject({ ...RECOVERED, rpoRecords: 0 })
+      await pair.wait(seconds(10))
+    }
+    expect(await pair.audit()).toEqual({
+      lost: [],
+      duplicated: 0,
+      skipped: NO_SKIP,
+      reread: { billing: 0, audit: 0 },
+    })
+    expect(pair.listValues('b', 'orders')).toEqual(pair.listValues('a', 'orders'))
+    expect(pair.bothWritable).toEqual([])
+  })
 })
 
 it.each([{ kind: 'size' }, { kind: 'stop' }] as const)('moves as planned with the fence $kind', async (fence) => {

@@ -2,31 +2,10 @@
 import { describe, expect, it } from 'vitest'
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { seconds } from '../../src/units.ts'
-import { APP_ACL, SimPair, type SimPairOptions } from './pair.ts'
-import { appendRecord, isReplayed, REPLAY_FILTER, readLog } from './pair-mirror.ts'
+import { failBack, failOver, listLatestPrices, NO_SKIP, openPair, RECOVERED } from './failover-setup.ts'
+import { APP_ACL, SimPair } from './pair.ts'
+import { appendRecord, REPLAY_FILTER, readLog } from './pair-mirror.ts'
 import { signal } from './restore-setup.ts'
-
-const NO_SKIP = { billing: [], audit: [] }
-const RECOVERED = { outcome: 'recovered', exit: 'ok' }
-const openPair = (options?: SimPairOptions) => new SimPair(options).warmUp()
-
-const failOver = async (options?: SimPairOptions) => {
-  const pair = await (await openPair(options)).losePrimary()
-  const result = await pair.run('failover')
-  expect(result, result.why).toMatchObject(RECOVERED)
-  await pair.wait(seconds(6))
-  return { pair, result }
-}
-
-const failBack = async (pair: SimPair, options?: Parameters<SimPair['run']>[1]) => {
-  await pair.returnPrimary()
-  const result = await pair.run('failback', options)
-  expect(result, result.why).toMatchObject(RECOVERED)
-  return result
-}
-
-const listLatestPrices = (pair: SimPair, alias: 'a' | 'b') =>
-  new Map(readLog(pair[alias], 'prices').map(({ key, value }) => [String(key), String(value)]))
 
 // failover-kill.test.ts does the same with a service.
 describe.each(['connect', 'manual'] as const)('with the mirror as %s', (mirror) => {
@@ -74,16 +53,6 @@ describe.each(['connect', 'manual'] as const)('with the mirror as %s', (mirror) 
   })
 })
 
-it.each([{ kind: 'size' }, { kind: 'stop' }] as const)('moves as planned with the fence $kind', async (fence) => {
-  const exclude = { 'config.properties.exclude': 'max.message.bytes' }
-  const pair = await openPair({ fence, mirror: 'connect', forward: exclude, reverse: { ...exclude, ...REPLAY_FILTER } })
-  for (const kind of ['failover-planned', 'failback'] as const) expect(await pair.run(kind)).toMatchObject(RECOVERED)
-  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
-  for (const cluster of [pair.a, pair.b])
-    expect(cluster.topics.get('orders')?.configs.get('max.message.bytes')).toBe('500000')
-  expect(await pair.judgeWrites('failback')).toMatchObject({ active: 'east', both: true })
-})
-
 it('fails over under the default policy, and refuses to fail back', async () => {
   const { pair } = await failOver({ policy: 'default' })
   const copied = pair.listValues('b', 'a.orders')
@@ -95,84 +64,6 @@ it('fails over under the default policy, and refuses to fail back', async () => 
     exit: 'refused',
     why: expect.stringContaining('only under the identity policy'),
   })
-})
-
-it('uses the checkpoints without bookmarks, and says so', async () => {
-  const { pair, result } = await failOver({ bookmarks: false })
-  expect(result.report?.open.join()).toContain('no bookmarks')
-  expect(result.report?.groups.map(({ method }) => method)).toEqual(['checkpoint', 'checkpoint'])
-  await pair.audit()
-  expect(pair.listValues('b', 'orders').filter((value) => !pair.seen.audit.includes(value))).toEqual([])
-})
-
-it('changes nothing in a dry run, and shows every question of the run', async () => {
-  const pair = await (await openPair()).losePrimary()
-  for (const kind of ['failover', 'failback'] as const) {
-    const effects = pair.a.effects.length + pair.b.effects.length
-    const plan = await pair.rehearse(kind)
-    expect(plan.exit, plan.why).toBe('ok')
-    expect(pair.a.effects.length + pair.b.effects.length).toBe(effects)
-    expect((await pair.run(kind)).gates.map(({ effect }) => effect)).toEqual(plan.gates.map(({ effect }) => effect))
-    await pair.returnPrimary()
-  }
-})
-
-it('only saves the stranded records if the operator accepts that', async () => {
-  const { pair } = await failOver({ reverse: {} })
-  const { report, gates } = await failBack(pair, { replay: false })
-  expect(gates.filter(({ effect }) => effect === 'lose-data')).toHaveLength(1)
-  expect(report?.stranded).toMatchObject({ replayed: 0, archive: expect.any(String) })
-  expect(readLog(pair.b, 'orders').some(isReplayed)).toBe(false)
-  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
-})
-
-it('copies back what the old primary has lost itself', async () => {
-  const pair = await (await openPair()).losePrimary(0)
-  await pair.run('failover')
-  const { acknowledged } = pair
-  acknowledged.orders = acknowledged.orders.filter((value) => pair.listValues('b', 'orders').includes(value))
-  ;(readLog(pair.a, 'orders', 0) as unknown[]).splice(-10)
-  ;(readLog(pair.a, 'orders', 1) as unknown[]).splice(0)
-  const { report } = await failBack(pair)
-  expect(report?.open.join()).toContain('had lost records')
-  expect(await pair.audit()).toMatchObject({ lost: [], skipped: NO_SKIP })
-})
-
-it('keeps the newer value of a key that is written while kdr replays it', async () => {
-  const pair = await (await openPair()).losePrimary()
-  pair.isProducing = false
-  await pair.run('failover', { onEvent: () => Object.assign(pair, { isProducing: false }) })
-  const { restore } = pair.sims.b.write
-  const produceRaw = restore.produceRaw
-  let isFirst = true
-  restore.produceRaw = (rows, signal) => {
-    if (rows[0]?.topic === 'prices' && isFirst) appendRecord(pair.b, 'prices', 0, 'article 3', 'newest')
-    isFirst &&= rows[0]?.topic !== 'prices'
-    return produceRaw(rows, signal)
-  }
-  await failBack(pair, { onEvent: () => Object.assign(pair, { isProducing: false }) })
-  expect(listLatestPrices(pair, 'b').get('article 3')).toBe('newest')
-  expect(listLatestPrices(pair, 'b')).toEqual(listLatestPrices(pair, 'a'))
-})
-
-it('gives the standby the schemas that it lacks, unless it uses their ids for others', async () => {
-  const toRecord = (subject: string, id: number, schema: string) =>
-    [
-      JSON.stringify({ keytype: 'SCHEMA', subject, version: 1 }),
-      JSON.stringify({ subject, version: 1, id, schema }),
-    ] as const
-  for (const [own, count] of [
-    ['"int"', 2],
-    ['"long"', 1],
-  ] as const) {
-    const pair = await openPair({ forward: { topics: 'orders|prices' }, reverse: { topics: 'orders|prices' } })
-    appendRecord(pair.a, '_schemas', 0, ...toRecord('orders-value', 1, '"int"'))
-    appendRecord(pair.a, '_schemas', 0, ...toRecord('prices-value', 2, '"string"'))
-    appendRecord(pair.b, '_schemas', 0, ...toRecord('orders-value', 1, own))
-    const { report } = await pair.run('failover-planned')
-    expect(readLog(pair.b, '_schemas')).toHaveLength(count)
-    expect(report?.open.join().includes('the registries differ')).toBe(count === 1)
-  }
 })
 
 it('takes back a planned move that cannot drain', async () => {

@@ -159,9 +159,11 @@ export const withPairRun = async <T>(
   const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
   const configured = Object.entries(run.world.settings.thresholds).filter(([, value]) => value !== undefined)
   const thresholds = { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) }
-  return use({ ...run, options: { replay, store, thresholds } }).finally(() =>
-    Promise.all([backups, existing, created].map((each) => each?.close())),
-  )
+  try {
+    return await use({ ...run, options: { replay, store, thresholds } })
+  } finally {
+    for (const each of [backups, existing, created]) await each?.close()
+  }
 }
 
 interface PairWrites {

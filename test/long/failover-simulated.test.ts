@@ -1,0 +1,92 @@
+// The rarer ways of the three moves, on a simulated pair: other fences, no replay, a primary that has lost records.
+import { expect, it } from 'vitest'
+import { failBack, failOver, listLatestPrices, NO_SKIP, openPair, RECOVERED } from '../simulated/failover-setup.ts'
+import { appendRecord, isReplayed, REPLAY_FILTER, readLog } from '../simulated/pair-mirror.ts'
+
+it.each([{ kind: 'size' }, { kind: 'stop' }] as const)('moves as planned with the fence $kind', async (fence) => {
+  const exclude = { 'config.properties.exclude': 'max.message.bytes' }
+  const pair = await openPair({ fence, mirror: 'connect', forward: exclude, reverse: { ...exclude, ...REPLAY_FILTER } })
+  for (const kind of ['failover-planned', 'failback'] as const) expect(await pair.run(kind)).toMatchObject(RECOVERED)
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
+  for (const cluster of [pair.a, pair.b])
+    expect(cluster.topics.get('orders')?.configs.get('max.message.bytes')).toBe('500000')
+  expect(await pair.judgeWrites('failback')).toMatchObject({ active: 'east', both: true })
+})
+
+it('uses the checkpoints without bookmarks, and says so', async () => {
+  const { pair, result } = await failOver({ bookmarks: false })
+  expect(result.report?.open.join()).toContain('no bookmarks')
+  expect(result.report?.groups.map(({ method }) => method)).toEqual(['checkpoint', 'checkpoint'])
+  await pair.audit()
+  expect(pair.listValues('b', 'orders').filter((value) => !pair.seen.audit.includes(value))).toEqual([])
+})
+
+it('only saves the stranded records if the operator accepts that', async () => {
+  const { pair } = await failOver({ reverse: {} })
+  const { report, gates } = await failBack(pair, { replay: false })
+  expect(gates.filter(({ effect }) => effect === 'lose-data')).toHaveLength(1)
+  expect(report?.stranded).toMatchObject({ replayed: 0, archive: expect.any(String) })
+  expect(readLog(pair.b, 'orders').some(isReplayed)).toBe(false)
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
+})
+
+it('copies back what the old primary has lost itself', async () => {
+  const pair = await (await openPair()).losePrimary(0)
+  await pair.run('failover')
+  const { acknowledged } = pair
+  acknowledged.orders = acknowledged.orders.filter((value) => pair.listValues('b', 'orders').includes(value))
+  ;(readLog(pair.a, 'orders', 0) as unknown[]).splice(-10)
+  ;(readLog(pair.a, 'orders', 1) as unknown[]).splice(0)
+  const { report } = await failBack(pair)
+  expect(report?.open.join()).toContain('had lost records')
+  expect(await pair.audit()).toMatchObject({ lost: [], skipped: NO_SKIP })
+})
+
+it('keeps the newer value of a key that is written while kdr replays it', async () => {
+  const pair = await (await openPair()).losePrimary()
+  pair.isProducing = false
+  await pair.run('failover', { onEvent: () => Object.assign(pair, { isProducing: false }) })
+  const { restore } = pair.sims.b.write
+  const produceRaw = restore.produceRaw
+  let isFirst = true
+  restore.produceRaw = (rows, signal) => {
+    if (rows[0]?.topic === 'prices' && isFirst) appendRecord(pair.b, 'prices', 0, 'article 3', 'newest')
+    isFirst &&= rows[0]?.topic !== 'prices'
+    return produceRaw(rows, signal)
+  }
+  await failBack(pair, { onEvent: () => Object.assign(pair, { isProducing: false }) })
+  expect(listLatestPrices(pair, 'b').get('article 3')).toBe('newest')
+  expect(listLatestPrices(pair, 'b')).toEqual(listLatestPrices(pair, 'a'))
+})
+
+it('gives the standby the schemas that it lacks, unless it uses their ids for others', async () => {
+  const toRecord = (subject: string, id: number, schema: string) =>
+    [
+      JSON.stringify({ keytype: 'SCHEMA', subject, version: 1 }),
+      JSON.stringify({ subject, version: 1, id, schema }),
+    ] as const
+  for (const [own, count] of [
+    ['"int"', 2],
+    ['"long"', 1],
+  ] as const) {
+    const pair = await openPair({ forward: { topics: 'orders|prices' }, reverse: { topics: 'orders|prices' } })
+    appendRecord(pair.a, '_schemas', 0, ...toRecord('orders-value', 1, '"int"'))
+    appendRecord(pair.a, '_schemas', 0, ...toRecord('prices-value', 2, '"string"'))
+    appendRecord(pair.b, '_schemas', 0, ...toRecord('orders-value', 1, own))
+    const { report } = await pair.run('failover-planned')
+    expect(readLog(pair.b, '_schemas')).toHaveLength(count)
+    expect(report?.open.join().includes('the registries differ')).toBe(count === 1)
+  }
+})
+
+it('changes nothing in a dry run, and shows every question of the run', async () => {
+  const pair = await (await openPair()).losePrimary()
+  for (const kind of ['failover', 'failback'] as const) {
+    const effects = pair.a.effects.length + pair.b.effects.length
+    const plan = await pair.rehearse(kind)
+    expect(plan.exit, plan.why).toBe('ok')
+    expect(pair.a.effects.length + pair.b.effects.length).toBe(effects)
+    expect((await pair.run(kind)).gates.map(({ effect }) => effect)).toEqual(plan.gates.map(({ effect }) => effect))
+    await pair.returnPrimary()
+  }
+})

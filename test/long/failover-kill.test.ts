@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
-import { afterAll, expect, it } from 'vitest'
+import { afterAll, expect, it, onTestFinished } from 'vitest'
 import { createPairReporter } from '../../src/cli/run/pair.ts'
 import { type PairDrillRequest, runPairDrill } from '../../src/drill/failover/drill.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
@@ -51,6 +51,7 @@ it('ends the same after a kill before and after every change', async () => {
   const [lab, pair] = [findLab(NAME, getSandboxLabs(sandbox)), findLabPair(NAME, getSandboxLabs(sandbox))]
   if (lab?.pair === undefined || pair === null) throw new Error('the lab has no standby')
   const [a, b] = [openLabClients(sandbox, pair.primary), openLabClients(sandbox, pair.standby)]
+  onTestFinished(async () => void (await Promise.all([a.close(), b.close()])))
   const [primary, standby] = [
     { ...lab.pair.primary, ports: a.ports },
     { ...lab.pair.standby, ports: b.ports },
@@ -65,7 +66,7 @@ it('ends the same after a kill before and after every change', async () => {
     move: moveWithKills,
     onPhase: () => {},
     signal: new AbortController().signal,
-  }).finally(() => Promise.all([a.close(), b.close()]))
+  })
   expect(expectPassedDrill(result).standby).toEqual({ missing: 0, duplicated: 0 })
   expect(readFileSync(getKillsFile('failover'), 'utf8')).toContain('step.acted switch-active')
   expect(readFileSync(getKillsFile('failback'), 'utf8')).toContain('step.intent replay-stranded')

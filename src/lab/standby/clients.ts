@@ -2,6 +2,7 @@
 // steps that the drill judges.
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+// biome-ignore lint/correctness/noUnresolvedImports: Node gives a CommonJS package a default export, its types do not
 import kafkajs, { type Consumer, type Kafka, type Producer, type TopicMessages } from 'kafkajs'
 import { loadKafkajs } from '../../adapters/kafka/connection/kafkajs.ts'
 import { createSocketFactory } from '../../adapters/kafka/connection/socket.ts'

@@ -39,9 +39,11 @@ export const failMirrorTask = async (
     const { records } = await kafka.fetch(status, from, { maxBytes: MIB, maxWait: seconds(1) }, signal)
     return records.some(({ value }) => value?.includes('"FAILED"'))
   }
-  await waitForFaultEffect("the failure of the mirror's task", hasFailed, signal).finally(() =>
-    setLimit(null, systemClock.deadline(seconds(15))),
-  )
+  try {
+    await waitForFaultEffect("the failure of the mirror's task", hasFailed, signal)
+  } finally {
+    await setLimit(null, systemClock.deadline(seconds(15)))
+  }
 }
 
 /** Resolves when this many brokers serve, and every partition has a leader. */

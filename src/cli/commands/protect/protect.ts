@@ -230,7 +230,7 @@ const protectWorld = async (
     clock,
     AbortSignal.any([interruption.signal, ended.signal]),
   )
-  await withStore(chosen, async (store) => {
+  const protecting = withStore(chosen, async (store) => {
     const storeFlags = flags.store === undefined ? [] : ['--store', chosen.where]
     const setup: ProtectSetup = {
       cluster: world.name,
@@ -244,10 +244,13 @@ const protectWorld = async (
     }
     logStart(status, setup)
     await runProtector(setup, status, interruption.signal)
-  }).finally(() => {
-    ended.abort()
-    return bookmarking
   })
+  try {
+    await protecting
+  } finally {
+    ended.abort()
+    await bookmarking
+  }
   const { moment } = status
   status.log(
     'info',

@@ -11,7 +11,7 @@ import { createSharedSignal, suppressUnhandledRejection } from '../../ports/asyn
 import type { DrillClients } from '../../ports/drill-clients.ts'
 import type { FaultInjector, PairDrillFault } from '../../ports/faults.ts'
 import type { PairPorts, PairSide } from '../../ports/pair.ts'
-import { poll } from '../../ports/retry.ts'
+import { poll, retry } from '../../ports/retry.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
 import { readMirrorRoute } from '../../survey/mirror/mirror-topics.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
@@ -104,7 +104,13 @@ class PairDrill {
   /** The drill's topics that this cluster has. */
   async #listTopics(cluster: DrillSide) {
     const names = this.#load.topics.flatMap((topic) => this.#load.listTopicNames(cluster, topic))
-    const { topics } = await cluster.side.ports.backup.topics(names, this.#request.signal)
+    const [{ clock, backup }, { signal }] = [cluster.side.ports, this.#request]
+    // A broker may close an idle connection just as a request arrives.
+    const { topics } = await retry(clock, () => backup.topics(names, signal), {
+      every: seconds(1),
+      attempts: 5,
+      signal,
+    })
     return topics.toSorted((one, other) => names.indexOf(one.name) - names.indexOf(other.name))
   }
 

@@ -43,7 +43,7 @@ export interface WorkloadCluster {
   readonly prefix: string
 }
 
-export interface WorkloadGroup {
+interface WorkloadGroup {
   readonly name: string
   readonly idle: boolean
   /** The ids that it has read, in that order, repeats included. */

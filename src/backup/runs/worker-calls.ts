@@ -18,7 +18,7 @@ export const createTeamCalls = (parts: TeamStoreParts) => {
   const team = new TeamStore(parts)
   let run: SharedRun | null = null
   let isEnded = false
-  const within = <T>(timeout: Millis, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+  const callWithTimeout = <T>(timeout: Millis, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
     const signal = clock.deadline(timeout)
     return raceAbort(work(signal), signal).catch((error: unknown) => {
       if (!signal.aborted) throw error
@@ -28,16 +28,17 @@ export const createTeamCalls = (parts: TeamStoreParts) => {
     })
   }
   const calls = {
-    listLocks: () => within(LOCK_TIMEOUT_MS, (signal) => team.listLocks(signal)),
-    fetchJournals: () => within(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
-    catchUp: () => within(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
+    listLocks: () => callWithTimeout(LOCK_TIMEOUT_MS, (signal) => team.listLocks(signal)),
+    fetchJournals: () => callWithTimeout(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
+    catchUp: () => callWithTimeout(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
     begin: async (turn: RunTurn): Promise<void> => {
       run = new SharedRun(team, turn)
     },
-    hold: (isChanging: boolean) => within(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
-    send: () => within(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),
+    hold: (isChanging: boolean) =>
+      callWithTimeout(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
+    send: () => callWithTimeout(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),
     end: async (): Promise<void> => {
-      await within(JOURNAL_TIMEOUT_MS, async (signal) => run?.end(signal))
+      await callWithTimeout(JOURNAL_TIMEOUT_MS, async (signal) => run?.end(signal))
       isEnded = true
     },
   }

@@ -92,14 +92,16 @@ const flattenKnown = <T>(outer: Known<Known<T>>): Known<T> => (outer.known ? out
 
 const glanceAtDirection = async (pair: PairPorts, direction: MirrorDirection, timeout: Millis, signal: AbortSignal) => {
   const { clock } = direction.target.ports
-  const within = <T>(read: (deadline: AbortSignal) => Promise<T>) =>
+  const readWithTimeout = <T>(read: (deadline: AbortSignal) => Promise<T>) =>
     readWithin(clock, timeout, direction.target.cluster, signal, read)
-  const link = await within((deadline) => readMirrorLink(pair.settings, direction, deadline))
+  const link = await readWithTimeout((deadline) => readMirrorLink(pair.settings, direction, deadline))
   if (!link.known) return { link, at: clock.now(), lag: link, bookmarks: link }
   const { target, route } = link.value
   const [lag, bookmarks] = await Promise.all([
-    within(async (deadline) => measureMirrorLag(await readMirroredHeartbeat(target, route, deadline), clock.now())),
-    within((deadline) => readBookmarks(target, route, deadline)),
+    readWithTimeout(async (deadline) =>
+      measureMirrorLag(await readMirroredHeartbeat(target, route, deadline), clock.now()),
+    ),
+    readWithTimeout((deadline) => readBookmarks(target, route, deadline)),
   ])
   return { link, at: clock.now(), lag: flattenKnown(lag), bookmarks: flattenKnown(bookmarks) }
 }
@@ -247,15 +249,17 @@ const readOppositeSettings = async ({ source, target, route }: MirrorLink, signa
 export const readPairFacts = async (pair: PairPorts, timeout: Millis, signal: AbortSignal) => {
   const { link, ...glance } = await glanceAtPair(pair, timeout, signal)
   const direction = getMirrorDirection(pair, glance.record?.active ?? pair.primary.alias)
-  const within = async <T>(read: (link: MirrorLink, deadline: AbortSignal) => Promise<T>): Promise<Known<T>> =>
+  const readLinkWithTimeout = async <T>(
+    read: (link: MirrorLink, deadline: AbortSignal) => Promise<T>,
+  ): Promise<Known<T>> =>
     link.known
       ? readWithin(link.value.clock, 4 * timeout, 'the pair', signal, (deadline) => read(link.value, deadline))
       : link
   const [topics, groups, access, opposite] = await Promise.all([
-    within((each, deadline) => readTopicGaps(each, getMirrorLagLimit(pair.settings), deadline)),
-    within((each, deadline) => readGroupGaps(each, glance.bookmarks, deadline)),
-    within((each, deadline) => readAccessGaps(direction, each, deadline)),
-    within(readOppositeSettings),
+    readLinkWithTimeout((each, deadline) => readTopicGaps(each, getMirrorLagLimit(pair.settings), deadline)),
+    readLinkWithTimeout((each, deadline) => readGroupGaps(each, glance.bookmarks, deadline)),
+    readLinkWithTimeout((each, deadline) => readAccessGaps(direction, each, deadline)),
+    readLinkWithTimeout(readOppositeSettings),
   ])
   const mirror = mapKnown(link, ({ route, settings }) => ({ route, settings }))
   return { ...glance, mirror, topics, groups, access, opposite }

@@ -12,7 +12,13 @@ import { writeDeadCluster } from '../helpers/dead-cluster.ts'
 import { createFakeMachine } from '../helpers/fake-machine.ts'
 import { createKdrRunner } from '../helpers/kdr.ts'
 import { UNFINISHED_RUNS, unpackReleasedSamples } from '../released/release-samples.ts'
-import { createModuleTracer, LAZY_MODULES, listLazyPackages, MODULES_NEEDING_BROKERS } from './on-demand.ts'
+import {
+  createModuleTracer,
+  LAZY_MODULES,
+  listLazyPackages,
+  MODULES_NEEDING_BROKERS,
+  MODULES_NEEDING_PAIR,
+} from './on-demand.ts'
 import { type BundledKdr, PACKAGE_CHECKS } from './packages.ts'
 
 const around = createFakeMachine()
@@ -188,5 +194,6 @@ it('has a use for every package that is loaded on demand', () => {
 })
 
 it('has used every module that needs no broker', () => {
-  expect(tracer.unused(LAZY_MODULES.filter((module) => !MODULES_NEEDING_BROKERS.includes(module)))).toEqual([])
+  const elsewhere = [...MODULES_NEEDING_BROKERS, ...MODULES_NEEDING_PAIR]
+  expect(tracer.unused(LAZY_MODULES.filter((module) => !elsewhere.includes(module)))).toEqual([])
 })

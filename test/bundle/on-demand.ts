@@ -37,9 +37,11 @@ export const MODULES_NEEDING_BROKERS: readonly string[] = [
   'backup/shards/shard-files.ts',
   'cli/commands/backup/restore/shard.ts',
   'cli/commands/backup/create/shard.ts',
-  'lab/standby/clients.ts',
   'steps/checks/assess-loss.ts',
 ]
+
+/** kdr loads these only when a pair of clusters runs. test/real/failover-drill.test.ts uses them. */
+export const MODULES_NEEDING_PAIR: readonly string[] = ['lab/standby/clients.ts']
 
 export interface ModuleTracer {
   /** The environment variables that make bin/kdr.js record the modules that it uses. */

@@ -134,8 +134,9 @@ export const createKubeObject = async (
 }
 
 export interface KubePatch {
-  readonly type: 'merge-patch+json' | 'strategic-merge-patch+json'
+  readonly type: 'merge-patch+json' | 'strategic-merge-patch+json' | 'json-patch+json'
   readonly body: object
+  readonly subresource?: 'status'
 }
 
 export const patchKubeObject = async (
@@ -146,14 +147,15 @@ export const patchKubeObject = async (
   options: KubeWriteOptions,
 ) => {
   const { path, action } = await resolveObjectPath(client, object, signal)
+  const suffix = patch.subresource === undefined ? '' : `/${patch.subresource}`
   const request = {
     method: 'PATCH',
-    path,
+    path: path + suffix,
     query: buildWriteQuery(options),
     body: toKubectlJson(patch.body),
     contentType: `application/${patch.type}`,
   } as const
-  return client.request<KubeManifest>(signal, { verb: 'patch', ...action }, request)
+  return client.request<KubeManifest>(signal, { verb: 'patch', ...action, resource: action.resource + suffix }, request)
 }
 
 export const LAST_APPLIED_ANNOTATION = 'kubectl.kubernetes.io/last-applied-configuration'

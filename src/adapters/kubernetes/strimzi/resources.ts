@@ -1,0 +1,74 @@
+// Lists Strimzi's custom resources, in the API version that the installed operator serves. They are changed like every
+// other object, by the functions of `objects.ts`.
+import type { V1ObjectMeta } from '@kubernetes/client-node'
+import { omitUndefined } from '../../../collections.ts'
+import type { KubeClient } from '../client.ts'
+import { buildApiPath, findApiResource } from '../objects.ts'
+import { readAllPages } from '../resources.ts'
+
+export const STRIMZI_CLUSTER_LABEL = 'strimzi.io/cluster'
+
+const GROUP_BY_KIND = {
+  Kafka: 'kafka.strimzi.io',
+  KafkaNodePool: 'kafka.strimzi.io',
+  KafkaTopic: 'kafka.strimzi.io',
+  KafkaUser: 'kafka.strimzi.io',
+  StrimziPodSet: 'core.strimzi.io',
+} as const
+
+export type StrimziKind = keyof typeof GROUP_BY_KIND
+
+/** Strimzi 0.49 added v1, and 1.0 removed v1beta2. */
+const API_VERSIONS = ['v1', 'v1beta2']
+
+export interface StrimziCondition {
+  readonly type?: string
+  readonly status?: string
+  readonly reason?: string
+  readonly message?: string
+  readonly lastTransitionTime?: string
+}
+
+/** `Spec` and `Status` are the fields that the caller reads. */
+export interface StrimziResource<Spec = unknown, Status = unknown> {
+  readonly apiVersion: string
+  readonly kind: string
+  readonly metadata: V1ObjectMeta & { readonly name: string }
+  readonly spec?: Spec
+  readonly status?: Status & { readonly observedGeneration?: number; readonly conditions?: readonly StrimziCondition[] }
+}
+
+/**
+ * All in the client's namespace, or those that are labelled for `cluster`. Empty if Strimzi is not installed. Throws
+ * what `KubeClient.call` throws.
+ */
+export const listStrimziResources = async <Spec = unknown, Status = unknown>(
+  client: KubeClient,
+  kind: StrimziKind,
+  signal: AbortSignal,
+  cluster?: string,
+): Promise<readonly StrimziResource<Spec, Status>[]> => {
+  const group = GROUP_BY_KIND[kind]
+  for (const version of API_VERSIONS) {
+    const apiVersion = `${group}/${version}`
+    const found = await findApiResource(client, { apiVersion, kind, metadata: { name: '' } }, signal)
+    if (found === null) continue
+    const path = `${buildApiPath(apiVersion)}/namespaces/${encodeURIComponent(client.namespace)}/${found.name}`
+    const labelSelector = cluster === undefined ? undefined : `${STRIMZI_CLUSTER_LABEL}=${cluster}`
+    return readAllPages(async ({ limit, _continue }) => {
+      const { items, metadata } = await client.request<{
+        readonly items: StrimziResource<Spec, Status>[]
+        readonly metadata?: { readonly continue?: string }
+      }>(
+        signal,
+        { verb: 'list', resource: `${found.name}.${group}` },
+        { method: 'GET', path, query: omitUndefined({ limit: String(limit), continue: _continue, labelSelector }) },
+      )
+      return { items, metadata: omitUndefined({ _continue: metadata?.continue }) }
+    })
+  }
+  return []
+}
+
+export const hasStrimziCondition = ({ status }: StrimziResource, type: string): boolean =>
+  status?.conditions?.some((condition) => condition.type === type && condition.status === 'True') ?? false

@@ -1,0 +1,71 @@
+// Pauses the reconciliation of a Kafka resource, and ends that pause. kdr marks its own pause on the resource, so that
+// a kdr on another machine knows it from a pause that a person has set.
+import { KdrError } from '../../../errors.ts'
+import { poll } from '../../../ports/retry.ts'
+import { formatDuration, type Millis, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
+import type { KubeClient } from '../client.ts'
+import { patchKubeObject } from '../objects.ts'
+import { hasStrimziCondition, listStrimziResources, type StrimziResource } from './resources.ts'
+
+export const PAUSE_ANNOTATION = 'strimzi.io/pause-reconciliation'
+/** Its value names the run that has set the pause. */
+export const PAUSED_BY_ANNOTATION = 'kdr.dev/paused-by'
+const PAUSED_CONDITION = 'ReconciliationPaused'
+
+export const isPauseRequested = ({ metadata }: StrimziResource): boolean =>
+  metadata.annotations?.[PAUSE_ANNOTATION]?.toLowerCase() === 'true'
+
+/** The operator reads the annotation only when a reconciliation begins. One that has begun goes on for minutes. */
+export const isPauseInEffect = (kafka: StrimziResource): boolean =>
+  isPauseRequested(kafka) && hasStrimziCondition(kafka, PAUSED_CONDITION)
+
+/** Throws `not-found`. */
+export const readKafkaResource = async (client: KubeClient, name: string, signal: AbortSignal) => {
+  const kafka = (await listStrimziResources(client, 'Kafka', signal)).find(({ metadata }) => metadata.name === name)
+  if (kafka === undefined) throw new KdrError(`there is no Kafka resource ${name}`, { code: 'not-found' })
+  return kafka
+}
+
+/** A null value removes the annotation. */
+export const annotateStrimziResource = (
+  client: KubeClient,
+  resource: StrimziResource,
+  annotations: Readonly<Record<string, string | null>>,
+  signal: AbortSignal,
+): Promise<unknown> =>
+  patchKubeObject(client, resource, { type: 'merge-patch+json', body: { metadata: { annotations } } }, signal, {})
+
+/** Only asks for the pause. One that is there already stays as it is, and keeps its owner. */
+export const pauseKafka = async (client: KubeClient, name: string, run: string, signal: AbortSignal): Promise<void> => {
+  const kafka = await readKafkaResource(client, name, signal)
+  if (isPauseRequested(kafka)) return
+  // The condition of an earlier pause stays until the reconciliation after it ends. It must not count for this pause.
+  if (hasStrimziCondition(kafka, PAUSED_CONDITION)) {
+    const body = { status: { conditions: [] } }
+    await patchKubeObject(client, kafka, { type: 'merge-patch+json', subresource: 'status', body }, signal, {})
+  }
+  await annotateStrimziResource(client, kafka, { [PAUSE_ANNOTATION]: 'true', [PAUSED_BY_ANNOTATION]: run }, signal)
+}
+
+/** Throws `operator-stuck` after `timeout`. */
+export const waitForKafkaPause = async (
+  client: KubeClient,
+  name: string,
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<void> => {
+  const read = () => readKafkaResource(client, name, signal)
+  if (isPauseInEffect(await poll(systemClock, read, { until: isPauseInEffect, every: seconds(1), timeout, signal })))
+    return
+  throw new KdrError(`Strimzi has not paused Kafka ${name} within ${formatDuration(timeout)}`, {
+    code: 'operator-stuck',
+    hint: 'its Cluster Operator does not run, or its reconciliation is stuck: restart the pod of the operator',
+  })
+}
+
+/** The operator then starts every node that has no pod, all at once. */
+export const unpauseKafka = async (client: KubeClient, name: string, signal: AbortSignal): Promise<void> => {
+  const kafka = await readKafkaResource(client, name, signal)
+  await annotateStrimziResource(client, kafka, { [PAUSE_ANNOTATION]: null, [PAUSED_BY_ANNOTATION]: null }, signal)
+}

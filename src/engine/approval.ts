@@ -286,18 +286,18 @@ const runGuardsWithRetry = async (
     const now = await context.world.survey(quick ? [] : undefined)
     return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }
+  const timeout = step.guardTimeout ?? GUARD_RETRY_TIMEOUT_MS
   const result = await poll(ports.clock, check, {
     // A refusal for missing information may disappear with the next survey, and then needs no force.
     until: ({ identityFailure, refused, forced }) =>
       identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
     every: pace.poll,
-    timeout: GUARD_RETRY_TIMEOUT_MS,
+    timeout,
     signal: interrupt.signal,
     onWait: ({ attempt, identityFailure, refused }) => {
       const why =
         identityFailure?.message ?? (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
-      if (attempt === 1)
-        context.journal.note(`${step.title}: ${why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
+      if (attempt === 1) context.journal.note(`${step.title}: ${why}; trying again for up to ${timeout / 1000} s`)
     },
   })
   if (result.identityFailure !== null) throw result.identityFailure

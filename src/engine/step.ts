@@ -160,6 +160,8 @@ export interface WriteStep<T> extends StepDefinition<T> {
   /** A higher effect for this target. */
   readonly raiseEffect?: (target: T) => Effect
   readonly guards: readonly Guard<T>[]
+  /** How long its guards may lack information, if that is not `GUARD_RETRY_TIMEOUT_MS`. */
+  readonly guardTimeout?: Millis
   /** The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. */
   readonly recheckOnResume?: true
   /** The recovery works without this step: if the operator declines it, the run continues. */

@@ -52,6 +52,7 @@ const projectLampOn = (now: Survey, lamp: string): Survey =>
     : now
 
 export interface SwitchOnOptions {
+  readonly guardTimeout?: number
   readonly effect?: WriteStep<LampTarget>['effect']
   readonly guards?: readonly Guard<LampTarget>[]
 }
@@ -60,7 +61,7 @@ export interface SwitchOnOptions {
 export const switchOn = (
   room: LampRoom,
   lamp: string,
-  { effect = 'restart', guards = [] }: SwitchOnOptions = {},
+  { effect = 'restart', guards = [], ...timeouts }: SwitchOnOptions = {},
 ): Step =>
   act<LampTarget>({
     id: `switch-${lamp}`,
@@ -70,6 +71,7 @@ export const switchOn = (
     aspects: ['groups'],
     budget: { expected: 1000, deadline: 10_000 },
     guards,
+    ...timeouts,
     challenge: () => lamp,
     resolve: async (world) => {
       const state = getLampState(await world.survey(), lamp)

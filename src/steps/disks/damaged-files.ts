@@ -371,6 +371,8 @@ const moveFilesAside = (context: FileRepairContext): Step => {
     aspects: ['members'],
     budget: { expected: seconds(5), deadline: minutes(15) },
     guards: listMoveGuards(context),
+    // The platform may start the node again while the operator reads the question.
+    guardTimeout: CRASH_TIMEOUT_MS,
     resolve: (world) => resolveFilesToMove(world, context),
     preview: ({ member, findings, left }) => ({
       sentence: `move the damaged files of ${member} aside`,

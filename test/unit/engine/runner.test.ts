@@ -460,6 +460,25 @@ describe('a run whose ports misbehave', () => {
     ])
   })
 
+  it.each([
+    ['refused', {}],
+    ['recovered', { guardTimeout: 120_000 }],
+  ])('ends %s if information is missing for a minute, with %o', async (outcome, own) => {
+    const room = createRoom('hall')
+    let since: number | undefined
+    const blind: Guard<LampTarget> = {
+      name: 'G5',
+      check: ({ takenAt }) => {
+        since ??= takenAt
+        return takenAt - since > 60_000
+          ? null
+          : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }
+      },
+    }
+    const runbook = makeLampRunbook(switchOn(room, 'hall', { guards: [blind], ...own }), verifyLight('hall'))
+    expect(await startRun(prepareLampRun(room, runbook).deps)).toMatchObject({ outcome })
+  })
+
   it('refuses at once, and throws no switch, where a guard saw enough', async () => {
     const room = createRoom('hall')
     let looks = 0

@@ -1,4 +1,5 @@
 // What a recovery from a complete loss needs apart from the cluster: applications, the deployment, and unused volumes.
+import { groupBy } from '../collections.ts'
 import type { Known } from './known.ts'
 import type { ManagingTool } from './node.ts'
 
@@ -69,3 +70,33 @@ export interface RebuildQuery {
   /** Absolute paths of the deployment's files; empty: kdr uses what the platform knows. */
   readonly deployment: readonly string[]
 }
+
+/** An object of the platform as a backup holds it. Only the platform reads `manifest`, which may be a secret. */
+export interface SavedObject {
+  readonly kind: string
+  readonly name: string
+  readonly manifest: unknown
+}
+
+/** The objects from which an operator builds the cluster. Never put it into a journal, evidence or an error. */
+export interface SavedDeployment {
+  readonly objects: readonly SavedObject[]
+  /** What a rebuild needs and the backup does not hold, each with its consequence. */
+  readonly lacks: readonly string[]
+}
+
+/** What may be shown of a saved deployment. */
+export interface DeploymentSummary extends Pick<SavedDeployment, 'lacks'> {
+  /** The number of objects of each kind. */
+  readonly objects: Readonly<Record<string, number>>
+}
+
+export const summarizeDeployment = ({ objects, lacks }: SavedDeployment): DeploymentSummary => ({
+  objects: Object.fromEntries(
+    Array.from(
+      groupBy(objects, ({ kind }) => kind),
+      ([kind, all]) => [kind, all.length],
+    ),
+  ),
+  lacks,
+})

@@ -7,7 +7,7 @@ import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
 import type { MetadataLogCopy, MetadataLogInstall } from '../model/metadata-log.ts'
 import type { ClusterNode, NodePrecautions, PlatformKind, TargetIdentity } from '../model/node.ts'
-import type { DeploymentPlan, KafkaApplication, UnusedVolume } from '../model/rebuild.ts'
+import type { DeploymentPlan, KafkaApplication, SavedDeployment, UnusedVolume } from '../model/rebuild.ts'
 import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Instant, Millis } from '../units.ts'
 
@@ -347,6 +347,17 @@ export interface RebuildReader {
    * platform knows about the cluster. Throws `no-deployment`, `bad-deployment` (exit usage).
    */
   plan(files: readonly string[], signal: AbortSignal): Promise<DeploymentPlan>
+  /** Omitted if the platform has no operators that build clusters. */
+  readonly saved?: SavedDeploymentAccess
+}
+
+/** The objects from which an operator builds a cluster: a backup holds them, and a rebuild needs no files. */
+export interface SavedDeploymentAccess {
+  /** null: no operator runs the cluster. Secrets are read only for an `encrypted` backup. */
+  read(
+    cluster: { readonly getId: () => Promise<string | null>; readonly encrypted: boolean },
+    signal: AbortSignal,
+  ): Promise<SavedDeployment | null>
 }
 
 export interface RebuildWriter {

@@ -48,6 +48,7 @@ import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
 import { planKubeRebuild } from './rebuild/plan.ts'
+import { saveStrimziDeployment } from './strimzi/save.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
 // The read half: nothing here changes the cluster.
@@ -173,6 +174,7 @@ const createKubeReader = (
         const { parts: _, ...plan } = await planKubeRebuild({ client, selectors }, files, signal)
         return plan
       },
+      saved: { read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal) },
     },
   }
 }

@@ -10,7 +10,7 @@ import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
-type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas'>
+type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas' | 'deployment'>
 
 const readTopicOverrides = async ({ backup }: MetadataPorts, topics: readonly TopicMetadata[], signal: AbortSignal) => {
   const all = new Map<string, Known<ConfigValues>>()
@@ -151,6 +151,7 @@ export const captureClusterMetadata = async (
       shareGroups: unlessEmpty(shareGroups),
       clientSettings: unlessEmpty(valuesOrReport('the settings of groups and client metrics', clientSettings)),
       delegationTokens: unlessEmpty(valuesOrReport('delegation tokens', tokens)),
+      deployment: (await ports.deployment?.(signal)) ?? undefined,
     }),
   }
 }

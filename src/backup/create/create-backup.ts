@@ -1,8 +1,9 @@
 // Makes a backup. The order matters: first the cut, with the groups and the end offset of each partition, then the
 // records, and the manifest last. An interrupted backup leaves nothing that could pass for a backup.
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { type DeploymentSummary, summarizeDeployment } from '../../model/rebuild.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { retry } from '../../ports/retry.ts'
@@ -168,6 +169,7 @@ export const buildBackupResult = (
   manifest: ArchiveManifest,
   backupManifest: BackupManifest,
   forcedFull: string | null,
+  deployment?: DeploymentSummary,
 ): CreateBackupResult => ({
   name: manifest.name,
   type: manifest.backup_type,
@@ -186,6 +188,7 @@ export const buildBackupResult = (
   openTransactions: manifest.open_transactions,
   inconsistent: manifest.inconsistent ?? [],
   leftOut: manifest.left_out,
+  ...omitUndefined({ deployment }),
 })
 
 /** The groups come last, and by themselves. */
@@ -263,7 +266,8 @@ const writeBackup = async (
   await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
   const manifest = buildFinalManifest(provisional, { incomplete, inconsistent }, partitions, clock.now())
   supervisor?.approveManifest(manifest)
-  return buildBackupResult(manifest, await writer.finish(manifest), chosen.forcedFull)
+  const deployment = metadata.deployment && summarizeDeployment(metadata.deployment)
+  return buildBackupResult(manifest, await writer.finish(manifest), chosen.forcedFull, deployment)
 }
 
 const attemptBackup = async (

@@ -1,4 +1,5 @@
 // The options, the ports and the result of a backup.
+import type { DeploymentSummary, SavedDeployment } from '../../model/rebuild.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
@@ -53,6 +54,8 @@ export interface CreateBackupPorts {
   readonly schemas: (
     signal: AbortSignal,
   ) => Promise<{ readonly content: unknown; readonly missing: readonly string[] } | null>
+  /** null, or omitted: no operator runs the cluster. */
+  readonly deployment?: (signal: AbortSignal) => Promise<SavedDeployment | null>
   readonly store: BackupStore
   readonly clock: Clock
   /** For a process that makes many backups: it then reads only what is new in the store. */
@@ -112,4 +115,6 @@ export interface CreateBackupResult {
   /** Applications for which kdr could not prove the cut; missing in the document of an older kdr in a pod. */
   readonly inconsistent?: readonly InconsistentApplication[]
   readonly leftOut: ArchiveManifest['left_out']
+  /** Missing if no operator runs the cluster. */
+  readonly deployment?: DeploymentSummary
 }

@@ -37,6 +37,7 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
   shareGroups: 'metadata/share-groups.json',
   clientSettings: 'metadata/client-settings.json',
   delegationTokens: 'metadata/delegation-tokens.json',
+  deployment: 'metadata/deployment.json',
 }
 
 /** When kdr had found the consistent cut. Archives of an older kdr lack this entry: it made no such cut. */

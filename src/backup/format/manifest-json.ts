@@ -207,6 +207,12 @@ const metadataSchema = v.strictObject({
   delegationTokens: v.exactOptional(
     v.array(v.strictObject({ id: v.string(), owner: v.string(), validUntil: v.number() })),
   ),
+  deployment: v.exactOptional(
+    v.strictObject({
+      objects: v.array(v.strictObject({ kind: v.string(), name: v.string(), manifest: v.unknown() })),
+      lacks: v.array(v.string()),
+    }),
+  ),
 })
 
 const corruptManifestError = (where: string, what: string): KdrError => corruptArchiveError({ where, what })

@@ -3,6 +3,7 @@
 import { type AclBinding, type ClientQuota, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { PartitionMap } from '../../model/partitions.ts'
+import type { SavedDeployment } from '../../model/rebuild.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type {
   ClientSettings,
@@ -179,6 +180,8 @@ export interface BackupMetadata {
   readonly shareGroups?: readonly ShareGroupBackup[]
   readonly clientSettings?: readonly ClientSettings[]
   readonly delegationTokens?: readonly DelegationToken[]
+  /** Has secrets if the archive is encrypted. */
+  readonly deployment?: SavedDeployment
 }
 
 export interface ArchiveReference {

@@ -70,6 +70,8 @@ export class BackupRounds {
   /** The last round has seen the cluster with its data. */
   #watched = false
   #incompleteSince: Instant | null = null
+  /** What the last backup lacks for a rebuild: the log says each once. */
+  #lacks: readonly string[] = []
   #fulls = { count: 0, at: 0 }
   #schemas: {
     readonly key: string
@@ -181,6 +183,10 @@ export class BackupRounds {
       status.runningFull = null
     })
     status.counts.backups += 1
+    const lacks = backup.deployment?.lacks ?? []
+    for (const lack of lacks.filter((each) => !this.#lacks.includes(each)))
+      status.log('warning', `${backup.name} lacks ${lack}`)
+    this.#lacks = lacks
     status.report({ type: 'protect.backup', backup, took: ports.clock.now() - began })
     return this.#noteWritten(manifest as ArchiveManifest, fingerprint)
   }

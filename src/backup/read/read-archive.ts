@@ -167,6 +167,7 @@ const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set([
   'shareGroups',
   'clientSettings',
   'delegationTokens',
+  'deployment',
 ])
 
 /** The manifest file of a backup, or what the store has instead. */

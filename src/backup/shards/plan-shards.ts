@@ -12,6 +12,7 @@ import { omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { unknown, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { type DeploymentSummary, type SavedDeployment, summarizeDeployment } from '../../model/rebuild.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { KafkaBackupReader, TopicListing } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
@@ -128,6 +129,14 @@ export interface ShardedBackupPlan {
   readonly seen: Omit<BackupPlan, 'chosen' | 'groups'> & { readonly chosen: Omit<BackupPlan['chosen'], 'plans'> }
   /** Parts that the shards write; the last part of the archive comes after them. */
   readonly parts: number
+  /** Apart from the metadata, because it may have secrets. `entry` is as it will lie in the archive, in base64. */
+  readonly deployment?: { readonly summary: DeploymentSummary; readonly entry: string }
+}
+
+const encodeDeployment = async (deployment: SavedDeployment, { encryption }: CreateBackupOptions) => {
+  const text = Buffer.from(JSON.stringify(deployment))
+  const entry = encryption === null ? text : await encryption.encrypt(text)
+  return { summary: summarizeDeployment(deployment), entry: entry.toString('base64') }
 }
 
 /** Bytes of each partition on the disk of its leader; an incremental backup reads only the new part of them. */
@@ -190,12 +199,14 @@ const writePlans = async (
     }
     await writeChecksummedLines(store, toShardFileName(name, index + 1, 'plan'), head, rows, signal)
   }
+  const { deployment, ...metadata } = plan.metadata
   const whole: ShardedBackupPlan = {
     schema: 'kdr/shards/1',
     of,
     provisional,
-    seen: { ...rest, chosen: chain },
+    seen: { ...rest, metadata, chosen: chain },
     parts: first - 1,
+    ...(deployment && { deployment: await encodeDeployment(deployment, options) }),
   }
   await writeChecksummedLines(store, toShardedPlanName(name), whole, () => groups, signal)
 }

@@ -301,7 +301,7 @@ const writeLastPart = async (
   signal: AbortSignal,
 ): Promise<CreateBackupResult> => {
   const { name, plan, groups } = collected
-  const { provisional, seen } = plan
+  const { provisional, seen, deployment } = plan
   const incomplete = [...seen.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
   const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({
     indexOf: (offset: bigint) => indexes.get(offset) ?? null,
@@ -323,6 +323,7 @@ const writeLastPart = async (
   const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption, parts, before }, signal)
   try {
     await writeMetadataEntries(writer, seen)
+    if (deployment) await writer.addRaw(METADATA_ENTRY_PATHS.deployment, Buffer.from(deployment.entry, 'base64'))
     await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
     const publish = async (text: string): Promise<void> => {
       throwOnProblem(
@@ -331,7 +332,12 @@ const writeLastPart = async (
       )
       await putSmallObject(store, toManifestFileName(name), text, signal)
     }
-    return buildBackupResult(manifest, await writer.finish(manifest, publish), seen.chosen.forcedFull)
+    return buildBackupResult(
+      manifest,
+      await writer.finish(manifest, publish),
+      seen.chosen.forcedFull,
+      deployment?.summary,
+    )
   } catch (error) {
     await writer.abandon(error).catch(() => {})
     throw error

@@ -67,6 +67,12 @@ export const shardedBackupPlanSchema = {
       chosen: v.looseObject({ forcedFull: v.nullable(v.string()) }),
     }),
     parts: positiveSchema,
+    deployment: v.exactOptional(
+      v.object({
+        summary: v.object({ objects: v.record(v.string(), countSchema), lacks: stringsSchema }),
+        entry: v.string(),
+      }),
+    ),
   }),
   row: v.strictObject({
     group: v.string(),

@@ -8,6 +8,7 @@ import {
 } from '../../../backup/format/manifest.ts'
 import type { RestoreReport } from '../../../backup/restore/options.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
+import type { DeploymentSummary } from '../../../model/rebuild.ts'
 import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
 import { formatLabelledValues, formatTable, formatThousands, formatUtcTime, wrapText } from '../../output/text.ts'
 
@@ -173,3 +174,12 @@ export const formatRestoreReport = (
   ),
   ...notRestored.flatMap(({ what, why }) => wrapText(`${what}: ${why}`, columns, '  - ', '    ')),
 ]
+
+/** `1 Kafka, 2 KafkaNodePools` */
+export const formatDeploymentObjects = ({ objects }: DeploymentSummary): string =>
+  Object.entries(objects)
+    .map(([kind, count]) => plural(count, kind))
+    .join(', ') || 'none'
+
+export const formatDeploymentLacks = (summary: DeploymentSummary | null | undefined, columns: number) =>
+  (summary?.lacks ?? []).flatMap((lack) => wrapText(`NOT IN THIS BACKUP: ${lack}`, columns, '', '  '))

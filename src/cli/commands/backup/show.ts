@@ -1,5 +1,6 @@
 // kdr backup show NAME: prints the contents of a backup, the offsets of its groups, and which records Kafka would
 // delete right after a restore.
+import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import {
   type ArchivedGroupOffset,
   type ArchiveManifest,
@@ -13,8 +14,9 @@ import {
 import { compareByPartition } from '../../../backup/offsets.ts'
 import { describeKnownDamage } from '../../../backup/read/catalog.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
-import { compact, groupBy, sumBy } from '../../../collections.ts'
+import { compact, groupBy, omitUndefined, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { type DeploymentSummary, summarizeDeployment } from '../../../model/rebuild.ts'
 import { days, formatBytes, type Instant, plural } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
@@ -30,7 +32,14 @@ import {
 import { chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
 import { openIfLegacyArchive } from '../../wiring/legacy-archives.ts'
 import { BACKUP_ARGUMENT } from './flags.ts'
-import { formatBackupGap, formatBackupStatus, formatRecordTimestamp, listBackupGaps } from './output.ts'
+import {
+  formatBackupGap,
+  formatBackupStatus,
+  formatDeploymentLacks,
+  formatDeploymentObjects,
+  formatRecordTimestamp,
+  listBackupGaps,
+} from './output.ts'
 import { readChainLinks } from './verify/chain.ts'
 
 export const spec = defineCommand({
@@ -82,6 +91,8 @@ interface BackupDetailsView {
   readonly expires: ReadonlyMap<string, 'all' | 'part'> | null
   /** null if they are encrypted and kdr has no key. */
   readonly offsets: readonly GroupOffsetRow[] | null
+  /** Undefined if the backup has none; null if it is encrypted and kdr has no key. */
+  readonly deployment: DeploymentSummary | null | undefined
 }
 
 const EXPIRY_LABELS = { all: 'all at once', part: 'its older part', none: '-' } as const
@@ -116,7 +127,7 @@ const formatGroupOffsets = ({ offsets, manifest }: BackupDetailsView, limit: num
 }
 
 const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly string[] => {
-  const { manifest, backupManifest, where, links, status, incomplete, lossy, expires } = view
+  const { manifest, backupManifest, where, links, status, incomplete, lossy, expires, deployment } = view
   const { partitions } = manifest
   const totals = sumByTopic(partitions)
   const records = `${formatThousands(sumBy(partitions, (row) => row.records))} records`
@@ -142,6 +153,11 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     ['encrypted', formatEncryption(manifest)],
   ]
   const { merged, restarts, chain } = manifest
+  if (deployment !== undefined)
+    facts.push([
+      'resources',
+      deployment === null ? 'encrypted, and kdr has no key' : formatDeploymentObjects(deployment),
+    ])
   if (merged !== undefined)
     facts.push(['merged', `${chain.sequence - merged.first_sequence + 1} backups up to ${merged.stands_for.name}`])
   if (restarts !== undefined) facts.push(['begun again', joinWithLimit(restarts.map(({ why }) => why))])
@@ -163,6 +179,7 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     `${manifest.name}: ${manifest.backup_type}, ${formatBackupStatus(lossy === null ? status : 'lossy')}`,
     ...formatLabelledValues(facts, columns),
     ...incomplete.flatMap((why) => wrapText(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
+    ...formatDeploymentLacks(deployment, columns),
     '',
     ...formatTable([compact(['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', expires !== null && 'EXPIRES']), ...rows]),
     ...(gaps.length === 0
@@ -203,6 +220,7 @@ const toBackupDetailsJson = ({
   lossy,
   expires,
   offsets,
+  deployment,
 }: BackupDetailsView): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
@@ -233,6 +251,7 @@ const toBackupDetailsJson = ({
   leftOut: manifest.left_out,
   standsFor: manifest.merged?.stands_for.name ?? null,
   restarts: manifest.restarts?.map(({ topic, why }) => ({ topic, why })) ?? [],
+  ...omitUndefined({ deployment }),
 })
 
 /** Throws `no-such-group` if the backup lacks the named one. */
@@ -274,6 +293,8 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       if (error instanceof KdrError && error.exit === 'wrongKey' && group === undefined) return null
       throw error
     })
+    const hasDeployment = archive.manifest.entries.some(({ path }) => path === METADATA_ENTRY_PATHS.deployment)
+    const summary = metadata?.deployment === undefined ? null : summarizeDeployment(metadata.deployment)
     const view: BackupDetailsView = {
       manifest: archive.manifest,
       backupManifest,
@@ -284,6 +305,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       lossy: legacy?.lossy ?? null,
       expires: metadata && findExpiringTopics(archive, metadata, Date.now()),
       offsets: metadata && listGroupOffsets(metadata, group),
+      deployment: hasDeployment ? summary : undefined,
     }
     if (terminal.format === 'json') terminal.json(toBackupDetailsJson(view))
     else

@@ -38,7 +38,12 @@ import { formatClusterCommand, parseClusterFlags } from '../../wiring/cluster-na
 import { listPairs, openPair, type PairWorld, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
-import { buildCreateOptions, createSchemaExporter, toBackupResultJson } from '../backup/create/setup.ts'
+import {
+  buildCreateOptions,
+  createDeploymentExporter,
+  createSchemaExporter,
+  toBackupResultJson,
+} from '../backup/create/setup.ts'
 import { KEEP_FLAGS, READ_RECORDS_FLAGS } from '../backup/flags.ts'
 import { listDeleteGrantFlags, openProtectDeletions } from './journal.ts'
 import { serveProtectStatus } from './metrics.ts'
@@ -235,7 +240,14 @@ const protectWorld = async (
     const setup: ProtectSetup = {
       cluster: world.name,
       options: { ...options, holder: 'kdr protect' },
-      ports: { backup, kafka, schemas: createSchemaExporter(invocation, world), store, clock },
+      ports: {
+        backup,
+        kafka,
+        schemas: createSchemaExporter(invocation, world),
+        deployment: createDeploymentExporter(world, options),
+        store,
+        clock,
+      },
       schedule,
       keyring,
       deletions,

@@ -7,9 +7,10 @@ import type {
   CreateBackupPorts,
   CreateBackupResult,
 } from '../../../../backup/create/options.ts'
-import { compact, pick } from '../../../../collections.ts'
-import { type ExitName, KdrError } from '../../../../errors.ts'
-import { formatBytes, formatDuration, formatInstant, type Millis, plural } from '../../../../units.ts'
+import { compact, omitUndefined, pick } from '../../../../collections.ts'
+import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
+import type { SavedDeployment } from '../../../../model/rebuild.ts'
+import { formatBytes, formatDuration, formatInstant, type Millis, minutes, plural } from '../../../../units.ts'
 import { VERSION } from '../../../../version.ts'
 import type { CommonOptions } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
@@ -25,7 +26,13 @@ import {
 import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
-import { formatBackupGap, formatBackupStatus, formatOpenTransactionNote } from '../output.ts'
+import {
+  formatBackupGap,
+  formatBackupStatus,
+  formatDeploymentLacks,
+  formatDeploymentObjects,
+  formatOpenTransactionNote,
+} from '../output.ts'
 
 /** The options of kdr backup create that say what to read, and how. */
 interface BackupSetupOptions extends CommonOptions {
@@ -70,6 +77,34 @@ export const createSchemaExporter =
     const content = await exportSchemas(world.ports, registry.value, clusterId, signal)
     return { content, missing: content.missing }
   }
+
+/** `kdr protect` asks every few seconds, and a cluster may have thousands of objects. */
+const DEPLOYMENT_MAX_AGE_MS = minutes(1)
+const DEPLOYMENT_TIMEOUT_MS = minutes(2)
+
+/**
+ * Objects that kdr cannot read do not make the backup incomplete: it restores every record, and the next backup must be
+ * able to continue it. The backup says what it lacks.
+ */
+export const createDeploymentExporter = (
+  { ports: { platform, kafka, clock } }: World,
+  { encryption }: CreateBackupOptions,
+): NonNullable<CreateBackupPorts['deployment']> => {
+  let last: { readonly at: Millis; readonly saved: SavedDeployment | null } | null = null
+  return async (signal) => {
+    if (last !== null && clock.monotonic() - last.at < DEPLOYMENT_MAX_AGE_MS) return last.saved
+    const deadline = clock.deadline(DEPLOYMENT_TIMEOUT_MS, signal)
+    const getId = async () => (await kafka.partialMetadata([], deadline)).clusterId
+    const saved = await platform.rebuild?.saved?.read({ getId, encrypted: encryption !== null }, deadline).catch(
+      unlessAborted(signal, (error) => ({
+        objects: [],
+        lacks: [`the resources of its operator, so kdr cannot rebuild the cluster from it: ${errorMessage(error)}`],
+      })),
+    )
+    last = { at: clock.monotonic(), saved: saved ?? null }
+    return last.saved
+  }
+}
 
 export const buildCreateOptions = async (
   { options, env }: Invocation<BackupSetupOptions>,
@@ -127,6 +162,7 @@ export const toBackupResultJson = (result: CreateBackupResult, where: string, to
   ...pick(result, ['parent', 'topics', 'partitions', 'records', 'groups', 'bytes', 'stored']),
   seconds: took / 1000,
   ...pick(result, ['gaps', 'incomplete', 'forcedFull', 'openTransactions', 'inconsistent', 'leftOut']),
+  ...omitUndefined({ deployment: result.deployment }),
 })
 
 export const getBackupExit = (result: Pick<CreateBackupResult, 'status'> | null): ExitName =>
@@ -170,6 +206,7 @@ export const formatBackupResult = (
             `${formatBytes(bytes)} of batches`,
         ],
         groups !== undefined && (['groups', `offsets of ${plural(groups, 'consumer group')}`] as const),
+        result.deployment !== undefined && (['resources', formatDeploymentObjects(result.deployment)] as const),
         ['stored', `${formatBytes(stored)}${speed}`],
         parent !== null && (['after', parent] as const),
         ['gaps', formatGapCount(result)],
@@ -183,6 +220,7 @@ export const formatBackupResult = (
     ...(result.inconsistent ?? []).flatMap(({ what, why }) =>
       wrapText(`NOT CONSISTENT: ${what}: ${why}`, columns, '', '  '),
     ),
+    ...formatDeploymentLacks(result.deployment, columns),
     ...incomplete.flatMap((why) => wrapText(`INCOMPLETE: ${why}`, columns, '', '  ')),
   ]
 }
@@ -212,7 +250,8 @@ export const withBackupSetup = async (
   const store = await openBackupStore(chosen, { create: true })
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => clock.monotonic())
   try {
-    const ports = { backup, kafka, schemas: createSchemaExporter(invocation, world), store, clock }
+    const deployment = createDeploymentExporter(world, options)
+    const ports = { backup, kafka, schemas: createSchemaExporter(invocation, world), deployment, store, clock }
     return await work({
       where: chosen.where,
       options,

@@ -15,7 +15,7 @@ import type {
   VerifyShard,
 } from '../../../../backup/verify/results.ts'
 import { sumBy } from '../../../../collections.ts'
-import { KdrError } from '../../../../errors.ts'
+import { KdrError, onCode } from '../../../../errors.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { TransferLine } from '../../../output/progress.ts'
 import { formatBackupGap, listBackupGaps } from '../output.ts'
@@ -271,9 +271,15 @@ export const checkBackupChain = async (
     archives.at(-1)?.manifest.topics.length === 0
       ? [{ what: 'it has no topic, so a restore brings back no record', where: last }]
       : []
+  // The checks above have reported a missing key or damage.
+  const metadata = await archives
+    .at(-1)
+    ?.metadata(signal)
+    .catch(onCode(undefined, 'wrong-key', 'archive-corrupt'))
+  const unsaved = (metadata?.deployment?.lacks ?? []).map((lack) => ({ what: `it lacks ${lack}`, where: last }))
   return {
     ...read,
-    contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty] }]],
+    contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty, ...unsaved] }]],
     lacking: archives
       .filter(({ manifest }, at) => !isMendedBy(manifest, archives[at + 1]?.manifest))
       .flatMap(listMissingContent),

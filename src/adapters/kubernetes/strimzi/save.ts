@@ -1,0 +1,174 @@
+// Reads what a backup holds of a cluster that Strimzi runs: its custom resources, the names of its volumes, the
+// ConfigMaps that the resources refer to, and, for an encrypted backup, its Secrets. Each Secret is read by its name.
+import { compact, omitUndefined } from '../../../collections.ts'
+import { errorMessage, KdrError, onKdrError } from '../../../errors.ts'
+import type { SavedDeployment } from '../../../model/rebuild.ts'
+import { mapConcurrently } from '../../../ports/async.ts'
+import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
+import type { KubeClient } from '../client.ts'
+import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, nullIfNotFound, readKubeObject } from '../objects.ts'
+import { listResourcePage, listResources } from '../resources.ts'
+import { listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziKind } from './resources.ts'
+
+/** An object with the fields that a rebuild reads. */
+export interface StrimziObject extends KubeManifest {
+  readonly spec?: KubeJsonObject
+  readonly data?: Readonly<Record<string, string>>
+  readonly status?: { readonly clusterId?: string; readonly nodeIds?: readonly number[]; readonly secret?: string }
+}
+
+export const toCoreObject = (kind: string, name: string): StrimziObject => ({
+  apiVersion: 'v1',
+  kind,
+  metadata: { name },
+})
+
+export const formatObjectName = ({ kind, metadata }: KubeManifest): string => `${kind} ${metadata.name}`
+
+/** null: it does not exist. */
+export const findObject = (client: KubeClient, object: KubeManifest, signal: AbortSignal) =>
+  nullIfNotFound(readKubeObject<StrimziObject>(client, object, signal))
+
+export const listClusterObjects = (client: KubeClient, kind: StrimziKind, signal: AbortSignal, cluster?: string) =>
+  listStrimziResources(client, kind, signal, cluster) as Promise<readonly StrimziObject[]>
+
+/** The key of a CA, then its certificate. */
+export const listCaSecrets = (cluster: string, ca: 'cluster' | 'clients'): readonly StrimziObject[] =>
+  ['', '-cert'].map((suffix) => toCoreObject('Secret', `${cluster}-${ca}-ca${suffix}`))
+
+/** The User Operator may be set to put a prefix before the name. */
+export const listUserSecrets = ({ metadata, spec, status }: StrimziObject): readonly StrimziObject[] => {
+  const type = (spec?.['authentication'] as { readonly type?: string } | undefined)?.type
+  return type === undefined || type === 'tls-external' ? [] : [toCoreObject('Secret', status?.secret ?? metadata.name)]
+}
+
+/** The fields by which a resource refers to another object: the kind of that object, and the key of its name. */
+const REFERENCE_FIELDS = new Map([
+  ['secretKeyRef', ['Secret', 'name']],
+  ['imagePullSecrets', ['Secret', 'name']],
+  ['configMapKeyRef', ['ConfigMap', 'name']],
+  ['configMap', ['ConfigMap', 'name']],
+  ['persistentVolumeClaim', ['PersistentVolumeClaim', 'claimName']],
+])
+
+/** Everything that a spec refers to: certificates of listeners, passwords, metrics, logging, additional volumes. */
+export const listReferences = (value: unknown, field = ''): readonly StrimziObject[] => {
+  if (Array.isArray(value)) return value.flatMap((each) => listReferences(each, field))
+  if (!isKubeJsonObject(value) || field === 'config') return []
+  const [kind = 'Secret', key = 'secretName'] = REFERENCE_FIELDS.get(field) ?? []
+  const name = value[key]
+  if (typeof name === 'string') return [toCoreObject(kind, name)]
+  return Object.entries(value).flatMap(([inner, each]) => listReferences(each, inner))
+}
+
+export const uniqueObjects = (objects: readonly StrimziObject[]): readonly StrimziObject[] => [
+  ...new Map(objects.map((each) => [formatObjectName(each), each])).values(),
+]
+
+/** These ask for something once, or belong to a recovery. A rebuilt cluster must not inherit them. */
+const TRANSIENT_ANNOTATION_PATTERN = /^(?:kdr\.dev\/|strimzi\.io\/(?:force-|manual-rolling-update|next-node-ids))/
+
+/** Leaves out what changes by itself, so that an idle cluster needs no new backup. The uid tells a recreated Kafka. */
+const toSavedManifest = ({ metadata, status, ...rest }: StrimziObject): StrimziObject => {
+  const { name, uid, labels } = metadata
+  const annotations = Object.entries(metadata.annotations ?? {}).filter(
+    ([key]) => !TRANSIENT_ANNOTATION_PATTERN.test(key),
+  )
+  const { clusterId, nodeIds, secret } = status ?? {}
+  return {
+    ...rest,
+    metadata: { name, ...omitUndefined({ uid, labels }), annotations: Object.fromEntries(annotations) },
+    status: omitUndefined({ clusterId, nodeIds, secret }),
+  }
+}
+
+const findOwnKafka = async (client: KubeClient, clusterId: string | null, signal: AbortSignal) => {
+  const kafkas = await listClusterObjects(client, 'Kafka', signal)
+  const own = kafkas.find(({ status }) => status?.clusterId === clusterId)
+  // Strimzi writes the id only at the end of its first reconciliation.
+  const [only] = kafkas.length === 1 ? kafkas.filter(({ status }) => status?.clusterId === undefined) : []
+  if (own !== undefined) return own
+  if (only !== undefined) return { ...only, status: omitUndefined({ clusterId: clusterId ?? undefined }) }
+  throw new KdrError(`no Kafka resource of namespace ${client.namespace} has the cluster id ${clusterId}`, {
+    code: 'not-found',
+  })
+}
+
+const MAX_PARALLEL_READS = 8
+const MAX_NAMES_SHOWN = 5
+
+const formatObjectNames = (objects: readonly StrimziObject[]): string => {
+  const more = objects.length > MAX_NAMES_SHOWN ? ` and ${objects.length - MAX_NAMES_SHOWN} more` : ''
+  return `${objects.slice(0, MAX_NAMES_SHOWN).map(formatObjectName).join(', ')}${more}`
+}
+
+const NEW_LOGINS = 'clients will need new certificates and passwords after a rebuild'
+const CREATE_BY_HAND = 'create them before a rebuild'
+
+/** Throws what `KubeClient.call` throws if it cannot read the Kafka or its node pools. */
+export const saveStrimziDeployment = async (
+  client: KubeClient,
+  { getId, encrypted }: Parameters<SavedDeploymentAccess['read']>[0],
+  signal: AbortSignal,
+): Promise<SavedDeployment | null> => {
+  const pods = await listResourcePage(client, 'pods', signal, { labelSelector: 'strimzi.io/kind=Kafka' })
+  if (pods.items.length === 0) return null
+  const kafka = await findOwnKafka(client, await getId(), signal)
+  const { name } = kafka.metadata
+  const lacks: string[] = []
+  const listOrNote = (kind: StrimziKind) =>
+    listClusterObjects(client, kind, signal, name).catch(
+      onKdrError(signal, (error) => {
+        lacks.push(`the ${kind} resources; apply them after a rebuild: ${errorMessage(error)}`)
+        return []
+      }),
+    )
+  const readOrNote = async (wanted: readonly StrimziObject[], consequence: string) => {
+    const read = await mapConcurrently(wanted, MAX_PARALLEL_READS, (each) =>
+      readKubeObject<StrimziObject>(client, each, signal).catch(onKdrError(signal, errorMessage)),
+    )
+    const failed = wanted.filter((_, at) => typeof read[at] === 'string')
+    if (failed.length > 0)
+      lacks.push(`${formatObjectNames(failed)}; ${consequence}: ${read.find((each) => typeof each === 'string')}`)
+    return read.filter((each) => typeof each !== 'string')
+  }
+  const pools = await listClusterObjects(client, 'KafkaNodePool', signal, name)
+  const [topics, users] = [await listOrNote('KafkaTopic'), await listOrNote('KafkaUser')]
+  const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name}`
+  const claims = await listResources(client, 'persistentvolumeclaims', signal, { labelSelector })
+  const logins = [
+    ...listCaSecrets(name, 'cluster'),
+    ...listCaSecrets(name, 'clients'),
+    ...users.flatMap(listUserSecrets),
+  ]
+  const referenced = uniqueObjects([kafka, ...pools, ...users].flatMap(({ spec }) => listReferences(spec)))
+  const isHeld = ({ kind }: StrimziObject) => kind === 'ConfigMap' || (kind === 'Secret' && encrypted)
+  const unheld = referenced.filter((each) => !isHeld(each))
+  lacks.push(
+    ...compact([
+      !encrypted && `the Secrets of the CAs and users, because it is not encrypted; ${NEW_LOGINS}`,
+      unheld.length > 0 && `${formatObjectNames(unheld)}, which the resources refer to; ${CREATE_BY_HAND}`,
+    ]),
+  )
+  const objects = [
+    ...(await readOrNote([toCoreObject('Namespace', client.namespace)], 'a rebuild creates it without its labels')),
+    kafka,
+    ...pools,
+    ...topics,
+    ...users,
+    ...(await readOrNote(logins.filter(isHeld), NEW_LOGINS)),
+    ...(await readOrNote(referenced.filter(isHeld), CREATE_BY_HAND)),
+    ...claims.map(({ metadata, spec }) => ({
+      ...toCoreObject('PersistentVolumeClaim', metadata?.name ?? ''),
+      spec: omitUndefined({ volumeName: spec?.volumeName }),
+    })),
+  ]
+  return {
+    objects: uniqueObjects(objects).map((each) => ({
+      kind: each.kind,
+      name: each.metadata.name,
+      manifest: toSavedManifest(each),
+    })),
+    lacks,
+  }
+}

@@ -1,0 +1,87 @@
+// A backup holds the objects from which an operator builds the cluster, and no file of the store shows their secrets.
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
+import { expect, it } from 'vitest'
+import { createBackup } from '../../../../src/backup/create/create-backup.ts'
+import type { CreateBackupOptions } from '../../../../src/backup/create/options.ts'
+import { createArchiveEncrypter, createArchiveKeyring } from '../../../../src/backup/format/encryption.ts'
+import { openArchive } from '../../../../src/backup/read/read-archive.ts'
+import { planShardedBackup } from '../../../../src/backup/shards/plan-shards.ts'
+import { backUpShard } from '../../../../src/backup/shards/read-shard.ts'
+import { sealBackup } from '../../../../src/backup/shards/seal.ts'
+import { listStoredObjects, readWholeObject } from '../../../../src/backup/small-objects.ts'
+import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
+import type { SavedDeployment } from '../../../../src/model/rebuild.ts'
+import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { openSourceCluster, signal } from '../../../simulated/restore-setup.ts'
+
+const SAVED: SavedDeployment = {
+  objects: [
+    { kind: 'Kafka', name: 'main', manifest: { status: { clusterId: 'abc' } } },
+    { kind: 'Secret', name: 'main-cluster-ca', manifest: { data: { 'ca.key': 'key-of-the-ca' } } },
+  ],
+  lacks: ['ConfigMap metrics'],
+}
+const SUMMARY = { objects: { Kafka: 1, Secret: 1 }, lacks: ['ConfigMap metrics'] }
+const ignore = () => {}
+
+const prepare = async (saved: SavedDeployment | null, encrypted = true) => {
+  const {
+    ports: { backup, kafka },
+    clock,
+  } = await openSourceCluster()
+  const identity = await generateX25519Identity()
+  const recipients = [await identityToRecipient(identity)]
+  const options: CreateBackupOptions = {
+    type: 'auto',
+    topics: [],
+    schemasTopic: '_schemas',
+    compression: 'none',
+    encryption: encrypted ? await createArchiveEncrypter({ recipients, passphrase: null }) : null,
+    bytesPerSecond: null,
+    rack: null,
+    parallel: 2,
+    kdrVersion: '0',
+    holder: 'test',
+  }
+  const store = createMemoryStore()
+  const keyring = await createArchiveKeyring({ identities: [identity], passphrases: [] })
+  return {
+    options,
+    keyring,
+    ports: { backup, kafka, schemas: async () => null, deployment: async () => saved, store, clock },
+    read: async (name: string) => (await (await openArchive(store, name, keyring, signal)).metadata(signal)).deployment,
+  }
+}
+
+it('is in a full and in an incremental backup, whose result shows only numbers', async () => {
+  const { options, ports, read } = await prepare(SAVED)
+  for (const type of ['full', 'incremental']) {
+    const result = await createBackup(options, ports, ignore, signal)
+    expect([result.type, result.status, result.deployment]).toEqual([type, 'complete', SUMMARY])
+    expect(await read(result.name)).toEqual(SAVED)
+  }
+})
+
+it('is in no backup of a cluster without an operator', async () => {
+  const { options, ports, read } = await prepare(null)
+  const result = await createBackup(options, ports, ignore, signal)
+  expect(result).not.toHaveProperty('deployment')
+  expect(await read(result.name)).toBeUndefined()
+})
+
+it.each([true, false])(
+  'is in a sharded backup, and readable in its plan only without encryption (%s)',
+  async (encrypted) => {
+    const { options, ports, keyring, read } = await prepare(SAVED, encrypted)
+    const { store } = ports
+    const name = await planShardedBackup(options, ports, { of: 2, lockTimeout: 0 }, ignore, signal)
+    const files = await listStoredObjects(store, '', signal)
+    const text = (await Promise.all(files.map((file) => readWholeObject(store, file, signal)))).join('\n')
+    const decoded = Buffer.from(/"entry":"([^"]+)"/.exec(text)?.[1] ?? '', 'base64')
+    expect(`${text}${decoded}`.includes('key-of-the-ca')).toBe(!encrypted)
+    for (const shard of [1, 2]) await backUpShard(options, ports, { name, shard }, ignore, signal)
+    expect((await sealBackup(options, ports, name, signal)).deployment).toEqual(SUMMARY)
+    expect(await read(name)).toEqual(SAVED)
+    expect(await verifyArchiveFiles(store, name, keyring, ignore, signal)).toEqual([])
+  },
+)

@@ -160,6 +160,7 @@ export const CLUSTER_FLAGS = {
   '--namespace <name>': 'Kubernetes namespace of the cluster',
   '--context <name>': 'context of the kubeconfig (default: the current one)',
   '--project <name>': 'compose project of the cluster',
+  '--kafka-user <name>': "log in with the Secret of this user, under Strimzi or Bitnami's chart",
   '--command-config <file>': "client.properties with TLS and login, as for Kafka's own tools",
 } as const
 

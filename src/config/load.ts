@@ -245,6 +245,8 @@ export interface ClusterSettings {
   /** `anyHost`: the certificate may have another host name. */
   readonly tls: (TlsPem & { readonly anyHost?: true }) | null
   readonly sasl: KafkaLogin | null
+  /** The user whose Secret on Kubernetes has the login. */
+  readonly kafkaUser?: string
   /**
    * The client.properties that TLS and login come from, for printed commands; undefined: the configuration has them.
    */

@@ -165,11 +165,12 @@ const createScramPasswordLookup =
   }
 
 const resolveKafkaSection = (
-  { bootstrap = [], tls, sasl }: NonNullable<ClusterSection['kafka']>,
+  { bootstrap = [], tls, sasl, user }: NonNullable<ClusterSection['kafka']>,
   path: string,
   resolver: ReferenceResolver,
-): Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl'> => ({
+): Pick<ClusterSettings, 'bootstrap' | 'tls' | 'sasl' | 'kafkaUser'> => ({
   bootstrap,
+  ...omitUndefined({ kafkaUser: user }),
   tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls),
   sasl: sasl === undefined ? null : resolveKafkaLogin(sasl, `${path}.sasl`, resolver),
 })

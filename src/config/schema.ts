@@ -1,7 +1,7 @@
 // The schema of the configuration file. An unknown key is an error: otherwise the operator would notice a mistyped
 // threshold only during an incident.
 import * as v from 'valibot'
-import { compact, unique } from '../collections.ts'
+import { compact, omitUndefined, unique } from '../collections.ts'
 import { usageError } from '../errors.ts'
 import { ownStepsSchema } from './own-step-schema.ts'
 import { pairsSectionSchema } from './pairs.ts'
@@ -23,6 +23,7 @@ import {
   listOrSingleSchema,
   minIntegerSchema,
   pathSchema,
+  patternSchema,
   pemFileSchema,
   ratioSchema,
   secretReferenceSchema,
@@ -187,10 +188,13 @@ export type TlsSection = v.InferOutput<typeof tlsSchema>
 
 const movedFileSchema = strictObjectSchema({ from: textSchema('a path'), to: pathSchema('the path of a file') })
 
+export const KAFKA_USER_PATTERN = /^\w[\w.@-]*$/
+
 const kafkaKeysSchema = strictObjectSchema({
   bootstrap: v.optional(listenersSchema),
   tls: v.optional(tlsSchema),
   sasl: v.optional(saslSchema),
+  user: v.optional(patternSchema(KAFKA_USER_PATTERN, 'expected the name of a user', (text) => text.trim())),
   commandConfig: v.optional(pathSchema('the path of a client.properties')),
   movedFiles: v.optional(v.array(movedFileSchema, 'expected a list of { from, to }')),
 })
@@ -213,14 +217,21 @@ const findCommandConfigConflict = ({
     : `has commandConfig, which says the protocol: remove ${protocol}:// from bootstrap`
 }
 
-const findBootstrapConflict = ({ bootstrap = [], tls, sasl, commandConfig }: KafkaKeys): string | null =>
-  commandConfig === undefined
+const findUserConflict = ({ user, sasl, commandConfig, tls }: KafkaKeys): string | null => {
+  const logins = { sasl, commandConfig, 'tls.cert': tls?.cert, 'tls.keystore': tls?.keystore }
+  const [other] = Object.keys(omitUndefined(logins))
+  return user === undefined || other === undefined ? null : `has two logins, user and ${other}: remove one of them`
+}
+
+const findBootstrapConflict = ({ bootstrap = [], tls, sasl, commandConfig, user }: KafkaKeys): string | null =>
+  (commandConfig ?? user) === undefined
     ? findProtocolConflict(bootstrap, { tls: tls !== undefined, sasl: sasl !== undefined })
     : null
 
 const kafkaSchema = v.pipe(
   kafkaKeysSchema,
   checkForProblem(findCommandConfigConflict),
+  checkForProblem(findUserConflict),
   v.forward(checkForProblem(findBootstrapConflict), ['bootstrap']),
   v.transform(({ bootstrap, ...rest }) => ({
     ...(bootstrap === undefined ? {} : { bootstrap: bootstrap.map(({ address }) => address) }),
@@ -338,6 +349,13 @@ const clusterSchema = v.pipe(
       NO_PLATFORM_MESSAGE,
     ),
     ['platform'],
+  ),
+  v.forward(
+    v.check(
+      ({ platform, kafka }) => kafka?.user === undefined || platform?.kubernetes !== undefined,
+      'has user, which needs platform.kubernetes: the login is in a Secret there',
+    ),
+    ['kafka'],
   ),
 )
 

@@ -19,8 +19,11 @@ export const urlToHostPort = (url: string): string => {
 export const isSameAddress = (one: string, other: string): boolean =>
   one === other || urlToHostPort(`http://${one}`) === urlToHostPort(`http://${other}`)
 
-/** Where a login is written: in Java's properties, its JAAS file, or librdkafka's properties. Absent: in kdr.yaml. */
-export type LoginSpelling = 'java' | 'jaas-file' | 'librdkafka'
+/**
+ * Where a login is written: in Java's properties, its JAAS file, librdkafka's properties, or a Secret of Kubernetes.
+ * Absent: in kdr.yaml.
+ */
+export type LoginSpelling = 'java' | 'jaas-file' | 'librdkafka' | 'secret'
 
 /** The settings that an error tells the operator to check. */
 const LOGIN_SETTING_NAMES = {
@@ -71,16 +74,18 @@ const LOGIN_SETTING_NAMES = {
 
 export type LoginSetting = keyof typeof LOGIN_SETTING_NAMES
 
-export const nameLoginSetting = (setting: LoginSetting, spelling: LoginSpelling | undefined): string =>
-  spelling === 'jaas-file'
+export const nameLoginSetting = (setting: LoginSetting, spelling: LoginSpelling | undefined): string => {
+  if (spelling === 'secret') return 'the user of --kafka-user or kafka.user, and its Secret'
+  return spelling === 'jaas-file'
     ? LOGIN_SETTING_NAMES[setting].java.replace('sasl.jaas.config', 'the JAAS file of KAFKA_OPTS')
     : LOGIN_SETTING_NAMES[setting][spelling ?? 'yaml']
+}
 
 interface SpelledLogin {
   readonly spelling?: LoginSpelling | undefined
 }
 
-interface PasswordLogin extends SpelledLogin {
+export interface PasswordLogin extends SpelledLogin {
   readonly mechanism: 'plain' | 'scram-sha-256' | 'scram-sha-512'
   readonly username: string
   readonly password: string

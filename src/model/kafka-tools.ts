@@ -45,6 +45,25 @@ export const addBootstrapArgs = (tool: string, args: readonly string[], brokers:
     : ['--bootstrap-server', brokers, ...args]
 }
 
+/** The option for the login file, for tools that do not call it `--command-config`. */
+const LOGIN_OPTION_BY_TOOL: Readonly<Record<string, string>> = {
+  'kafka-leader-election': '--admin.config',
+  'kafka-console-producer': '--producer.config',
+  [PERF_TEST_TOOL]: '--producer.config',
+}
+
+/** These tools read ZooKeeper or disks, not brokers. */
+const TOOLS_WITHOUT_BROKER = ['zookeeper-shell', 'kafka-storage', 'kafka-dump-log', 'kafka-metadata-shell']
+
+/**
+ * The option for a login file; null: the tool needs none, or has one. It must come first: kafka-metadata-quorum and
+ * kafka-transactions refuse it after their own commands.
+ */
+export const findLoginOption = (tool: string, args: readonly string[]): string | null => {
+  const option = LOGIN_OPTION_BY_TOOL[tool] ?? '--command-config'
+  return TOOLS_WITHOUT_BROKER.includes(tool) || args.includes(option) ? null : option
+}
+
 /**
  * Removes variables that a tool in a broker's container must not inherit: the JMX port is in use, the agents belong to
  * the broker, and a second heap of the same size would exceed the memory limit (Yolean/kubernetes-kafka#144).

@@ -1,6 +1,8 @@
 // The platform that runs the nodes: local processes, Docker, Kubernetes or the simulation. All connections go through
 // `dial`. Disk space and rebuilds are optional parts of it.
 import type { Duplex } from 'node:stream'
+import type { KdrError } from '../errors.ts'
+import type { PasswordLogin } from '../model/connection.ts'
 import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
 import type { ReplicaOnDisk } from '../model/disks.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
@@ -46,6 +48,8 @@ export interface PlatformCommands {
    * /dev/stdin.
    */
   kafka(tool: string, args: readonly string[], input?: KafkaToolInput): string
+  /** Whether those commands bring their own login. Omitted: never. */
+  hasKafkaLogin?(): boolean
 }
 
 /**
@@ -63,6 +67,8 @@ export interface PlatformPermission {
   readonly verb: string
   /** `pods/exec`, `statefulsets.apps/scale`, `leases.coordination.k8s.io`. */
   readonly resource: string
+  /** Omitted: for all objects. */
+  readonly name?: string
   /** null: cluster-wide. */
   readonly namespace: string | null
   readonly allowed: Known<boolean>
@@ -71,9 +77,10 @@ export interface PlatformPermission {
 /**
  * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do;
  * `recreate`: also recreate a workload; `restore`: also put a copy on the disk of a stopped node; `roll`: also restart
- * and scale services. `everything`: all of them. `workers`, alone: to run kdr itself in the cluster.
+ * and scale services. `everything`: all of them. `workers`, alone: to run kdr itself in the cluster. `login`, alone:
+ * to read the listener and its Secrets.
  */
-export type PermissionScope = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers'
+export type PermissionScope = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers' | 'login'
 
 /** One thing that a recovery will need of a host or node, as the platform has tried it. */
 export interface AccessCheck {
@@ -90,6 +97,29 @@ export interface ReceiveBuffer {
   buffer(): Uint8Array
   /** This many bytes have arrived. */
   filled(bytes: number): void
+}
+
+/** The listener that kdr uses, as an operator or a chart declares it. The configuration wins over each value. */
+export interface DeclaredListener {
+  /** PEM texts; null: the listener has no TLS. */
+  readonly tls: { readonly ca: string | null; readonly cert: string | null; readonly key: string | null } | null
+  readonly sasl: PasswordLogin | null
+  /** Why kdr may not be able to connect. With the exit `usage`, it certainly cannot. */
+  readonly problem: KdrError | null
+  /** For the operator, although kdr can connect. */
+  readonly note?: string
+  /** What kdr has to read for it. */
+  readonly reads: readonly Pick<PlatformPermission, 'verb' | 'resource' | 'name'>[]
+}
+
+/** `PlatformReader.members` reads the listener first, and again as long as a part of it is missing. */
+export interface ListenerSource {
+  /** The same object until a value changes. null: the platform declares none, and none is expected. */
+  current(): DeclaredListener | null
+  /** `host:port` of the brokers on it; empty if addresses are configured. */
+  listAddresses(): readonly string[]
+  /** Reads it again, unless that has just been done. Rejects only with the signal's reason. */
+  refresh(signal: AbortSignal): Promise<void>
 }
 
 export interface PlatformReader {
@@ -141,6 +171,8 @@ export interface PlatformReader {
    * `data`.
    */
   dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
+  /** Omitted if only the configuration says how to connect. */
+  readonly listener?: ListenerSource
   /** Every operation that this scope needs; empty if the platform has no permissions. */
   permissions(scope: PermissionScope, signal: AbortSignal): Promise<readonly PlatformPermission[]>
   /** Changes nothing. Omitted if `permissions` says all. */

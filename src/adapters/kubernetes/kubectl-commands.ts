@@ -1,14 +1,16 @@
 // The kubectl commands that a person would type.
 import { compact } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { addBootstrapArgs, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import { addBootstrapArgs, findLoginOption, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
+import { buildLoginScript, buildPrintLoginCommand, type ToolLogin } from './access/secrets.ts'
 
 /** What a command needs to know of a node; all empty for a node that kdr has not seen yet. */
 export interface KubectlNode {
   readonly container: string | null
   readonly image: string
+  readonly startScript?: string | undefined
   readonly isBroker: boolean
   readonly running: boolean
   /** The address by which the container reaches itself. */
@@ -31,11 +33,14 @@ export interface KubectlTarget {
   readonly kubeconfig: string | null
   /** From the last survey, by the node's name. */
   getLastNodes(): ReadonlyMap<string, KubectlNode>
+  getToolLogin?(): ToolLogin | null
 }
 
 /** In the images of Apache, Bitnami and Strimzi the scripts end in .sh; Apache's and Strimzi's are not on the PATH. */
-const getToolScript = (tool: string, image: string): string => {
-  if (/(?:^|\/)apache\/kafka(?:-native)?[:@]/.test(image)) return `/opt/kafka/bin/${tool}.sh`
+const getToolScript = (tool: string, { image = '', startScript }: Partial<KubectlNode> = {}): string => {
+  // Strimzi's image has other names in a company's registry.
+  if (startScript === '/opt/kafka/kafka_run.sh' || /(?:^|\/)apache\/kafka(?:-native)?[:@]/.test(image))
+    return `/opt/kafka/bin/${tool}.sh`
   if (/strimzi/.test(image)) return `bin/${tool}.sh`
   return /bitnami/.test(image) ? `${tool}.sh` : tool
 }
@@ -82,16 +87,18 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
     reconnect: (node) => `# pod ${node} cannot lose its network by itself`,
     // The images' own entrypoints format an empty disk.
     format: () => null,
+    hasKafkaLogin: () => Boolean(kubectl.getToolLogin?.()),
     kafka: (tool, args, input) => {
       const [pod, broker] = anyBroker()
-      const argv = [
-        ...KAFKA_TOOL_ENV_PREFIX,
-        getToolScript(tool, broker?.image ?? ''),
-        ...addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092'),
-      ]
-      const stdinFlag = input === undefined ? '' : '-i '
-      const command = `exec ${stdinFlag}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`
-      return pipeToolInput(format(command), input)
+      const program = [...KAFKA_TOOL_ENV_PREFIX, getToolScript(tool, broker)]
+      const toolArgs = addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092')
+      const exec = (hasStdin: boolean, argv: readonly string[]): string =>
+        format(`exec ${hasStdin ? '-i ' : ''}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`)
+      const [login, option, hasInput] = [kubectl.getToolLogin?.(), findLoginOption(tool, args), input !== undefined]
+      if (!login || option === null) return pipeToolInput(exec(hasInput, [...program, ...toolArgs]), input)
+      const print = buildPrintLoginCommand(login, format)
+      const run = exec(true, ['sh', '-c', buildLoginScript(program.join(' '), option, hasInput), 'sh', ...toolArgs])
+      return pipeToolInput(`${hasInput ? `{ ${print}; cat; }` : print} | ${run}`, input)
     },
   }
 }

@@ -7,6 +7,8 @@ import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog } from '../log-dir/metadata-log.ts'
+import { type KubeListenerSource, openListenerSource } from './access/listener.ts'
+import type { ListenerRequest } from './access/request.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
 import { growVolumeClaim } from './disks/claims.ts'
 import {
@@ -69,6 +71,7 @@ const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedPod): 
 const toKubectlNode = (node: ClusterNode, entry: ExpectedPod | undefined): KubectlNode => ({
   container: entry?.container?.name ?? null,
   image: entry?.container?.image ?? '',
+  startScript: entry?.container?.args?.[0],
   isBroker: node.roles.includes('broker'),
   running: node.state.known && node.state.value === 'running',
   address: node.addresses[0] ?? null,
@@ -107,13 +110,15 @@ const createKubeReader = (
   client: KubeClient,
   settings: KubernetesSettings,
   inspector: PodInspector,
+  listener: KubeListenerSource,
 ): Omit<PlatformReader, 'dial' | 'close'> => {
   const { core, namespace } = client
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
-    const { members, roster } = await readPodNodes(client, inspector, selectors, signal)
-    const entries = new Map(roster.map((entry) => [entry.name, entry]))
+    const listed = await readPodNodes(client, inspector, selectors, signal)
+    const members = await listener.arrange(listed, signal)
+    const entries = new Map(listed.roster.map((entry) => [entry.name, entry]))
     lastNodes = new Map(members.map((node) => [node.name, toKubectlNode(node, entries.get(node.name))]))
     return members
   }
@@ -126,7 +131,9 @@ const createKubeReader = (
       context: settings.context,
       kubeconfig: settings.kubeconfig,
       getLastNodes: () => lastNodes,
+      getToolLogin: () => listener.current()?.toolLogin ?? null,
     }),
+    listener,
     identity: async (signal) => {
       const { context, server } = client.target()
       const action = { verb: 'get', resource: 'namespaces', name: namespace }
@@ -166,7 +173,7 @@ const createKubeReader = (
       return readPodMetadataLog(openPodShell(client, entry, signal), entry, previous, signal)
     },
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
-    permissions: (need, signal) => checkKubePermissions(client, need, signal),
+    permissions: (need, signal) => checkKubePermissions(client, need, signal, listener.current()),
     rebuild: {
       applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
       unusedVolumes: (signal) => listUnboundVolumes(client, selectors, signal),
@@ -289,6 +296,8 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly namespace: string
   /** Label selectors that replace a role's defaults. */
   readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
+  /** Omitted: nothing is configured. */
+  readonly connection?: ListenerRequest
 }
 
 /**
@@ -299,7 +308,8 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
   const client = openKubeClient(settings)
   const inspector = openPodInspector(client)
   const dialer = openKubeDialer(client)
-  const reader = createKubeReader(client, settings, inspector)
+  const listener = openListenerSource(client, settings.connection ?? { bootstrap: [], tls: null, sasl: null })
+  const reader = createKubeReader(client, settings, inspector, listener)
   return {
     ...reader,
     ...createKubeWriter(client, settings, inspector),
@@ -311,6 +321,7 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
       }),
     dial: dialer.dial,
     close: async () => {
+      listener.close()
       dialer.close()
       client.close()
     },

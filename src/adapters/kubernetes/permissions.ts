@@ -3,7 +3,7 @@
 import { omitUndefined } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
+import type { DeclaredListener, PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { KubeClient } from './client.ts'
 
 type RequiredKubeVerbs = readonly [resource: string, verbs: readonly string[], scope?: 'cluster' | 'namespace']
@@ -81,6 +81,8 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
   roll: [...READ_VERBS, ...RECOVER_VERBS, ...ROLL_VERBS],
   everything: [...READ_VERBS, ...RECOVER_VERBS, ...RECREATE_VERBS, ...ROLL_VERBS, ...REBUILD_VERBS],
   workers: WORKER_VERBS,
+  // The listener says what kdr reads for it: deploy/rbac-secrets.yaml.
+  login: [],
 }
 
 export const listRequiredRbacVerbs = (need: PermissionScope) =>
@@ -99,14 +101,14 @@ const parseResource = (
 
 const reviewAccess = async (
   client: KubeClient,
-  verb: string,
-  resource: string,
-  namespace: string | null,
+  permission: Omit<PlatformPermission, 'allowed'>,
   signal: AbortSignal,
 ): Promise<PlatformPermission> => {
   const by = 'SelfSubjectAccessReview'
+  const { verb, resource, namespace } = permission
   // RBAC checks `get` on a namespace inside that namespace, by its name.
-  const name = resource === 'namespaces' && namespace !== null ? { name: namespace } : {}
+  const name =
+    resource === 'namespaces' && namespace !== null ? { name: namespace } : omitUndefined({ name: permission.name })
   const resourceAttributes = { verb, ...parseResource(resource), ...name, ...(namespace === null ? {} : { namespace }) }
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
   const action = { verb: 'create', resource: 'selfsubjectaccessreviews.authorization.k8s.io', namespace: null }
@@ -120,9 +122,7 @@ const reviewAccess = async (
       : known(status.allowed, by)
   }
   return {
-    verb,
-    resource,
-    namespace,
+    ...permission,
     allowed: await review().catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by))),
   }
 }
@@ -132,9 +132,15 @@ export const checkKubePermissions = (
   client: KubeClient,
   need: PermissionScope,
   signal: AbortSignal,
-): Promise<readonly PlatformPermission[]> =>
-  Promise.all(
-    listRequiredRbacVerbs(need).map(({ verb, resource, scope }) =>
-      reviewAccess(client, verb, resource, scope === 'cluster' ? null : client.namespace, signal),
-    ),
-  )
+  listener: DeclaredListener | null = null,
+): Promise<readonly PlatformPermission[]> => {
+  const { namespace } = client
+  const needed = [
+    ...listRequiredRbacVerbs(need).map(({ scope, ...each }) => ({
+      ...each,
+      namespace: scope === 'cluster' ? null : namespace,
+    })),
+    ...(need === 'login' ? (listener?.reads ?? []) : []).map((each) => ({ ...each, namespace })),
+  ]
+  return Promise.all(needed.map((permission) => reviewAccess(client, permission, signal)))
+}

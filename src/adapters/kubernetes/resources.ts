@@ -39,6 +39,7 @@ const LIST_CALLS = {
 const GET_CALLS = {
   pods: ({ core }, params, options) => core.readNamespacedPod(params, options),
   services: ({ core }, params, options) => core.readNamespacedService(params, options),
+  secrets: ({ core }, params, options) => core.readNamespacedSecret(params, options),
   configmaps: ({ core }, params, options) => core.readNamespacedConfigMap(params, options),
   'jobs.batch': ({ batch }, params, options) => batch.readNamespacedJob(params, options),
 } satisfies Record<string, KubeApiCall<{ name: string }, unknown>>

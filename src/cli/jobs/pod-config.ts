@@ -5,6 +5,7 @@ import { basename } from 'node:path'
 import { getConfigBaseDir, loadConfig } from '../../config/load.ts'
 import { resolvePairSettings } from '../../config/pairs.ts'
 import { resolveConfigPath } from '../../config/references.ts'
+import type { ClusterSection } from '../../config/schema.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
@@ -89,7 +90,7 @@ export const readPodPairs = (invocation: Invocation, cluster: string): PodPairs 
     const other = names.find((each) => each !== cluster) ?? ''
     return names.includes(cluster) ? { name, pair, other, kafka: clusters?.[other]?.kafka } : []
   })
-  const reached = own.filter(({ kafka }) => kafka?.bootstrap !== undefined)
+  const reached = own.filter(({ kafka }) => kafka?.bootstrap !== undefined && kafka.user === undefined)
   const toText = (length: number) => `${length}ms`
   const toPodPair = ({ name, pair }: (typeof own)[number]) => {
     const { policy, bookmarks, objectives } = resolvePairSettings(name, pair)
@@ -153,10 +154,14 @@ export const buildPodConfig = (
  * The section `kafka` for what flags and a client.properties have set; null: nothing. That file goes into the Secret
  * unchanged, with every file that it names.
  */
-const buildKafkaSection = ({ kind, settings }: ChosenCluster): ConfigSection | null => {
-  const { commandConfig, clientInputs, tls } = settings
+const buildKafkaSection = ({ kind, settings }: ChosenCluster, own?: ClusterSection['kafka']): ConfigSection | null => {
+  const { commandConfig, clientInputs, tls, kafkaUser: user } = settings
   const bootstrap = settings.bootstrap.length > 0 ? { bootstrap: settings.bootstrap } : {}
   if (commandConfig !== undefined) return { ...bootstrap, commandConfig, movedFiles: clientInputs?.files ?? [] }
+  if (user !== undefined) {
+    const { cert, key, keystore, keystorePassword, keyPassword, ...trust } = own?.tls ?? {}
+    return { ...bootstrap, ...(tls !== null && { tls: trust }), user }
+  }
   return kind !== 'config' && tls !== null ? { ...bootstrap, tls: {} } : null
 }
 
@@ -165,7 +170,7 @@ export const readClusterSections = (invocation: Invocation, chosen: ChosenCluste
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const own = chosen.kind === 'config' ? config.settings.clusters?.[chosen.name] : undefined
-  const kafka = buildKafkaSection(chosen)
+  const kafka = buildKafkaSection(chosen, own?.kafka)
   return {
     base: getConfigBaseDir(config, request.cwd),
     home: config.home,

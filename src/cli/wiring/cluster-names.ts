@@ -280,7 +280,7 @@ export const formatClusterCommand = (
 
 /** The same command for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {
-  const { bootstrap, namespace, context, project, commandConfig, ...options } = invocation.options
+  const { bootstrap, namespace, context, project, commandConfig, kafkaUser, ...options } = invocation.options
   return { ...invocation, options, globals: { ...invocation.globals, cluster } }
 }
 
@@ -316,7 +316,11 @@ export const withClusterOfRun = <Options extends CommonOptions>(
     )
   const earlier = omitUndefined({
     ...Object.fromEntries(CLUSTER_FLAG_NAMES.map((name) => [name, after(`--${name}`)])),
-    commandConfig: after('--command-config'),
+    // A login that is given now replaces the earlier one.
+    ...((options.commandConfig ?? options.kafkaUser) === undefined && {
+      commandConfig: after('--command-config'),
+      kafkaUser: after('--kafka-user'),
+    }),
   })
   const { cluster: _, config = run.config, ...globals } = invocation.globals
   const named = run.clusterFlags === undefined ? cluster : after('--cluster')

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
 import { openServiceProbe } from '../../adapters/http/client.ts'
 import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
+import type { KafkaTlsSettings } from '../../adapters/kafka/connection/socket.ts'
 import { openKafka } from '../../adapters/kafka/open-kafka.ts'
 import { openSchemaRegistry } from '../../adapters/schema-registry/open-registry.ts'
 import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
@@ -19,17 +20,18 @@ import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
 import type { SurveyTaker } from '../../engine/interaction.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { buildPrintCommand, formatToolInput } from '../../model/kafka-tools.ts'
+import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
 import { isNodeOfService } from '../../model/pair/pair.ts'
-import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
 import { createSurveyTaker } from '../../survey/observe.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import { type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 import {
   pickBackupReader,
@@ -56,7 +58,8 @@ const resolveClusterAddresses = async (
   const signal = systemClock.deadline(timeout, abort)
   const { bootstrap, zookeeper } = settings
   // The file of a lab names every server: without ZooKeeper servers, the lab has none.
-  if (bootstrap.length > 0 && (zookeeper.length > 0 || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
+  const isComplete = zookeeper.length > 0 && settings.kafkaUser === undefined
+  if (bootstrap.length > 0 && (isComplete || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
   // If the platform cannot list its nodes, go on: the survey shows them as unknown and says why.
   const nodes = await platform.members(signal).catch((error: unknown) => {
     if (abort.aborted) throw abort.reason
@@ -64,8 +67,10 @@ const resolveClusterAddresses = async (
   })
   if (nodes === null) return { endpoints: bootstrap, zookeeper }
   const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
-  const endpoints = bootstrap.length > 0 ? bootstrap : of('broker')
-  if (endpoints.length > 0)
+  // An operator may create the brokers later.
+  const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
+  const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? of('broker'))
+  if (endpoints.length > 0 || declared !== null)
     return {
       endpoints,
       zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')),
@@ -114,20 +119,6 @@ const withoutStoppedMirrors = (ports: ReadPorts, { mirrors }: Pick<ClusterSettin
 const DEFAULT_CLIENT_PROPERTIES = 'client.properties'
 /** In place of a file with librdkafka's keys. */
 const JAVA_CLIENT_PROPERTIES = 'java-client.properties'
-/** The option for the login file, for tools that do not call it `--command-config`. */
-const LOGIN_OPTION_BY_TOOL: Readonly<Record<string, string>> = {
-  'kafka-leader-election': '--admin.config',
-  'kafka-console-producer': '--producer.config',
-  'kafka-producer-perf-test': '--producer.config',
-}
-
-/** These tools read ZooKeeper or disks, not brokers. */
-const TOOLS_WITHOUT_BROKER: ReadonlySet<string> = new Set([
-  'zookeeper-shell',
-  'kafka-storage',
-  'kafka-dump-log',
-  'kafka-metadata-shell',
-])
 
 const findPorts = (text: string): readonly string[] => [...text.matchAll(/:(\d{2,5})\b/g)].map(([, port = '']) => port)
 
@@ -144,11 +135,10 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
   if (tls === null && sasl === null) return commands
   const own = new Set(bootstrap.flatMap(findPorts))
   const kafka: PlatformCommands['kafka'] = (tool, args, input) => {
-    const option = LOGIN_OPTION_BY_TOOL[tool] ?? '--command-config'
+    const option = findLoginOption(tool, args)
     const plain = commands.kafka(tool, args, input)
     const elsewhere = own.size > 0 && !findPorts(plain).some((port) => own.has(port))
-    // First: kafka-metadata-quorum and kafka-transactions refuse it after their own commands.
-    return elsewhere || TOOLS_WITHOUT_BROKER.has(tool) || args.includes(option)
+    return elsewhere || option === null || commands.hasKafkaLogin?.() === true
       ? plain
       : commands.kafka(tool, [option, commandConfig, ...args], input)
   }
@@ -157,7 +147,11 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
 
 /** The TLS settings of Kafka, in the words of the place where the operator has written them. */
 const nameKafkaTlsSettings = ({ kind, settings }: ChosenCluster): TlsSettingNames => {
-  const { commandConfig: file, clientInputs, sasl } = settings
+  const { commandConfig: file, clientInputs, sasl, kafkaUser } = settings
+  if (kafkaUser !== undefined) {
+    const [enable, disable] = ['Name a listener of the Kafka resource', 'leave out the address']
+    return { enable, disable, ca: 'kafka.tls.ca', cert: `the Secret of user ${kafkaUser}` }
+  }
   const setProtocol = (protocol: string) => `security.protocol=${sasl === null ? '' : 'SASL_'}${protocol} in ${file}`
   if (file !== undefined)
     return {
@@ -179,6 +173,13 @@ const nameKafkaTlsSettings = ({ kind, settings }: ChosenCluster): TlsSettingName
     ca: 'ssl.truststore.location of a client.properties, and add --command-config',
     cert: 'ssl.keystore.location in a client.properties, and add --command-config',
   }
+}
+
+/** The configured values win over those that the platform declares. */
+const mergeTls = (configured: ClusterSettings['tls'], declared: DeclaredListener['tls']): KafkaTlsSettings | null => {
+  if (configured === null && declared === null) return null
+  const { cert = null, key = null } = (configured?.cert ? configured : declared) ?? {}
+  return { ...configured, ca: configured?.ca ?? declared?.ca ?? null, cert, key, rejectUnauthorized: true }
 }
 
 /** A terminal takes no more in one line. */
@@ -217,9 +218,10 @@ const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']
 }
 
 const openPlatform = async (
-  { name: cluster, platform, bootstrap }: ClusterSettings,
-  env: Invocation['env'],
+  settings: ClusterSettings,
+  { env, terminal }: Pick<Invocation, 'env' | 'terminal'>,
 ): Promise<PlatformReader & PlatformWriter> => {
+  const { name: cluster, platform, bootstrap } = settings
   if (platform.kind === 'docker')
     return (await import('../../adapters/docker/open-docker.ts')).openDocker({ ...platform, cluster, env })
   if (platform.kind === 'kubernetes') {
@@ -228,7 +230,12 @@ const openPlatform = async (
       import('../../adapters/kubernetes/kubeconfig.ts'),
     ])
     await awaitKubeLogin({ ...platform, env })
-    return openKubernetes({ ...platform, cluster, env })
+    return openKubernetes({
+      ...platform,
+      cluster,
+      env,
+      connection: { ...settings, onSecrets: terminal.registerSecrets },
+    })
   }
   if (platform.kind === 'hosts')
     return (await import('../../adapters/hosts/open-hosts.ts')).openHosts({ ...platform, cluster })
@@ -254,7 +261,10 @@ export const composeWorld = async (
   }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal'>,
   getSurveyTimeout = () => getDefaultSurveyTimeout(chosen.settings.platform.kind),
 ): Promise<World> => {
-  const [opened, lock] = await Promise.all([openPlatform(chosen.settings, env), openClusterLock(chosen.settings, env)])
+  const [opened, lock] = await Promise.all([
+    openPlatform(chosen.settings, { env, terminal }),
+    openClusterLock(chosen.settings, env),
+  ])
   const { settings } = chosen
   const reader = pickPlatformReader(opened, chosen.name, terminal.redact)
   const { first, platform } = cacheFirstNodeList({
@@ -269,30 +279,39 @@ export const composeWorld = async (
     surveyTimeout * ADDRESS_LOOKUP_TIME.most,
     interruption.signal,
   )
-  const tls = settings.tls === null ? null : { ...settings.tls, rejectUnauthorized: true as const }
-  const dial = platform.dial
+  const { dial, listener } = platform
+  const note = listener?.current()?.note
+  if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
   const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
   const closed = new AbortController()
   let loginFailure: KdrError | null = null
-  const kafkaSettings = {
-    bootstrap: endpoints,
-    capabilities: { selfRun: settings.platform.kind !== 'none' },
-    clientId: 'kdr',
-    tls,
-    tlsNames: nameKafkaTlsSettings(chosen),
-    sasl: resolveSaslCredentials(settings.sasl, {
-      env,
-      endpoints,
-      onSecrets: terminal.registerSecrets,
-      onLoginFailure: (failure) => {
-        loginFailure = failure
+  const sasl = resolveSaslCredentials(settings.sasl, {
+    env,
+    endpoints,
+    onSecrets: terminal.registerSecrets,
+    onLoginFailure: (failure) => {
+      loginFailure = failure
+    },
+    signal: closed.signal,
+  })
+  const capabilities = { selfRun: settings.platform.kind !== 'none' }
+  const openWithTimeout = (requestTimeout: Millis) =>
+    openKafka({
+      bootstrap: endpoints,
+      capabilities,
+      clientId: 'kdr',
+      listener,
+      get tls() {
+        return mergeTls(settings.tls, listener?.current()?.tls ?? null)
       },
-      signal: closed.signal,
-    }),
-    dial,
-  }
-  const kafka = openKafka({ ...kafkaSettings, requestTimeout: timeout })
-  const backupKafka = openKafka({ ...kafkaSettings, requestTimeout: BACKUP_TIMEOUT_FACTOR * timeout })
+      tlsNames: nameKafkaTlsSettings(chosen),
+      get sasl() {
+        return sasl ?? listener?.current()?.sasl ?? null
+      },
+      dial,
+      requestTimeout,
+    })
+  const [kafka, backupKafka] = [openWithTimeout(timeout), openWithTimeout(BACKUP_TIMEOUT_FACTOR * timeout)]
   const coordination =
     zookeeper.length === 0
       ? null
@@ -317,7 +336,7 @@ export const composeWorld = async (
     connect: settings.connect?.urls.length === 0 ? null : connect,
     registry: pickRegistryReader(registry),
     files: createFileReader(),
-    findLoginFailure: () => loginFailure,
+    findLoginFailure: () => loginFailure ?? listener?.current()?.problem ?? null,
   }
   const close = async (): Promise<void> => {
     closed.abort()

@@ -30,6 +30,7 @@ export const pickPlatformReader = (
     'metadataLog',
     'events',
     'dial',
+    'listener',
     'permissions',
     'checkAccess',
     'rebuild',

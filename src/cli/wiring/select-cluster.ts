@@ -4,7 +4,7 @@
 // kdr connects to anything.
 import { type ClientProperties, readClientProperties, toKafkaAccess } from '../../config/client-properties.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
-import { findProtocolConflict, listenersNeedTls, requireBootstrap } from '../../config/schema.ts'
+import { findProtocolConflict, KAFKA_USER_PATTERN, listenersNeedTls, requireBootstrap } from '../../config/schema.ts'
 import { isHostPort } from '../../config/value-schemas.ts'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -71,7 +71,8 @@ export const resolveKafkaAccess = (
 const applyClientConfig = (chosen: ChosenCluster, client: ClientProperties | null): ChosenCluster => {
   if (client === null) return chosen
   const { bootstrap, ...login } = resolveKafkaAccess(undefined, client)
-  const { name, settings } = chosen
+  const { name } = chosen
+  const { kafkaUser, ...settings } = chosen.settings
   return {
     ...chosen,
     settings: { ...settings, ...login, bootstrap: settings.bootstrap.length > 0 ? settings.bootstrap : bootstrap },
@@ -240,15 +241,7 @@ const describeLabChoice = (name: string): Pick<DiscoveredCluster, 'name' | 'flag
   flags: ['--cluster', name],
 })
 
-/**
- * Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of
- * `chooseFromNamedClusters` (all exit 2).
- */
-export const selectCluster = async (
-  invocation: Invocation,
-  labs: LabLookup,
-  access: WorldAccess,
-): Promise<ChosenCluster> => {
+const findCluster = async (invocation: Invocation, labs: LabLookup, access: WorldAccess): Promise<ChosenCluster> => {
   const flags = parseClusterFlags(invocation)
   const client = readCommandConfig(invocation)
   if (flags !== null) return selectClusterByFlags(invocation, flags, { client, access })
@@ -264,4 +257,40 @@ export const selectCluster = async (
   const chosen = chooseFromNamedClusters(named, labs)
   if (!named.explicit) requireMatchingBrokers(chosen, client)
   return applyClientConfig(chosen, client)
+}
+
+/** The cluster with the login of `--kafka-user` instead of the configured one. A configured CA stays. */
+const applyKafkaUser = (chosen: ChosenCluster, kafkaUser: string): ChosenCluster => {
+  const { commandConfig, clientInputs, tls, ...settings } = chosen.settings
+  if (settings.platform.kind !== 'kubernetes')
+    throw usageError(
+      `--kafka-user needs a cluster on Kubernetes, and kdr knows none for ${chosen.name}`,
+      'add --namespace NAME, or log in with --command-config client.properties',
+    )
+  return {
+    ...chosen,
+    settings: { ...settings, kafkaUser, sasl: null, tls: tls && { ...tls, cert: null, key: null } },
+    flags: [...(chosen.flags ?? ['--cluster', chosen.name]), '--kafka-user', kafkaUser],
+  }
+}
+
+/**
+ * Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of
+ * `chooseFromNamedClusters` (all exit 2).
+ */
+export const selectCluster = async (
+  invocation: Invocation,
+  labs: LabLookup,
+  access: WorldAccess,
+): Promise<ChosenCluster> => {
+  const { kafkaUser, commandConfig } = invocation.options
+  if (kafkaUser === undefined) return findCluster(invocation, labs, access)
+  if (!KAFKA_USER_PATTERN.test(kafkaUser))
+    throw usageError(
+      `--kafka-user ${shellQuote(kafkaUser)} is not the name of a user`,
+      'without it, kdr lists the users',
+    )
+  if (commandConfig !== undefined)
+    throw usageError('--kafka-user and --command-config cannot be used together', 'remove one of the two logins')
+  return applyKafkaUser(await findCluster(invocation, labs, access), kafkaUser)
 }

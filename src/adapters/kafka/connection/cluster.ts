@@ -201,7 +201,8 @@ export class ClusterClient {
 
   /** Endpoints that answered last come first. */
   endpoints(): readonly string[] {
-    return [...new Set([...this.#answeredLast, ...this.#bootstrap, ...this.#advertised])]
+    const declared = this.#settings.listener?.listAddresses() ?? []
+    return [...new Set([...this.#answeredLast, ...this.#bootstrap, ...declared, ...this.#advertised])]
   }
 
   /**
@@ -219,6 +220,8 @@ export class ClusterClient {
     signal: AbortSignal,
   ): Promise<readonly T[]> {
     signal.throwIfAborted()
+    const { listener } = this.#settings
+    const declared = listener?.current()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
       const answer = await this.#requestMetadata(by, topics, signal)
@@ -234,12 +237,16 @@ export class ClusterClient {
       const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
       failures.push(...failed)
       if (responses.length === 0) continue
+      // A broker that has restarted may have a certificate of a new CA.
+      if (failures.length > 0) listener?.refresh(signal).catch(() => {})
       if (topics === null) this.#partitionCount = Math.max(...responses.map(({ partitions }) => partitions))
       this.#answeredLast = responses.map(({ by }) => by)
       for (const { brokers } of responses) for (const endpoint of brokers) this.#advertised.add(endpoint)
       return responses.map(({ value }) => value)
     }
-    throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal))
+    if (declared) await listener?.refresh(signal)
+    if (listener?.current() !== declared) return this.#mapMetadata(topics, map, signal)
+    throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal), declared?.problem)
   }
 
   /** The freshest Metadata of these topics (null: all). Throws `no-broker-answered`. */

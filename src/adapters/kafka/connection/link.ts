@@ -6,7 +6,7 @@ import { TLSSocket } from 'node:tls'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { SaslCredentials } from '../../../model/connection.ts'
 import { limitHeapGrowth } from '../../../model/memory.ts'
-import type { ReceiveBuffer } from '../../../ports/platform.ts'
+import type { ListenerSource, ReceiveBuffer } from '../../../ports/platform.ts'
 import { type Instant, KIB, type Millis, toInstantOrNull } from '../../../units.ts'
 import type { TlsSettingNames } from '../../system/tls.ts'
 import { decodeResponse, type WireMessage } from '../protocol/message.ts'
@@ -30,6 +30,8 @@ export interface LinkSettings {
   /** For the advice after a failed handshake. */
   readonly tlsNames?: TlsSettingNames
   readonly sasl: SaslCredentials | null
+  /** With it, `tls` and `sasl` may change: each new connection reads them again. */
+  readonly listener?: ListenerSource | undefined
   /** `platform.dial`, which opens every connection. */
   readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
   /** Time limit for one request to one broker: a hung broker costs no more than this. */

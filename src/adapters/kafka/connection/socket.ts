@@ -1,6 +1,6 @@
 // The socket to a broker: its address, TLS, and what a connection error proves about the broker.
 import type { Duplex } from 'node:stream'
-import { groupBy } from '../../../collections.ts'
+import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
@@ -64,11 +64,12 @@ const getFailureHint = (error: unknown): string | undefined => {
     : error.hint
 }
 
-/** The hint of a refused login comes first. */
-export const noBrokerAnsweredError = (failures: readonly EndpointFailure[]): KdrError => {
-  const hint = failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
+/** The hint of a refused login comes first. `problem`: what kdr lacks to connect. */
+export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], problem?: KdrError | null): KdrError => {
+  const hint = problem?.hint ?? failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
   const why = failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)
-  return new KdrError(`no broker answered: ${why}`, {
+  const parts = compact([problem?.message, problem?.exit !== 'usage' && `no broker answered: ${why}`])
+  return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
     hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
   })

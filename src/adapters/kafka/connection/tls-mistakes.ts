@@ -57,9 +57,9 @@ const findMistake = (failure: EndpointFailure): TlsMistake | null =>
 
 /** Adds the advice to the failures. It probes one endpoint, once: in an outage, every survey would wait for that. */
 export const createTlsAdviser = (settings: LinkSettings) => {
-  const { tls, tlsNames } = settings
   let probed: { readonly by: string; readonly mistake: Promise<TlsMistake | null> } | undefined
   return async (failures: readonly EndpointFailure[], signal: AbortSignal): Promise<readonly EndpointFailure[]> => {
+    const { tls, tlsNames } = settings
     if (tlsNames === undefined) return failures
     const hungUp = tls === null ? undefined : failures.find(isHangUp)
     if (hungUp !== undefined)

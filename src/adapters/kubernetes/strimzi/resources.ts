@@ -70,5 +70,16 @@ export const listStrimziResources = async <Spec = unknown, Status = unknown>(
   return []
 }
 
+/** Needs no permission. */
+export const isStrimziInstalled = async (client: KubeClient, signal: AbortSignal): Promise<boolean> => {
+  const find = (version: string) =>
+    findApiResource(
+      client,
+      { apiVersion: `${GROUP_BY_KIND.Kafka}/${version}`, kind: 'Kafka', metadata: { name: '' } },
+      signal,
+    )
+  return (await Promise.all(API_VERSIONS.map(find))).some((found) => found !== null)
+}
+
 export const hasStrimziCondition = ({ status }: StrimziResource, type: string): boolean =>
   status?.conditions?.some((condition) => condition.type === type && condition.status === 'True') ?? false

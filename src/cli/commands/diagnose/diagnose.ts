@@ -35,6 +35,7 @@ export const spec = defineCommand({
     'kdr diagnose -v',
     'kdr diagnose --cluster prod --output json',
     'kdr diagnose --namespace kafka',
+    'kdr diagnose --namespace kafka --kafka-user kdr',
     'kdr diagnose --bootstrap kafka-1:9092',
     'kdr diagnose --watch',
     'kdr diagnose --watch 30 --output ndjson >> incident.ndjson',

@@ -1,0 +1,93 @@
+// The listener that kdr uses where Strimzi or Bitnami's chart runs Kafka. It is read when first needed and again after a
+// failure: during a rebuild, the Kafka resource and its Secrets appear only after kdr has started.
+import { unique } from '../../../collections.ts'
+import { KdrError, usageError } from '../../../errors.ts'
+import type { ClusterNode } from '../../../model/node.ts'
+import { raceAbort } from '../../../ports/async.ts'
+import type { ListenerSource } from '../../../ports/platform.ts'
+import { seconds } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import type { ExpectedPod } from '../read/roster.ts'
+import { getStrimziClusterOf, listStrimziAddresses, readStrimziListener } from '../strimzi/connection.ts'
+import { readBitnamiListener } from './bitnami.ts'
+import { type KubeListener, type ListenerRequest, NO_LISTENER } from './request.ts'
+
+const READ_TIMEOUT_MS = seconds(15)
+/** In an outage, many requests to Kafka fail every second. */
+const MIN_READ_INTERVAL_MS = seconds(2)
+
+const readListener = async (
+  client: KubeClient,
+  request: ListenerRequest,
+  roster: readonly ExpectedPod[],
+  signal: AbortSignal,
+): Promise<KubeListener | null> => {
+  const brokers = roster.filter(({ roles }) => roles.includes('broker'))
+  const clusters = unique(brokers.flatMap((entry) => getStrimziClusterOf(entry) ?? []))
+  if (clusters.length > 0 || brokers.length === 0) return readStrimziListener(client, request, clusters, signal)
+  const found = await readBitnamiListener(client, request, brokers, signal)
+  if (found !== null || request.kafkaUser === undefined) return found
+  const why = `kdr knows no Secret of user ${request.kafkaUser}: neither Strimzi nor Bitnami's chart runs these brokers`
+  return { ...NO_LISTENER, problem: usageError(why, 'use --command-config, or set kafka.tls and kafka.sasl') }
+}
+
+export interface KubeListenerSource extends ListenerSource {
+  current(): KubeListener | null
+  /** Takes note of the nodes, and returns them with the listener's addresses first. Never rejects for the listener. */
+  arrange(
+    listed: { readonly members: readonly ClusterNode[]; readonly roster: readonly ExpectedPod[] },
+    signal: AbortSignal,
+  ): Promise<readonly ClusterNode[]>
+  close(): void
+}
+
+const toText = (listener: KubeListener | null): string => JSON.stringify([listener, listener?.problem?.message])
+
+export const openListenerSource = (client: KubeClient, request: ListenerRequest): KubeListenerSource => {
+  const closed = new AbortController()
+  let listener: KubeListener | null = null
+  let roster: readonly ExpectedPod[] | null = null
+  let nodeAddresses: readonly string[] = []
+  let reading = { done: Promise.resolve(), until: 0 }
+  const read = async (listed: readonly ExpectedPod[]): Promise<void> => {
+    const signal = AbortSignal.any([closed.signal, AbortSignal.timeout(READ_TIMEOUT_MS)])
+    const next = await readListener(client, request, listed, signal).catch((error: unknown) => {
+      // A login that kdr has read stays in use while the API server does not answer.
+      if (listener !== null && listener.problem === null) return listener
+      return error instanceof KdrError ? { ...(listener ?? NO_LISTENER), problem: error } : listener
+    })
+    if (toText(next) === toText(listener)) return
+    request.onSecrets?.([next?.tls?.key ?? [], next?.sasl?.password ?? []].flat())
+    listener = next
+  }
+  const refresh = (signal: AbortSignal): Promise<void> => {
+    if (roster !== null && performance.now() >= reading.until) {
+      const done = read(roster).finally(() => {
+        reading = { done, until: performance.now() + MIN_READ_INTERVAL_MS }
+      })
+      reading = { done, until: Number.POSITIVE_INFINITY }
+    }
+    return raceAbort(reading.done, signal)
+  }
+  return {
+    current: () => listener,
+    refresh,
+    listAddresses: () => {
+      if (listener === null || request.bootstrap.length > 0) return []
+      return nodeAddresses.length === 0 || listener.isExternal
+        ? [...nodeAddresses, ...listener.services]
+        : nodeAddresses
+    },
+    arrange: async (listed, signal) => {
+      roster = listed.roster
+      if (listener?.port == null || listener.problem !== null) await refresh(signal)
+      const ofStrimzi = new Set(roster.filter((entry) => getStrimziClusterOf(entry) !== null).map(({ name }) => name))
+      const members = listed.members.map((node) =>
+        ofStrimzi.has(node.name) ? { ...node, addresses: listStrimziAddresses(node, listener?.port ?? null) } : node,
+      )
+      nodeAddresses = members.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses.slice(0, 1) : []))
+      return members
+    },
+    close: () => closed.abort(),
+  }
+}

@@ -1,0 +1,104 @@
+// A login that lies in Secrets: how kdr reads it, and how a printed command hands it to a Kafka tool. kdr gets each
+// Secret by its name, and never lists Secrets.
+import { compact, unique } from '../../../collections.ts'
+import { usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { DeclaredListener } from '../../../ports/platform.ts'
+import type { KubeClient } from '../client.ts'
+import { nullIfNotFound } from '../objects.ts'
+import { getResource } from '../resources.ts'
+
+export type SecretData = Readonly<Record<string, string>>
+
+/** The decoded values by key; null: there is no such Secret. Throws what `KubeClient.call` throws. */
+export const readSecretData = async (
+  client: KubeClient,
+  name: string,
+  signal: AbortSignal,
+): Promise<SecretData | null> => {
+  const secret = await nullIfNotFound(getResource(client, 'secrets', name, signal))
+  const decode = ([key, value]: [string, string]) => [key, Buffer.from(value, 'base64').toString()]
+  return secret && Object.fromEntries(Object.entries(secret.data ?? {}).map(decode))
+}
+
+/** `subject`: what needs the login. */
+export const noKafkaUserError = (subject: string, candidates: readonly string[], otherwise: string) =>
+  usageError(
+    `${subject} needs a login, and no user is named`,
+    candidates.length === 0 ? otherwise : `add --kafka-user NAME, or set kafka.user; ${formatUsers(candidates)}`,
+    'no-kafka-user',
+  )
+
+const MAX_LISTED_USERS = 20
+
+export const formatUsers = (names: readonly string[]): string => {
+  const more = names.length > MAX_LISTED_USERS ? ` and ${names.length - MAX_LISTED_USERS} more` : ''
+  return `the users: ${names.slice(0, MAX_LISTED_USERS).join(', ') || 'none'}${more}`
+}
+
+interface SecretKey {
+  readonly secret: string
+  readonly key: string
+}
+
+/** Where a Kafka tool finds what it needs for a listener. No field holds a secret. */
+export interface ToolLogin {
+  readonly tls: boolean
+  readonly ca?: SecretKey | undefined
+  readonly certificate?: { readonly chain: SecretKey; readonly key: SecretKey }
+  readonly sasl?: {
+    readonly mechanism: NonNullable<DeclaredListener['sasl']>['mechanism']
+    readonly username: string
+    readonly password: SecretKey
+    /** Set if the value is a list of passwords: the user's place in it. */
+    readonly index?: number | undefined
+  }
+}
+
+/** A line of a client.properties as a format of Go's printf, with its values. */
+type PropertyLine = readonly [format: string, ...values: (SecretKey | string)[]]
+
+const listSaslLines = ({ mechanism, username, password }: NonNullable<ToolLogin['sasl']>): readonly PropertyLine[] => {
+  const module = mechanism === 'plain' ? 'plain.PlainLoginModule' : 'scram.ScramLoginModule'
+  // Without an equals sign after the two names, or kdr would hide the placeholders that follow them as secrets.
+  const jaas = `sasl.jaas.config org.apache.kafka.common.security.${module} required username=%q %s=%q;`
+  return [[`sasl.mechanism=${mechanism.toUpperCase()}`], [jaas, username, 'password', password]]
+}
+
+/** `%q` puts a PEM text on one line, with the escapes of a properties file. Kafka ignores the quotes around it. */
+const listPropertyLines = ({ tls, ca, certificate, sasl }: ToolLogin): readonly PropertyLine[] => [
+  ...compact<PropertyLine>([
+    [`security.protocol=${sasl === undefined ? '' : 'SASL_'}${tls ? 'SSL' : 'PLAINTEXT'}`],
+    ca && ['ssl.truststore.type=PEM\nssl.truststore.certificates=%q', ca],
+    certificate && ['ssl.keystore.type=PEM\nssl.keystore.certificate.chain=%q', certificate.chain],
+    certificate && ['ssl.keystore.key=%q', certificate.key],
+  ]),
+  ...(sasl === undefined ? [] : listSaslLines(sasl)),
+]
+
+/** The command that prints a client.properties and an empty line. The secrets pass through no argument and no file. */
+export const buildPrintLoginCommand = (login: ToolLogin, kubectl: (command: string) => string): string => {
+  const lines = listPropertyLines(login)
+  const format = `${lines.map(([text]) => text).join('\n')}\n\n`
+  const values = lines.flatMap(([, ...own]) => own)
+  const names = unique(values.flatMap((value) => (typeof value === 'string' ? [] : value.secret)))
+  if (names.length === 0) return `printf ${shellQuote(format.replaceAll('\n', '\\n'))}`
+  const toArgument = (value: SecretKey | string): string => {
+    if (typeof value === 'string') return JSON.stringify(value)
+    const data = names.length === 1 ? '.data' : `.items ${names.indexOf(value.secret)} "data"`
+    return `(index ${data} ${JSON.stringify(value.key)}|base64decode)`
+  }
+  const template = `{{printf ${[format, ...values].map(toArgument).join(' ')}}}`
+  const print = kubectl(`get secret ${names.map(shellQuote).join(' ')} -o go-template=${shellQuote(template)}`)
+  const index = login.sasl?.index
+  return index === undefined ? print : `${print} | sed -E 's/"([^,;"]*[,;]){${index}}([^,;"]*)[^"]*";$/"\\2";/'`
+}
+
+/**
+ * The script that runs a tool in a pod, with the client.properties from its standard input. Some tools take only a
+ * regular file. With `hasInput`, what follows the empty line is left for the tool.
+ */
+export const buildLoginScript = (tool: string, option: string, hasInput: boolean): string => {
+  const copy = hasInput ? 'while read -r l && [ -n "$l" ]; do printf "%s\\n" "$l"; done' : 'cat'
+  return `f=$(mktemp); trap "rm $f" EXIT; ${copy} >$f; ${tool} ${option} $f "$@"`
+}

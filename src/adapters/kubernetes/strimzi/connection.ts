@@ -1,0 +1,296 @@
+// How kdr connects under Strimzi: it chooses a listener of the Kafka resource that fits its login, and reads the CA and
+// the Secret of the named KafkaUser. The spec counts, because a paused Kafka has no listeners in its status.
+import { X509Certificate } from 'node:crypto'
+import { compact, unique } from '../../../collections.ts'
+import { hasCode, KdrError, onCode, onKdrError, usageError } from '../../../errors.ts'
+import type { ClusterNode } from '../../../model/node.ts'
+import { type KubeListener, type ListenerRequest, NO_LISTENER } from '../access/request.ts'
+import { formatUsers, noKafkaUserError, readSecretData, type SecretData, type ToolLogin } from '../access/secrets.ts'
+import type { KubeClient } from '../client.ts'
+import type { ExpectedPod } from '../read/roster.ts'
+import { isStrimziInstalled, listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
+
+/** The agent, the controllers and replication. They take only certificates of the cluster CA. */
+const INTERNAL_PORTS = [8443, 9090, 9091]
+
+/** The name of the Kafka resource of a node; null: Strimzi does not run it. */
+export const getStrimziClusterOf = ({ pod, statefulSet }: ExpectedPod): string | null =>
+  (pod ?? statefulSet)?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? null
+
+/**
+ * Without the internal ports, so a controller has no address. First comes the listener's port with the name that ends in
+ * `.svc`, which a broker's certificate has in every cluster domain.
+ */
+export const listStrimziAddresses = ({ roles, addresses }: ClusterNode, port: number | null): readonly string[] => {
+  if (!roles.includes('broker')) return roles.includes('controller') ? [] : addresses
+  const hosts = unique(addresses.map((address) => address.replace(/:\d+$/, '')))
+  const ports = addresses.map((address) => Number(address.split(':').at(-1)))
+  return unique([port ?? [], ports].flat())
+    .filter((each) => !INTERNAL_PORTS.includes(each))
+    .flatMap((each) =>
+      unique([...hosts.filter((host) => host.endsWith('.svc')), ...hosts]).map((host) => `${host}:${each}`),
+    )
+}
+
+interface StrimziListenerSpec {
+  readonly name: string
+  readonly port: number
+  readonly type: string
+  readonly tls?: boolean
+  readonly authentication?: { readonly type: string }
+  readonly configuration?: {
+    readonly brokerCertChainAndKey?: { readonly secretName: string; readonly certificate: string }
+  }
+}
+
+type KafkaWithListeners = StrimziResource<
+  {
+    readonly kafka?: {
+      readonly listeners?: readonly StrimziListenerSpec[]
+      readonly authorization?: { readonly superUsers?: readonly string[] }
+    }
+    readonly entityOperator?: { readonly userOperator?: { readonly secretPrefix?: string } }
+  },
+  { readonly listeners?: readonly { name?: string; bootstrapServers?: string; certificates?: readonly string[] }[] }
+>
+
+type KafkaUserWithLogin = StrimziResource<
+  { readonly authentication?: { readonly type?: string } },
+  { readonly secret?: string }
+>
+
+const getListenerStatus = ({ status }: KafkaWithListeners, { name }: StrimziListenerSpec) =>
+  status?.listeners?.find((each) => each.name === name)
+
+const listServiceAddresses = (kafka: KafkaWithListeners, listener: StrimziListenerSpec): readonly string[] => {
+  const { name, namespace } = kafka.metadata
+  const internal = listener.type === 'internal' ? [`${name}-kafka-bootstrap.${namespace}.svc:${listener.port}`] : []
+  return getListenerStatus(kafka, listener)?.bootstrapServers?.split(',') ?? internal
+}
+
+/** The listener that a configured address belongs to. A port alone says nothing about a host outside the cluster. */
+const findConfiguredListener = (kafka: KafkaWithListeners, bootstrap: readonly string[]) =>
+  kafka.spec?.kafka?.listeners?.find((listener) =>
+    bootstrap.some(
+      (address) =>
+        listServiceAddresses(kafka, listener).includes(address) ||
+        (address.startsWith(`${kafka.metadata.name}-`) && address.endsWith(`:${listener.port}`)),
+    ),
+  )
+
+/** The types of authentication that take kdr's login, the best first; undefined is a listener without any. */
+const listFittingTypes = ({ tls, sasl }: ListenerRequest, user: ToolLogin | null): readonly (string | undefined)[] => {
+  if (user?.sasl !== undefined || sasl?.mechanism === 'scram-sha-512') return ['scram-sha-512', 'custom']
+  if (sasl !== null) return ['oauth', 'custom']
+  if (user !== null) return ['tls', 'custom']
+  return tls?.cert ? ['tls', 'custom', undefined] : [undefined]
+}
+
+/** Among listeners of one type: one inside the cluster, with the cluster's CA, and with TLS only if that is configured. */
+const chooseListener = (
+  listeners: readonly StrimziListenerSpec[],
+  request: ListenerRequest,
+  user: ToolLogin | null,
+) => {
+  const rank = ({ type, tls = false, configuration }: StrimziListenerSpec): number =>
+    (type === 'internal' ? 0 : 4) + (configuration?.brokerCertChainAndKey ? 2 : 0) + (tls ? 1 : 0)
+  const needsTls = request.tls !== null || user?.certificate !== undefined
+  const usable = listeners.filter(({ tls }) => tls === true || !needsTls).toSorted((a, b) => rank(a) - rank(b))
+  return listFittingTypes(request, user)
+    .flatMap((type) => usable.filter(({ authentication }) => authentication?.type === type))
+    .at(0)
+}
+
+/** `tls.crt` is the name that cert-manager gives. null: the keys hold no login. */
+const locateLogin = (secret: string, keys: readonly string[], username: string): ToolLogin | null => {
+  const prefix = ['user', 'tls'].find((each) => keys.includes(`${each}.crt`) && keys.includes(`${each}.key`))
+  if (prefix !== undefined)
+    return {
+      tls: true,
+      certificate: { chain: { secret, key: `${prefix}.crt` }, key: { secret, key: `${prefix}.key` } },
+    }
+  return keys.includes('password')
+    ? { tls: false, sasl: { mechanism: 'scram-sha-512', username, password: { secret, key: 'password' } } }
+    : null
+}
+
+const SECRET_KEYS_BY_TYPE: Readonly<Record<string, readonly string[]>> = {
+  tls: ['user.crt', 'user.key'],
+  'scram-sha-512': ['password'],
+}
+
+/** The KafkaUser of a configured login. Printed commands can use its Secret, which kdr itself does not read. */
+const getConfiguredUserName = ({ tls, sasl }: ListenerRequest): string | undefined => {
+  if (sasl !== null) return 'username' in sasl ? sasl.username : undefined
+  return tls?.cert ? /^CN=(.+)$/.exec(new X509Certificate(tls.cert).subject)?.[1] : undefined
+}
+
+const loginMissingError = (why: string, hint: string): KdrError => new KdrError(why, { code: 'no-kafka-login', hint })
+
+interface StrimziLookup {
+  readonly request: ListenerRequest
+  readonly kafka: KafkaWithListeners
+  /** null: kdr may not list them. */
+  readonly users: readonly KafkaUserWithLogin[] | null
+  /** A failure counts as the listener's problem, and as null. */
+  readSecret(name: string): Promise<SecretData | null>
+}
+
+const listUserNames = ({ users }: StrimziLookup, types = Object.keys(SECRET_KEYS_BY_TYPE)): readonly string[] =>
+  (users ?? [])
+    .filter(({ spec }) => types.includes(spec?.authentication?.type ?? ''))
+    .map(({ metadata }) => metadata.name)
+
+const readUser = async (lookup: StrimziLookup) => {
+  const { request, kafka, users } = lookup
+  const name = request.kafkaUser ?? getConfiguredUserName(request)
+  if (name === undefined) return { login: null, data: null, problem: null }
+  const user = users?.find(({ metadata, status }) => metadata.name === name || status?.secret === name)
+  // Without such a KafkaUser, the name is that of a Secret.
+  const prefix = users !== null && user === undefined ? '' : kafka.spec?.entityOperator?.userOperator?.secretPrefix
+  const secret = user?.status?.secret ?? `${prefix ?? ''}${name}`
+  const data = request.kafkaUser === undefined ? null : await lookup.readSecret(secret)
+  const keys = data === null ? (SECRET_KEYS_BY_TYPE[user?.spec?.authentication?.type ?? ''] ?? []) : Object.keys(data)
+  const login = locateLogin(secret, keys, user?.metadata.name ?? data?.['username'] ?? name)
+  if (request.kafkaUser === undefined || (data !== null && login !== null)) return { login, data, problem: null }
+  const state = data === null ? 'does not exist' : 'has neither user.crt and user.key nor password'
+  const hint =
+    login === null
+      ? `name a KafkaUser with a certificate or password from Strimzi; ${formatUsers(listUserNames(lookup))}`
+      : `wait until the User Operator has created it: kubectl -n ${kafka.metadata.namespace} get kafkauser ${name}`
+  return { login, data: null, problem: loginMissingError(`Secret ${secret} of user ${name} ${state}`, hint) }
+}
+
+/**
+ * While a CA is replaced, its Secret has the old and the new certificate. The status has the current one, and needs no
+ * permission for Secrets. A listener's own certificate is trusted as it is.
+ */
+const readListenerCa = async ({ request, kafka, readSecret }: StrimziLookup, listener: StrimziListenerSpec) => {
+  const own = listener.configuration?.brokerCertChainAndKey
+  const location = own
+    ? { secret: own.secretName, key: own.certificate }
+    : { secret: `${kafka.metadata.name}-cluster-ca-cert`, key: 'ca.crt' }
+  if (listener.tls !== true) return { ca: null, location: undefined }
+  if (request.tls !== null && (request.tls.ca !== null || own !== undefined)) return { ca: null, location }
+  const published = getListenerStatus(kafka, listener)?.certificates ?? []
+  const data = own !== undefined && published.length > 0 ? null : await readSecret(location.secret)
+  const stored = Object.entries(data ?? {}).filter(([key]) => (own ? key === own.certificate : key.endsWith('.crt')))
+  const ca = [...stored.map(([, text]) => text), ...published].join('\n')
+  const hint = `wait until the operator has created it: kubectl -n ${kafka.metadata.namespace} get kafka`
+  const problem = loginMissingError(`Secret ${location.secret} with the CA does not exist`, hint)
+  return ca === '' ? { ca: null, location, problem } : { ca, location }
+}
+
+const describeListeners = (listeners: readonly StrimziListenerSpec[]): string =>
+  listeners.map(({ name, authentication }) => `${name} (${authentication?.type ?? 'no login'})`).join(', ')
+
+/** Why no listener takes kdr's login. */
+const explainNoListener = (lookup: StrimziLookup, listeners: readonly StrimziListenerSpec[]): KdrError => {
+  const { request, kafka, users } = lookup
+  const { name, namespace } = kafka.metadata
+  const candidates = listUserNames(lookup, compact(listeners.map(({ authentication }) => authentication?.type)))
+  if (request.kafkaUser === undefined && request.sasl === null && !request.tls?.cert) {
+    const otherwise =
+      users === null
+        ? `add --kafka-user NAME; kubectl -n ${namespace} get kafkausers lists the names`
+        : 'create a KafkaUser and name it with --kafka-user, or add --command-config client.properties'
+    return noKafkaUserError(`Kafka ${name}`, candidates, otherwise)
+  }
+  return usageError(
+    `the login of ${request.kafkaUser ?? 'the configuration'} fits no listener of Kafka ${name}: ${describeListeners(listeners)}`,
+    `name another user with --kafka-user; ${formatUsers(candidates)}`,
+    'no-kafka-user',
+  )
+}
+
+const resolveListener = async (lookup: StrimziLookup): Promise<KubeListener> => {
+  const { request, kafka } = lookup
+  const configured = findConfiguredListener(kafka, request.bootstrap)
+  if (request.bootstrap.length > 0 && configured === undefined && request.kafkaUser === undefined) return NO_LISTENER
+  const listeners = configured === undefined ? (kafka.spec?.kafka?.listeners ?? []) : [configured]
+  const { login, data, problem } = await readUser(lookup)
+  const fitting = chooseListener(listeners, request, login)
+  const listener = fitting ?? listeners[0]
+  if (listener === undefined) return NO_LISTENER
+  const trust = await readListenerCa(lookup, listener)
+  const read = (location: { readonly key: string } | undefined) => data?.[location?.key ?? ''] ?? null
+  const [password, tls, isOpen] = [read(login?.sasl?.password), listener.tls === true, !listener.authentication]
+  const authorization = kafka.spec?.kafka?.authorization
+  const isRestricted = isOpen && authorization !== undefined && !authorization.superUsers?.includes('ANONYMOUS')
+  return {
+    ...NO_LISTENER,
+    port: listener.port,
+    services: listServiceAddresses(kafka, listener),
+    isExternal: listener.type !== 'internal' || listener.configuration?.brokerCertChainAndKey !== undefined,
+    tls: tls ? { ca: trust.ca, cert: read(login?.certificate?.chain), key: read(login?.certificate?.key) } : null,
+    sasl:
+      login?.sasl === undefined || password === null
+        ? null
+        : { mechanism: 'scram-sha-512', username: login.sasl.username, password, spelling: 'secret' },
+    toolLogin: (isOpen ? tls : login !== null) ? { ...(!isOpen && login), tls, ca: trust.location } : null,
+    problem: problem ?? (fitting === undefined ? explainNoListener(lookup, listeners) : (trust.problem ?? null)),
+    ...(isRestricted && {
+      note:
+        `Kafka ${kafka.metadata.name} has ACLs, and kdr connects to listener ${listener.name} without a login. ` +
+        `To log in, add --kafka-user NAME; ${formatUsers(listUserNames(lookup))}`,
+    }),
+  }
+}
+
+const LIST_PERMISSIONS = ['kafkas', 'kafkausers'].map((name) => ({
+  verb: 'list',
+  resource: `${name}.kafka.strimzi.io`,
+}))
+
+/** `clusters`: the names that the brokers are labelled with. null: there is no broker, no user and no Strimzi. */
+export const readStrimziListener = async (
+  client: KubeClient,
+  request: ListenerRequest,
+  clusters: readonly string[],
+  signal: AbortSignal,
+): Promise<KubeListener | null> => {
+  const isExpected = clusters.length > 0 || request.kafkaUser !== undefined
+  if (!isExpected && !(await isStrimziInstalled(client, signal))) return null
+  const refusals: KdrError[] = []
+  const tolerate = <T>(work: Promise<T>): Promise<T | null> =>
+    work.catch(
+      onKdrError(signal, (error) => {
+        if (!hasCode(error, 'forbidden')) throw error
+        refusals.push(error)
+        return null
+      }),
+    )
+  const kafkas = (await tolerate(listStrimziResources(client, 'Kafka', signal))) as KafkaWithListeners[] | null
+  const [kafka, ...others] = (kafkas ?? []).filter(
+    ({ metadata }) => clusters.length === 0 || clusters.includes(metadata.name),
+  )
+  const secrets: string[] = []
+  const withReads = (listener: KubeListener): KubeListener => ({
+    ...listener,
+    reads: [...LIST_PERMISSIONS, ...secrets.map((name) => ({ verb: 'get', resource: 'secrets', name }))],
+  })
+  if (kafka === undefined) {
+    if (!isExpected) return NO_LISTENER
+    if (request.kafkaUser !== undefined)
+      secrets.push(...clusters.map((name) => `${name}-cluster-ca-cert`), request.kafkaUser)
+    const isConfigured = request.kafkaUser === undefined && (request.bootstrap.length > 0 || request.tls !== null)
+    return isConfigured ? NO_LISTENER : withReads({ ...NO_LISTENER, problem: refusals[0] ?? null })
+  }
+  if (others.length > 0) {
+    const names = [kafka, ...others].map(({ metadata }) => metadata.name).join(', ')
+    const hint = `choose one in the configuration: platform.kubernetes.selectors.broker: ${STRIMZI_CLUSTER_LABEL}=NAME`
+    return withReads({ ...NO_LISTENER, problem: usageError(`the namespace has several Kafkas: ${names}`, hint) })
+  }
+  const users = await listStrimziResources(client, 'KafkaUser', signal, kafka.metadata.name).catch(
+    onCode(null, 'forbidden'),
+  )
+  const readSecret = (name: string) => {
+    secrets.push(name)
+    return tolerate(readSecretData(client, name, signal))
+  }
+  const found = await resolveListener({ request, kafka, users: users as KafkaUserWithLogin[] | null, readSecret })
+  // A Secret that kdr may not read looks like a missing one.
+  return withReads(
+    hasCode(found.problem, 'no-kafka-login') ? { ...found, problem: refusals[0] ?? found.problem } : found,
+  )
+}

@@ -21,6 +21,25 @@ export const raceAbort = <T>(work: Promise<T>, signal: AbortSignal): Promise<T> 
     work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
   })
 
+interface CallLimits {
+  readonly parent?: AbortSignal
+  /** The error at the timeout. Default: that of the clock. */
+  readonly buildError?: () => Error
+}
+
+/** Ends at the timeout, even if the port ignores its signal. */
+export const callWithin = async <T>(
+  clock: Pick<Clock, 'deadline'>,
+  timeout: Millis,
+  call: (signal: AbortSignal) => Promise<T>,
+  { parent, buildError }: CallLimits = {},
+): Promise<T> => {
+  const signal = clock.deadline(timeout, parent)
+  return raceAbort(call(signal), signal).catch((error: unknown) => {
+    throw signal.aborted && !parent?.aborted ? (buildError?.() ?? error) : error
+  })
+}
+
 /**
  * The worker pool: runs `work` for each item, `concurrency` at a time. Rejects with the first error, while the other
  * workers go on.

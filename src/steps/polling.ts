@@ -3,8 +3,6 @@
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type Decision, decide, type ReadStepSpec, type StepResolution } from '../engine/step.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
-import { raceAbort } from '../ports/async.ts'
-import type { Clock } from '../ports/clock.ts'
 import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
@@ -77,14 +75,4 @@ export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): 
     return retryWhileUnknown(world, spec.judge, { survey })
   }
   return { ...decide<T>({ ...spec, resolve }), before: () => before }
-}
-
-/** Ends at the timeout, even if the port ignores its signal. */
-export const callWithin = async <T>(
-  clock: Pick<Clock, 'deadline'>,
-  timeout: Millis,
-  call: (signal: AbortSignal) => Promise<T>,
-): Promise<T> => {
-  const signal = clock.deadline(timeout)
-  return raceAbort(call(signal), signal)
 }

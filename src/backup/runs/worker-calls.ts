@@ -1,6 +1,6 @@
 // What a kdr may ask of its worker process. Arguments and results are JSON.
 import { hasCode, KdrError } from '../../errors.ts'
-import { raceAbort } from '../../ports/async.ts'
+import { callWithin } from '../../ports/async.ts'
 import { retry } from '../../ports/retry.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import type { RunTurn } from './journal-copy.ts'
@@ -18,27 +18,21 @@ export const createTeamCalls = (parts: TeamStoreParts) => {
   const team = new TeamStore(parts)
   let run: SharedRun | null = null
   let isEnded = false
-  const callWithTimeout = <T>(timeout: Millis, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
-    const signal = clock.deadline(timeout)
-    return raceAbort(work(signal), signal).catch((error: unknown) => {
-      if (!signal.aborted) throw error
-      throw new KdrError(`${store.location} did not answer within ${formatDuration(timeout)}`, {
-        code: 'store-unreachable',
-      })
-    })
+  const askStore = <T>(timeout: Millis, work: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+    const message = `${store.location} did not answer within ${formatDuration(timeout)}`
+    return callWithin(clock, timeout, work, { buildError: () => new KdrError(message, { code: 'store-unreachable' }) })
   }
   const calls = {
-    listLocks: () => callWithTimeout(LOCK_TIMEOUT_MS, (signal) => team.listLocks(signal)),
-    fetchJournals: () => callWithTimeout(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
-    catchUp: () => callWithTimeout(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
+    listLocks: () => askStore(LOCK_TIMEOUT_MS, (signal) => team.listLocks(signal)),
+    fetchJournals: () => askStore(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
+    catchUp: () => askStore(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
     begin: async (turn: RunTurn): Promise<void> => {
       run = new SharedRun(team, turn)
     },
-    hold: (isChanging: boolean) =>
-      callWithTimeout(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
-    send: () => callWithTimeout(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),
+    hold: (isChanging: boolean) => askStore(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
+    send: () => askStore(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),
     end: async (): Promise<void> => {
-      await callWithTimeout(JOURNAL_TIMEOUT_MS, async (signal) => run?.end(signal))
+      await askStore(JOURNAL_TIMEOUT_MS, async (signal) => run?.end(signal))
       isEnded = true
     },
   }

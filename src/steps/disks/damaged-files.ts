@@ -36,6 +36,7 @@ import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/form
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { callWithin } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -51,7 +52,7 @@ import {
   withNodeStopped,
 } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { callWithin, surveyUntil } from '../polling.ts'
+import { surveyUntil } from '../polling.ts'
 import { checkNodeStopped, stopCurrentIncarnation } from './delete-leftovers.ts'
 
 interface FileRepairInputs {

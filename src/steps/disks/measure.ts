@@ -17,12 +17,12 @@ import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { callWithin } from '../../ports/async.ts'
 import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
 import type { FailedBrokerInputs } from '../brokers/failed-broker.ts'
 import { listNodeVolumes } from '../nodes.ts'
-import { callWithin } from '../polling.ts'
 
 export interface LeftoverDeletion {
   readonly step: Step

@@ -18,7 +18,7 @@ import {
 import { valueOr } from '../../model/known.ts'
 import { PAIR_RECORD_TOPIC, type PairRecord, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
 import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
-import { createSharedSignal, raceAbort } from '../../ports/async.ts'
+import { callWithin, createSharedSignal } from '../../ports/async.ts'
 import type { RecordInput } from '../../ports/kafka.ts'
 import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
 import { retry } from '../../ports/retry.ts'
@@ -176,10 +176,8 @@ export const updatePairRecord = async (
   if (pair.isPlanned) return appendByKey(world, source, PAIR_RECORD_TOPIC, records, signal)
   // A source that misses the switch would take this record for that of a move that can still be taken back.
   if (record.active !== target.alias) return
-  const limit = world.clock.deadline(seconds(2), signal)
-  await raceAbort(appendByKey(world, source, PAIR_RECORD_TOPIC, records, limit), limit).catch(
-    unlessAborted(signal, () => {}),
-  )
+  const append = (limit: AbortSignal) => appendByKey(world, source, PAIR_RECORD_TOPIC, records, limit)
+  await callWithin(world.clock, seconds(2), append, { parent: signal }).catch(unlessAborted(signal, () => {}))
 }
 
 /** What the record says from the first change of a move on; null: it says so already. */

@@ -40,7 +40,7 @@ import {
   listSurveyedBrokerIds,
   type Survey,
 } from '../../model/survey.ts'
-import { mapConcurrently, raceAbort } from '../../ports/async.ts'
+import { callWithin, mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -48,7 +48,7 @@ import { isProjected } from '../../survey/projection.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { getNodeState } from '../nodes.ts'
-import { callWithin, surveyUntil } from '../polling.ts'
+import { surveyUntil } from '../polling.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
 
 /** A disk that hangs delays a recovery by this long, and by some more for each partition of the cluster. */

@@ -8,13 +8,13 @@ import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { valueOr } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
-import { mapConcurrently } from '../../ports/async.ts'
+import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import { retry } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parsePartitionState } from '../../survey/partitions.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
-import { callWithin, surveyUntil } from '../polling.ts'
+import { surveyUntil } from '../polling.ts'
 
 interface RecordedEpochs {
   readonly epochs: Readonly<Record<string, number>>

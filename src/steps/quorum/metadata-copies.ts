@@ -22,13 +22,12 @@ import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/metadata-log.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
-import { mapConcurrently } from '../../ports/async.ts'
+import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
 import { getNodeState, getNodeStatefulSet } from '../nodes.ts'
-import { callWithin } from '../polling.ts'
 
 const READ_TIMEOUT_MS = minutes(10)
 /** Each copy is in memory while kdr checks it, and may have hundreds of megabytes. */

@@ -19,6 +19,7 @@ import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -31,7 +32,7 @@ import {
   unknownNodeState,
   withVolumesChanged,
 } from '../nodes.ts'
-import { callWithin, surveyUntil } from '../polling.ts'
+import { surveyUntil } from '../polling.ts'
 import {
   listFailedNodesWithData,
   QUORUM_ASPECTS,

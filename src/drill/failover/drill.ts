@@ -10,10 +10,10 @@ import type { PairRunKind } from '../../model/pair/pair.ts'
 import { createSharedSignal, suppressUnhandledRejection } from '../../ports/async.ts'
 import type { DrillClients } from '../../ports/drill-clients.ts'
 import type { FaultInjector, PairDrillFault } from '../../ports/faults.ts'
-import type { PairPorts, PairSide } from '../../ports/pair.ts'
+import { getMirrorDirection, type PairPorts, type PairSide } from '../../ports/pair.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
-import { readMirrorRoute } from '../../survey/mirror/mirror-topics.ts'
+import { readMirrorLink } from '../../survey/mirror/pair-state.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { createPhaseTimer } from '../drill.ts'
 import { readTopicRecords } from '../ledger.ts'
@@ -147,22 +147,26 @@ class PairDrill {
   /** As kdr protect does, until the drill stops it. Resolves when the idle group has rested for two rounds. */
   async #saveBookmarks(): Promise<void> {
     const { ports, write } = this.#request
-    const [source, target] = [ports.primary.ports, ports.standby.ports]
     const signal = createSharedSignal(this.#request.signal, this.#bookmarks.signal)
-    const aliases = { source: this.#a.alias, target: this.#b.alias, policy: ports.settings.policy }
-    const { route, settings } = await readMirrorRoute(target, aliases, signal)
-    const link = { source, target, route, settings: valueOr(settings, null), clock: source.clock }
+    const link = await readMirrorLink(ports.settings, getMirrorDirection(ports, this.#a.alias), signal)
     const save = createBookmarkSaver(link, write[this.#b.alias] as PairSideWriter, ports.settings.bookmarks.keep)
     let rounds = 0
     const saveRound = () => save(signal).then(() => (rounds += 1), String)
     const { every } = ports.settings.bookmarks
-    void suppressUnhandledRejection(poll(source.clock, saveRound, { until: () => false, every, signal }))
+    void suppressUnhandledRejection(poll(link.clock, saveRound, { until: () => false, every, signal }))
     if (!(await this.#waitFor(() => rounds >= 2))) this.#findings.push('kdr has saved no bookmarks')
   }
 
   async #advanceIdleGroup(cluster: DrillSide, id: number): Promise<void> {
     if (!(await this.#load.advanceIdleGroup(cluster, id, this.#request.signal)))
       this.#findings.push(`the idle group could not read on ${cluster.side.cluster}`)
+  }
+
+  /** The ledger says nothing about a producer that cannot write at all, as without the ACL of its transactional id. */
+  async #checkProducers(cluster: DrillSide): Promise<void> {
+    const listUnwritten = () => this.#load.listUnwrittenTopics(cluster)
+    if (!(await this.#waitFor(() => listUnwritten().length === 0)))
+      this.#findings.push(`no producer could write to ${listUnwritten().join(', ')} on ${cluster.side.cluster}`)
   }
 
   async #checkFence(cluster: DrillSide): Promise<void> {
@@ -278,6 +282,7 @@ class PairDrill {
       await this.#sleep(WARM_UP_MS)
       const { length } = load.ledger
       await this.#advanceIdleGroup(a, 0.4 * length)
+      await this.#checkProducers(a)
       await this.#saveBookmarks()
       // A primary dies at any time between two bookmarks.
       await this.#sleep((Number.parseInt(clock.randomHex(1), 16) / 256) * ports.settings.bookmarks.every)
@@ -296,11 +301,19 @@ class PairDrill {
     const [stranded] = await Promise.all([
       fault === null ? 0 : timed('let the old primary return', () => this.#letPrimaryReturn()),
       hasMoved && this.#advanceIdleGroup(b, 0.7 * warm),
+      hasMoved && this.#checkProducers(b),
     ])
     const isBack = hasMoved && ports.settings.policy !== 'default' && (await this.#move('failback', a))
     if (isBack) await this.#checkFence(b)
     const logs = await timed('read the ledger back', () => this.#readResults(isBack))
-    const facts = { ledger: load.ledger, logs, isBack, stranded, groups: [load.live, load.idle] }
+    const facts = {
+      ledger: load.ledger,
+      logs,
+      isBack,
+      isPlanned: fault === null,
+      stranded,
+      groups: [load.live, load.idle],
+    }
     const score = scorePairDrill({ ...facts, claims: this.#claims, findings: this.#findings })
     return { ...score, broken, recordsPerSecond, clientsSeconds, runs: this.#runs, phases }
   }

@@ -2,6 +2,7 @@
 // claimed is only compared with that, and never taken as a fact.
 import { compact, sumBy } from '../../collections.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
+import type { PairReport } from '../../steps/pair/switch.ts'
 
 export interface LedgerRecord {
   readonly id: number
@@ -32,18 +33,7 @@ export const findMissingRecords = (ledger: readonly LedgerRecord[], ids: RecordI
 const countRepeats = (ids: RecordIds): number => ids.length - new Set(ids).size
 
 /** What one of kdr's runs has claimed. */
-export interface MoveClaims {
-  readonly groups: readonly {
-    readonly name: string
-    readonly reread: number
-    readonly rereadIfIdle: number | null
-  }[]
-  readonly stranded: {
-    readonly records: number
-    readonly exact: boolean
-    readonly replayed: number
-  } | null
-}
+export type MoveClaims = Pick<PairReport, 'groups' | 'stranded'>
 
 export interface PairDrillFacts {
   readonly ledger: readonly LedgerRecord[]
@@ -51,6 +41,8 @@ export interface PairDrillFacts {
   readonly logs: { readonly active: RecordIds; readonly other: RecordIds }
   /** Whether the clients are back on the primary. Only then must both clusters have every record. */
   readonly isBack: boolean
+  /** Nothing was broken, so the standby must have every record. */
+  readonly isPlanned: boolean
   /** The acknowledged records of the primary that the standby lacked after the failover. */
   readonly stranded: number
   readonly groups: readonly { readonly name: string; readonly idle: boolean; readonly read: RecordIds }[]
@@ -60,7 +52,7 @@ export interface PairDrillFacts {
 }
 
 export interface PairDrillScore {
-  /** On the cluster that has the clients. Without a failback, a record that only the other one has is not lost. */
+  /** On the cluster that has the clients. After a fault and no failback, a stranded record is not lost. */
   readonly ledger: { readonly acknowledged: number; readonly lost: number; readonly duplicated: number }
   /** The standby after the failback; null without one. */
   readonly standby: { readonly missing: number; readonly duplicated: number } | null
@@ -87,10 +79,10 @@ const sumForecasts = (claims: readonly MoveClaims[], name: string, idle: boolean
   })
 
 export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
-  const { ledger, logs, isBack, stranded, claims } = facts
+  const { ledger, logs, isBack, isPlanned, stranded, claims } = facts
   const [notOnActive, notOnOther] = [logs.active, logs.other].map((ids) => new Set(findMissingRecords(ledger, ids)))
   const acknowledged = ledger.filter(({ state }) => state === 'acknowledged').length
-  const lost = [...(notOnActive ?? [])].filter((record) => isBack || notOnOther?.has(record)).length
+  const lost = [...(notOnActive ?? [])].filter((record) => isBack || isPlanned || notOnOther?.has(record)).length
   const duplicated = countRepeats(logs.active)
   const standby = isBack ? { missing: notOnOther?.size ?? 0, duplicated: countRepeats(logs.other) } : null
   const groups = facts.groups.map(({ name, idle, read }) => ({

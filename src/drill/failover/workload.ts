@@ -58,6 +58,8 @@ export class PairWorkload {
   readonly idle: WorkloadGroup
   readonly #clock: Clock
   readonly #counts = new Map<DrillTopic, number>()
+  /** `ALIAS TOPIC` of every acknowledged write. */
+  readonly #written = new Set<string>()
   #writers = { stop: new AbortController(), ended: Promise.resolve<unknown>(null) }
   #consumer: DrillConsumer | null = null
 
@@ -89,6 +91,7 @@ export class PairWorkload {
     if (aborts) return clients.send(messages, 'abort')
     await clients.send(messages, topic.kind === 'transactional' ? 'commit' : undefined)
     for (const { record } of rows) record.state = 'acknowledged'
+    this.#written.add(`${alias} ${topic.name}`)
   }
 
   async #write(cluster: WorkloadCluster, topic: DrillTopic, signal: AbortSignal): Promise<void> {
@@ -104,6 +107,11 @@ export class PairWorkload {
       if (topic.kind === 'transactional' && round % ABORT_EVERY === 0)
         await this.#send(cluster, topic, ABORTED_RECORDS, true).catch(() => {})
     }
+  }
+
+  /** The topics in which this cluster has not acknowledged a record. */
+  listUnwrittenTopics({ alias }: WorkloadCluster): readonly string[] {
+    return this.topics.map(({ name }) => name).filter((name) => !this.#written.has(`${alias} ${name}`))
   }
 
   /** The names under which a consumer finds the records on this cluster. */

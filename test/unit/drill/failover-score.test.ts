@@ -1,6 +1,9 @@
 // The judgement of a failover drill fails for each thing that the drill must prove.
 import { expect, it } from 'vitest'
+import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { type LedgerRecord, type PairDrillFacts, scorePairDrill } from '../../../src/drill/failover/score.ts'
+import { PairWorkload } from '../../../src/drill/failover/workload.ts'
+import type { DrillClients } from '../../../src/ports/drill-clients.ts'
 
 const record = (id: number, more: Partial<LedgerRecord> = {}): LedgerRecord => ({
   id,
@@ -19,14 +22,15 @@ const LEDGER = [
 ]
 /** Compaction has dropped 2, and 4 was never stored. */
 const WHOLE = [0, 1, 5]
-const STRANDED = { records: 1, exact: true, replayed: 1 }
-const CLAIM = { groups: [{ name: 'g', reread: 2, rereadIfIdle: 1 }], stranded: STRANDED }
+const STRANDED = { records: 1, exact: true, replayed: 1, heldBack: 0, readTwice: 0, archive: 'a' }
+const CLAIM = { groups: [{ name: 'g', method: 'bookmark' as const, reread: 2, rereadIfIdle: 1 }], stranded: STRANDED }
 
 const score = (facts: Partial<PairDrillFacts>) =>
   scorePairDrill({
     ledger: LEDGER,
     logs: { active: WHOLE, other: WHOLE },
     isBack: true,
+    isPlanned: false,
     stranded: 1,
     groups: [{ name: 'g', idle: false, read: [0, 0, 0, 1, 2, 4, 5] }],
     claims: [CLAIM],
@@ -51,6 +55,7 @@ it.each<[string, Partial<PairDrillFacts>]>([
   ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: WHOLE } }],
   ['1 of 4 acknowledged records were lost', { logs: { active: [0, 1, 5, 2], other: WHOLE } }],
   ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: [0] }, isBack: false }],
+  ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: WHOLE }, isBack: false, isPlanned: true }],
   ['1 records are doubled', { logs: { active: [0, 1, 1, 5], other: WHOLE } }],
   ['1 records are doubled on the standby', { logs: { active: WHOLE, other: [0, 1, 1, 5] } }],
   ['the standby lacks 1 records after the failback', { logs: { active: WHOLE, other: [0, 5] } }],
@@ -75,4 +80,19 @@ it('accepts doubles on the standby only where kdr has said that its search was n
   const claims = [{ ...CLAIM, stranded: { ...STRANDED, exact: false } }]
   expect(score({ claims, logs: { active: WHOLE, other: [0, 1, 1, 5] } }).result).toBe('PASS')
   expect(score({ claims, logs: { active: WHOLE, other: [0, 0, 1, 1, 5] } }).result).toBe('FAIL')
+})
+
+it('names a producer that has never written, of which the ledger has no acknowledged record', async () => {
+  const clock = { ...systemClock, sleep: () => new Promise<void>((resolve) => setImmediate(resolve)) }
+  const clients: DrillClients = {
+    send: async (_, ending) => (ending === undefined ? undefined : Promise.reject(new Error('not authorized'))),
+    consume: () => ({ stop: async () => {} }),
+    close: () => {},
+  }
+  const [load, cluster] = [new PairWorkload(clock), { alias: 'b', prefix: '', clients }]
+  load.moveTo(cluster)
+  for (const _ of [1, 2]) await clock.sleep()
+  await load.stopWriting()
+  expect(load.listUnwrittenTopics(cluster)).toEqual([expect.stringMatching(/-transactional$/)])
+  expect(load.listUnwrittenTopics({ ...cluster, alias: 'a' })).toHaveLength(3)
 })

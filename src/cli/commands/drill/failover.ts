@@ -6,12 +6,14 @@ import { resolveStateDir } from '../../../config/load.ts'
 import { recordDrillScore } from '../../../drill/drill.ts'
 import { type PairDrillRequest, type PairDrillResult, runPairDrill } from '../../../drill/failover/drill.ts'
 import { createDrillBackup } from '../../../drill/prepare.ts'
+import type { DrillReport } from '../../../drill/report.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import { startRun } from '../../../engine/runner.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import type { LabPair } from '../../../model/lab.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
-import { PAIR_DRILL_FAULTS, type PairDrillFault } from '../../../ports/faults.ts'
+import { type FaultInjector, PAIR_DRILL_FAULTS, type PairDrillFault } from '../../../ports/faults.ts'
 import { plural } from '../../../units.ts'
 import { VERSION } from '../../../version.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -21,12 +23,90 @@ import { loadTextStyle, printLines } from '../../output/text.ts'
 import { createPairReporter, withPairRun } from '../../run/pair.ts'
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
 import { chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
-import { loadDrillClients } from '../../wiring/labs.ts'
+import { getLabsFolder, type LabLookup } from '../../wiring/cluster-names.ts'
+import { createNamespacePair, getLabPaths, loadDrillClients, loadLabApi } from '../../wiring/labs.ts'
 import { openPair, type PairWorld } from '../../wiring/pair.ts'
-import { openLocalState } from '../../wiring/world.ts'
-import { formatFaultList } from '../lab/lab.ts'
-import { type DrillClusterInvocation, formatDrillResult } from './cluster.ts'
-import { type DrillPair, openDrillPair } from './open-pair.ts'
+import { openLabLookup, openLocalState } from '../../wiring/world.ts'
+import { formatFaultList, toStandbyOptions } from '../lab/lab.ts'
+import {
+  createLabProgressPrinter,
+  DEFAULT_DRILL_KAFKA_VERSION,
+  type DrillClusterInvocation,
+  formatDrillResult,
+} from './cluster.ts'
+import { findNamedLab, startDrillLab } from './open-cluster.ts'
+
+interface DrillPair {
+  readonly pair: LabPair
+  /** Finds both clusters by name. */
+  readonly labs: LabLookup
+  readonly faults: FaultInjector
+  readonly kafka: string
+  readonly phases: DrillReport['phases']
+  cleanUp(): Promise<void>
+}
+
+const openNamespaces = async (invocation: DrillClusterInvocation): Promise<DrillPair> => {
+  const { env, terminal, interruption, options, globals } = invocation
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION, image = '', keep, fault } = options
+  const standby = toStandbyOptions(options)
+  if (globals.cluster !== undefined)
+    throw usageError('on Kubernetes, a failover drill deploys a pair of its own', 'remove --cluster')
+  if (standby.mirror === 'connect' || fault === 'freeze-link' || fault === 'kill-mirror')
+    throw usageError(
+      'on Kubernetes, a failover drill has a dedicated mirror, and the faults kill-primary and fail-mirror-task',
+      'remove --mirror and --fault, or drill on processes or in Docker',
+      'not-on-this-platform',
+    )
+  const progress = createLabProgressPrinter(terminal)
+  const images = image.split(',').filter((each) => each !== '')
+  const start = performance.now()
+  const request = { env, kafka, images, services: [], standby, progress, signal: interruption.signal }
+  const { pair, labs, faults, context, down } = await createNamespacePair({ ...getLabPaths(env), ...request })
+  const names = `${pair.primary} ${pair.standby}`
+  const cleanUp = async (): Promise<void> => {
+    const remove = `kubectl --context ${shellQuote(context)} delete namespace ${names}`
+    progress(keep ? `kept both namespaces; to delete them: ${remove}` : `removing the namespaces ${names}`)
+    if (!keep) await down()
+  }
+  return {
+    pair,
+    labs,
+    faults,
+    kafka,
+    cleanUp,
+    phases: [{ name: 'lab up', seconds: (performance.now() - start) / 1000 }],
+  }
+}
+
+/**
+ * The lab that --cluster names, a new lab of processes or in Docker, or two new namespaces on Kubernetes. Throws the
+ * errors of starting a lab, and `usageError`.
+ */
+const openDrillPair = async (invocation: DrillClusterInvocation): Promise<DrillPair> => {
+  const { env, options } = invocation
+  const { platform = 'process', kafka = DEFAULT_DRILL_KAFKA_VERSION } = options
+  if (options.simulated || platform === 'simulated')
+    throw usageError(
+      'a failover drill needs a real MirrorMaker',
+      'remove --simulated: it needs Java 17 and Maven, or Docker',
+    )
+  if (platform === 'kubernetes') return openNamespaces(invocation)
+  const named = await findNamedLab(invocation)
+  const { name, phases, cleanUp } =
+    named === null
+      ? await startDrillLab(invocation, platform, [], toStandbyOptions(options))
+      : { name: named, phases: [], cleanUp: async () => {} }
+  const { findLab, findLabPair, openLabFaults } = await loadLabApi()
+  const [lab, pair] = [findLab(name, getLabsFolder(env)), findLabPair(name, getLabsFolder(env))]
+  if (lab === null || pair === null)
+    throw usageError(
+      `lab ${name} has no standby`,
+      'remove --cluster, or start a lab with one: kdr lab up --with standby',
+    )
+  const faults = openLabFaults(lab.stateFile)
+  return { pair, labs: await openLabLookup(env), faults, kafka: named === null ? kafka : lab.kafka, phases, cleanUp }
+}
 
 /** null: a planned drill. Throws `usageError` for flags of other drills. */
 const chooseFault = ({ options }: DrillClusterInvocation): PairDrillFault | null => {

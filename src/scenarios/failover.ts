@@ -5,7 +5,7 @@ import { type Decision, isWriteStep, phase, type Runbook, type RunbookPart, type
 import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../judgement/findings.ts'
 import { canDrainGuard, replayReadGuard, strandedSavedGuard } from '../judgement/guards/pair.ts'
 import { getPairRecord } from '../judgement/pair.ts'
-import { DEFAULT_PAIR_SETTINGS, type PairRunKind } from '../model/pair/pair.ts'
+import { DEFAULT_PAIR_SETTINGS, type PairRunKind, type PairSettings } from '../model/pair/pair.ts'
 import type { Survey } from '../model/survey.ts'
 import type { PairSide } from '../ports/pair.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
@@ -18,12 +18,7 @@ import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '..
 import { acceptFailoverLoss, checkPair, forecastLoss } from '../steps/pair/plan.ts'
 import { leaveOutStranded, replayStranded } from '../steps/pair/replay.ts'
 import { copyRights, copySchemas, copyTopicSettings, createSourceSettingsReader } from '../steps/pair/settings.ts'
-import {
-  findStrandedRecords,
-  noNewStrandedGuard,
-  saveStrandedRecords,
-  verifyStrandedArchive,
-} from '../steps/pair/stranded.ts'
+import { archiveRecords, findStrandedRecords, noNewStrandedGuard } from '../steps/pair/stranded.ts'
 import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../steps/pair/switch.ts'
 import { type FoundApplications, startApplications, stopApplications } from '../steps/rebuild/applications.ts'
 import { hours } from '../units.ts'
@@ -80,6 +75,11 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
   const cut = recordCut(move)
   const found = findPositions(move, cut, readSettings)
   const late = findLateWrites(move)
+  const { save: saveLate, verified: lateSaved } = archiveRecords(move, {
+    id: 'late-writes',
+    noun: 'late record',
+    found: late,
+  })
   const why = 'A mirror that goes on appends old records to new ones, and overwrites the offsets of groups.'
   const mirrorBack = phase(
     'mirror-back',
@@ -118,7 +118,9 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         'finish',
         'Finish',
         finishMove(move),
-        reportMove(move, { plan, found, late, readSettings }),
+        // A store that fails must hold up neither the forward mirror nor the bookmarks.
+        ...(move.kind === 'failback' ? [saveLate, lateSaved.step] : []),
+        reportMove(move, { plan, found, late, lateSaved, readSettings }),
         ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
       ),
     ],
@@ -144,7 +146,8 @@ const listFailoverSteps = (move: PairMove, options: PairRunOptions): readonly Ru
 /** Before the reverse mirror copies anything. */
 const listStrandedSteps = (move: PairMove, { replay }: PairRunOptions): readonly RunbookPart[] => {
   const found = findStrandedRecords(move)
-  const verified = verifyStrandedArchive(move, found)
+  const isRecorded = (now: Survey) => getPairRecord(now).seeded
+  const { save, verified } = archiveRecords(move, { id: 'stranded', noun: 'stranded record', found, isRecorded })
   const saved = strandedSavedGuard(verified.value)
   const seeding = {
     id: 'seed-mirror',
@@ -162,13 +165,7 @@ const listStrandedSteps = (move: PairMove, { replay }: PairRunOptions): readonly
     ...(replay ? [replayStranded(move, found, saved)] : []),
   ]
   return [
-    phase(
-      'stranded',
-      'Save the stranded records',
-      found.step,
-      beforeSwitch(saveStrandedRecords(move, found)),
-      verified.step,
-    ),
+    phase('stranded', 'Save the stranded records', found.step, beforeSwitch(save), verified.step),
     phase('reverse', 'Reverse the mirror', ...reversing.map((step) => asPartOfMove(move, step))),
   ]
 }
@@ -243,7 +240,10 @@ export const buildPairRunbook = (move: PairMove): Runbook<PairRunOptions> => {
 }
 
 /** The steps without a pair, to list or to print them. None of them can be resolved. */
-export const outlinePairRunbook = (kind: PairRunKind) => {
+export const outlinePairRunbook = (
+  kind: PairRunKind,
+  objectives: PairSettings['objectives'] = DEFAULT_PAIR_SETTINGS.objectives,
+) => {
   const [primary, standby] = ['primary', 'standby'].map(
     (alias) => ({ alias, cluster: `the ${alias}` }) as PairSide,
   ) as [PairSide, PairSide]
@@ -252,7 +252,7 @@ export const outlinePairRunbook = (kind: PairRunKind) => {
   const cluster = { applications: [{ name: 'application', health: [] }], schemasTopic: '_schemas' }
   const runbook = buildPairRunbook({
     kind,
-    settings: { ...DEFAULT_PAIR_SETTINGS, name: 'PAIR', primary, standby, forward: control },
+    settings: { ...DEFAULT_PAIR_SETTINGS, name: 'PAIR', primary, standby, forward: control, objectives },
     incoming: { source, target, control },
     outgoing: { source: target, target: source, control },
     source: cluster,

@@ -1,11 +1,13 @@
 // The moves of a pair whose life goes on: topics come and go, one side is out of kdr's reach, it fails over again.
 import { expect, it } from 'vitest'
 import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
+import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { toAclKey } from '../../src/model/contents.ts'
 import { seconds } from '../../src/units.ts'
 import { APP_ACL, SimPair, type SimPairOptions } from './pair.ts'
 import { appendRecord, REPLAY_FILTER, readLog } from './pair-mirror.ts'
+import { signal } from './restore-setup.ts'
 
 const WHOLE = { lost: [], duplicated: 0, skipped: { billing: [], audit: [] } }
 const openPair = (options?: SimPairOptions) => new SimPair({ mirror: 'connect', ...options }).warmUp()
@@ -146,7 +148,7 @@ it('does not copy a log back whose copy had no leader when kdr seeded the mirror
 })
 
 it.each(['failover', 'failover-planned'] as const)(
-  'names a record that was written beside the reverse mirror of a %s',
+  'names and saves a record that was written beside the reverse mirror of a %s',
   async (kind) => {
     const pair = await openPair()
     await (kind === 'failover' ? failOverAndReturn(pair) : move(pair, kind))
@@ -165,6 +167,10 @@ it.each(['failover', 'failover-planned'] as const)(
     expect([outcome, exit, pair.forward.state], why).toEqual(['unverified', 'breached', 'RUNNING'])
     for (const text of [why, report?.open[0]])
       expect(text).toContain(`mirror: 1 record of orders-1 from offset ${offset} on.`)
+    const { backups } = await scanBackupStore(pair.strandedStore, signal)
+    const saved = backups.find(({ name }) => report?.open[1]?.includes(name))
+    expect(saved?.records).toBeGreaterThan(0)
+    expect(saved?.records).toBeLessThanOrEqual(readLog(pair.a, 'orders', 1).length - offset)
   },
 )
 

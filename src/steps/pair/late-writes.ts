@@ -1,5 +1,5 @@
 // Finds the records that producers have written to the primary beside the reverse mirror: only a fence of ACLs keeps
-// them out, and no super user. Such records are in no archive and not on the standby, and groups go on behind them.
+// them out, and no super user. Such records are not on the standby, and groups go on behind them.
 import { compact } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -15,6 +15,7 @@ import { findForeignOffsets } from '../../survey/mirror/compare.ts'
 import { clampOffset, describeMirrorLogs, type MirrorLog, requireMirrorLog } from '../../survey/mirror/records.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, startReadDeadline } from './context.ts'
+import type { UnmirroredRecords } from './stranded.ts'
 
 /** kdr does not read a longer range if both clusters have grown by exactly the same number of offsets. */
 const MAX_READ_IF_EQUAL = 100_000n
@@ -42,30 +43,35 @@ export const listCopiedBack = (
   })
 }
 
-const describeLateWrites = async ({ incoming }: PairMove, ranges: readonly CopiedBackRange[], signal: AbortSignal) => {
-  const { source: standby, target: primary } = incoming
+export interface LateWrites extends UnmirroredRecords {
+  /** null: kdr has seen that there are none. */
+  readonly problem: string | null
+}
+
+const compareCopiedBack = async (
+  { incoming: { source: standby, target: primary } }: PairMove,
+  ranges: readonly CopiedBackRange[],
+  signal: AbortSignal,
+): Promise<LateWrites> => {
   const link = { source: primary.ports, target: standby.ports }
   const logs = await describeMirrorLogs(primary.ports, ranges, signal)
   const originals = await describeMirrorLogs(standby.ports, ranges, signal)
   const startAt = (log: MirrorLog, offset: bigint) => ({ ...log, start: clampOffset(offset, log) })
-  const found = await mapConcurrently(ranges, 4, async (row) => {
-    const log = { ...startAt(requireMirrorLog(logs, row), row.from), end: row.to }
-    const offsets = await findForeignOffsets(link, log, startAt(requireMirrorLog(originals, row), row.seed), signal)
-    return (
-      offsets.length > 0 &&
-      `${plural(offsets.length, 'record')} of ${formatPartition(row)} from offset ${offsets[0]} on`
-    )
+  const found = await mapConcurrently(ranges, 4, async ({ from, to, seed, ...at }) => {
+    const log = { ...startAt(requireMirrorLog(logs, at), from), end: to }
+    const offsets = await findForeignOffsets(link, log, startAt(requireMirrorLog(originals, at), seed), signal)
+    const [first] = offsets
+    if (first === undefined) return null
+    return { ...at, end: to, ranges: [{ from: first, to }], count: offsets.length, lacksFrom: null }
   })
-  const late = compact(found)
-  return late.length === 0
-    ? null
-    : `producers have written to ${primary.cluster} beside the reverse mirror: ${joinTruncated(late, 20)}. ` +
-        `Only ${primary.cluster} has them, and groups may have SKIPPED them`
-}
-
-export interface LateWrites {
-  /** null: kdr has seen that there are none. */
-  readonly problem: string | null
+  const partitions = compact(found)
+  const late = partitions.map(
+    (row) => `${plural(row.count, 'record')} of ${formatPartition(row)} from offset ${row.ranges[0]?.from} on`,
+  )
+  const problem =
+    `producers have written to ${primary.cluster} beside the reverse mirror: ${joinTruncated(late, 20)}. ` +
+    `${standby.cluster} lacks them, and groups may have SKIPPED them`
+  return { partitions, exact: true, problem: late.length === 0 ? null : problem }
 }
 
 /** After the switch, so that no producer waits for it; before the forward mirror changes the standby. */
@@ -77,10 +83,12 @@ export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
     budget: { expected: seconds(5), deadline: minutes(35) },
     resolve: resolveOnPair<LateWrites>(async (now, world) => {
       const ranges = isCancelling(now) || isMoveProjected(now) ? [] : getPairRecord(now).copiedBack
-      const problem = await describeLateWrites(move, ranges, startReadDeadline(world)).catch(
-        (error: unknown) => `kdr could not compare the records that were copied back: ${errorMessage(error)}`,
-      )
-      return { target: { problem } }
+      const target = await compareCopiedBack(move, ranges, startReadDeadline(world)).catch((error: unknown) => ({
+        partitions: [],
+        exact: false,
+        problem: `kdr could not compare the records that were copied back: ${errorMessage(error)}`,
+      }))
+      return { target }
     }),
     summary: ({ problem }) => problem ?? 'kdr has found no record of another producer',
   })

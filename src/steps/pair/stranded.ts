@@ -28,8 +28,11 @@ import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnP
 const MAX_OFFSET = 2n ** 63n - 1n
 const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
 
-export const listStrandedPartitions = ({ partitions }: StrandedFindings) => partitions.filter(({ count }) => count > 0)
-export const countStranded = ({ partitions }: StrandedFindings): number => sumBy(partitions, ({ count }) => count)
+/** Records that only the old primary has. */
+export type UnmirroredRecords = Pick<StrandedFindings, 'partitions' | 'exact'>
+
+export const listStrandedPartitions = ({ partitions }: UnmirroredRecords) => partitions.filter(({ count }) => count > 0)
+export const countStranded = ({ partitions }: UnmirroredRecords): number => sumBy(partitions, ({ count }) => count)
 
 /** The first offset on the standby of the time of the old primary's newest record; 0: that time tells nothing. */
 const findFirstLacking = async (
@@ -161,7 +164,7 @@ export const noNewStrandedGuard = (found: Decision<StrandedFindings>): Guard<unk
 })
 
 /** The same for the same records of the same cluster, so that every run finds their archive. */
-const nameChain = (now: Survey, findings: StrandedFindings): string => {
+const nameChain = (now: Survey, findings: UnmirroredRecords): string => {
   const rows = listStrandedPartitions(findings).map(
     (row) => `${formatPartition(row)} ${row.ranges[0]?.from} ${row.end}`,
   )
@@ -191,20 +194,28 @@ export interface SavedStranded {
 }
 
 /** Without an exact count, a part of it may be offsets without records. */
-const countProven = (findings: StrandedFindings): number => (findings.exact ? countStranded(findings) : 1)
+const countProven = (findings: UnmirroredRecords): number => (findings.exact ? countStranded(findings) : 1)
 
-export const saveStrandedRecords = (move: PairMove, found: Decision<StrandedFindings>): Step => {
+interface ArchiveSpec {
+  /** The end of the ids of both steps. */
+  readonly id: string
+  readonly noun: string
+  readonly found: Pick<Decision<UnmirroredRecords>, 'value'>
+  /** An earlier run has saved them, and the record of the pair names their archive. */
+  readonly isRecorded?: (now: Survey) => boolean
+}
+
+const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Step => {
   let saved: string | null = null
   return act<{ readonly chain: string }>({
-    id: 'save-stranded',
-    title: 'Save the stranded records as an archive',
+    id: `save-${id}`,
+    title: `Save the ${noun}s as an archive`,
     why: 'The old primary has their only copy, and its retention goes on deleting.',
     effect: 'probe',
     guards: [],
     budget: { expected: seconds(10), deadline: hours(24) },
     resolve: resolveOnPair(async (now, world) => {
-      if (countStranded(found.value()) === 0 || getPairRecord(now).seeded)
-        return { nothing: 'there is nothing left to save' }
+      if (countStranded(found.value()) === 0 || isRecorded?.(now)) return { nothing: 'there is nothing left to save' }
       const chain = nameChain(now, found.value())
       const archive = await findVerifiedArchive(move, world, chain, countProven(found.value()))
       return archive === null ? { target: { chain } } : { nothing: `they are saved as ${archive}` }
@@ -225,23 +236,29 @@ export const saveStrandedRecords = (move: PairMove, found: Decision<StrandedFind
   })
 }
 
-export const verifyStrandedArchive = (move: PairMove, found: Decision<StrandedFindings>): Decision<SavedStranded> =>
+const verifyArchive = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Decision<SavedStranded> =>
   decide<SavedStranded>({
-    id: 'verify-stranded',
+    id: `verify-${id}`,
     title: 'Read the archive back',
     why: 'kdr goes on only with an archive that has passed its checksums.',
     budget: { ...SHORT_BUDGET, deadline: hours(2) },
     resolve: resolveOnPair<SavedStranded>(async (now, world) => {
       const records = countStranded(found.value())
-      const { seeded, stranded } = getPairRecord(now)
-      if (records === 0 || seeded) return { target: { records, archive: stranded?.archive ?? null } }
+      if (isRecorded?.(now)) return { target: { records, archive: getPairRecord(now).stranded?.archive ?? null } }
+      if (records === 0) return { target: { records, archive: null } }
       const archive = await findVerifiedArchive(move, world, nameChain(now, found.value()), countProven(found.value()))
       if (archive !== null || isMoveProjected(now)) return { target: { records, archive } }
       return {
-        blocked: 'the archive of the stranded records is damaged or incomplete',
+        blocked: `the archive of the ${noun}s is damaged or incomplete`,
         hint: 'kdr runs resume saves them again',
       }
     }),
     summary: ({ records, archive }) =>
-      archive === null ? 'there is no archive' : `${archive} has ${plural(records, 'stranded record')}`,
+      archive === null ? 'there is no archive' : `${archive} has ${plural(records, noun)}`,
   })
+
+/** Saves each partition of the old primary from the first of these records on, and reads the archive back. */
+export const archiveRecords = (move: PairMove, spec: ArchiveSpec) => ({
+  save: saveRecords(move, spec),
+  verified: verifyArchive(move, spec),
+})

@@ -51,7 +51,7 @@ import { type LateWrites, listCopiedBack } from './late-writes.ts'
 import { explainNoOutgoingMirror } from './mirror.ts'
 import type { MovePlan } from './plan.ts'
 import { findMissingSchemas, type SourceSettingsReader } from './settings.ts'
-import { countStranded, describeCopiedAfterCut, listStrandedPartitions } from './stranded.ts'
+import { countStranded, describeCopiedAfterCut, listStrandedPartitions, type SavedStranded } from './stranded.ts'
 
 /** Why applications cannot write to the target yet; null: they can. */
 const explainClosedTarget = (now: Survey): string | null => {
@@ -230,6 +230,7 @@ interface ReportInputs {
   readonly plan: Decision<MovePlan>
   readonly found: Decision<MovedPositions>
   readonly late: Decision<LateWrites>
+  readonly lateSaved: Decision<SavedStranded>
   readonly readSettings: SourceSettingsReader
 }
 
@@ -237,7 +238,7 @@ const listOpenItems = async (
   move: PairMove,
   now: Survey,
   world: ReadWorld,
-  { plan, found, late, readSettings }: ReportInputs,
+  { plan, found, late, lateSaved, readSettings }: ReportInputs,
 ) => {
   const { from, to, incoming, outgoing } = getPair(now)
   if (plan.value().task === 'cancel')
@@ -253,8 +254,10 @@ const listOpenItems = async (
     stranded !== null && listStrandedPartitions(stranded).some(({ topic }) => topic === move.target.schemasTopic)
   const lacking = stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
   const writers = listUnfencedWriters(move.settings.fence, settings.metadata?.acls ?? [], listMovedTopics(now))
+  const lateArchive = lateSaved.valueOrNull()?.archive ?? null
   return compact([
     late.valueOrNull()?.problem,
+    lateArchive !== null && `${lateArchive} has those partitions from those offsets on, with the mirror's copies`,
     stranded !== null && describeCopiedAfterCut(stranded),
     hasStrandedSchemas &&
       `the stranded records of ${move.target.schemasTopic} are NOT REPLAYED, because ${from.cluster} may have given ` +

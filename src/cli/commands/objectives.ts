@@ -1,5 +1,5 @@
-// kdr objectives: prints the targets of every scenario, and the results of runs and drills: those of this
-// machine, and the runs that colleagues share.
+// kdr objectives: prints the targets of every scenario and failover, and the results of runs and drills: those of
+// this machine, and the runs that colleagues share.
 import { compact } from '../../collections.ts'
 import { toRpoTargets } from '../../engine/step.ts'
 import type { ExitName } from '../../errors.ts'
@@ -8,6 +8,8 @@ import {
   computeAchievedObjectives,
   type RunStatistic,
 } from '../../judgement/run-statistics.ts'
+import { PAIR_RUN_KINDS, type PairSettings } from '../../model/pair/pair.ts'
+import { outlinePairRunbook } from '../../scenarios/failover.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
 import { STORE_FLAG } from '../flags.ts'
@@ -16,6 +18,7 @@ import { formatDurationSeconds } from '../output/run-messages.ts'
 import { formatTable, formatThousands, printLines } from '../output/text.ts'
 import { listRunSummaries, toPastRuns } from '../run/history.ts'
 import { openRunHistory } from '../run/team-history.ts'
+import { listPairs } from '../wiring/pair.ts'
 
 export const spec = defineCommand({
   flags: STORE_FLAG,
@@ -96,13 +99,26 @@ export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string
     : []),
 ]
 
+/** With the strictest objectives of these pairs. */
+const listPairRunbooks = (pairs: readonly PairSettings[]) => {
+  const findLowest = (key: 'rto' | 'rpo') => Math.min(...pairs.map(({ objectives }) => objectives[key]))
+  const objectives = pairs.length === 0 ? undefined : { rto: findLowest('rto'), rpo: findLowest('rpo') }
+  return PAIR_RUN_KINDS.map((kind) => outlinePairRunbook(kind, objectives).runbook)
+}
+
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { globals, terminal } = invocation
   const all = listRunSummaries((await openRunHistory(invocation)).store)
+  const { cluster } = globals
+  // The runs of a pair have its name.
+  const pairs = (await listPairs(invocation)).filter(
+    (pair) => cluster === undefined || [pair.name, pair.primary.cluster, pair.standby.cluster].includes(cluster),
+  )
+  const names = [cluster, ...pairs.map(({ name }) => name)]
   const past = all
-    .filter(({ started }) => globals.cluster === undefined || started?.cluster === globals.cluster)
+    .filter(({ started }) => cluster === undefined || names.includes(started?.cluster))
     .flatMap(toPastRuns)
-  const rows = ALL_SCENARIOS.map(
+  const rows = [...ALL_SCENARIOS, ...listPairRunbooks(pairs)].map(
     ({ id, title, objectives }): ObjectiveRow => ({
       scenario: id,
       title,

@@ -1,6 +1,6 @@
 // What each command says that a run has achieved: no reassuring word for a run that stopped, lost records, or was no
 // recovery.
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
@@ -132,6 +132,19 @@ it.each(['report', 'handover'])(
     expect(JSON.parse(await out('runs', command, '--cluster', 'test', '--output', 'json')).run).toMatch(/000009$/)
   },
 )
+
+it("shows the failovers of a cluster's pair beside the objectives of that pair", async () => {
+  const own = createKdrRunner()
+  const run = '20261224-000001-failover-000001'
+  const started = makeRunStarted(run, { scenario: 'failover', cluster: 'shop' })
+  writeRunJournal(createFileRunStore(path.join(own.home, 'state', 'kdr')), run, [started, makeRunFinished(run)])
+  const [config, cluster] = [path.join(own.home, 'kdr.yaml'), { kafka: { bootstrap: '127.0.0.1:1' } }]
+  const shop = { clusters: { a: 'east', b: 'west' }, mirror: { manual: true }, objectives: { rto: '2m', rpo: '30s' } }
+  writeFileSync(config, JSON.stringify({ clusters: { east: cluster, west: cluster }, pairs: { shop } }))
+  const shown = await own(['objectives', '--config', config, '--cluster', 'west']).finally(own.remove)
+  expect(shown.out, shown.err).toMatch(/^failover +2 min +1 run +12 s[\s\S]*^failover +30 s +1 run/m)
+  expect(shown.out).toMatch(/^failback +4 h +no run yet/m)
+})
 
 it('takes no figures from a drill that failed', async () => {
   const { scenarios } = JSON.parse(await out('objectives', '--output', 'json'))

@@ -110,19 +110,9 @@ export class MemoryCluster {
 
   /** With the further requests that kdr sends to a side of a pair. */
   toPairSide(alias: string, cluster: string, clock: Clock): PairSide {
-    const fetch = async ({ topic }: TopicPartition, from: bigint) => {
-      const log = this.log(topic)
-      const records = log.read(Number(from)).map(({ offset, timestamp, key, value }) => ({
-        offset: BigInt(offset),
-        timestamp,
-        key: toBytes(key),
-        value: toBytes(value),
-      }))
-      return { records, next: BigInt(log.entries.length) }
-    }
     const none = async () => known([], 'memory')
     const backup = { ...this.side.backup, acls: async () => known(this.acls, 'memory'), quotas: none, scramUsers: none }
-    return { alias, cluster, ports: { clock, kafka: { ...this.side.kafka, fetch }, backup } } as unknown as PairSide
+    return { alias, cluster, ports: { clock, kafka: this.side.kafka, backup } } as unknown as PairSide
   }
 
   readonly side: MirrorSide = {

@@ -163,7 +163,8 @@ const toBatches = (run: readonly SimRecord[]): readonly Buffer[] => {
   if (first.batch !== undefined) return [toStoredBatch(first.batch.bytes, first.batch.base, first.epoch)]
   const records = run.map(({ offset, timestamp, key, value }) => ({
     offset: BigInt(offset),
-    timestamp,
+    // Virtual time has fractions of a millisecond.
+    timestamp: Math.floor(timestamp),
     key,
     value,
     headers: [],

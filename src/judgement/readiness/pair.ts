@@ -10,6 +10,7 @@ import {
   type PairFacts,
 } from '../../survey/mirror/pair-state.ts'
 import { formatDuration, plural } from '../../units.ts'
+import { joinTruncated } from '../findings.ts'
 import {
   failReadiness,
   passReadiness,
@@ -20,11 +21,7 @@ import {
   unknownReadiness,
 } from './check.ts'
 
-const MAX_NAMES_SHOWN = 8
-
-const listSome = (names: readonly string[]): string =>
-  names.slice(0, MAX_NAMES_SHOWN).join(', ') +
-  (names.length > MAX_NAMES_SHOWN ? ` and ${names.length - MAX_NAMES_SHOWN} more` : '')
+const listSome = (names: readonly string[]): string => joinTruncated(names, 8)
 
 const HEARTBEATS_FIX = 'run a MirrorHeartbeatConnector that writes to the source, and let the mirror copy its topic'
 const MIRROR_LOG_FIX = "read the mirror's log and restart its failed tasks; their state can be RUNNING all the same"

@@ -5,6 +5,7 @@ import { sumBy, unique } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { PartitionAssessment } from '../../judgement/loss/partition.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
+import { known } from '../../model/known.ts'
 import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -98,6 +99,26 @@ const compareWithCopy = async (
   return judgeCopy(log, copy?.topic ?? null, missing, log.start > whole.start)
 }
 
+/** A busy transactional producer always has a transaction open. So kdr waits a moment for the end of those it has seen. */
+const describeSettledLogs = async (
+  { source, clock }: ComparedClusters,
+  partitions: readonly TopicPartition[],
+  signal: AbortSignal,
+) => {
+  const logs = await describeMirrorLogs(source, partitions, signal)
+  const open = [...logs.values()].flatMap((log) =>
+    log.known && log.value.end < log.value.highWatermark ? log.value : [],
+  )
+  if (open.length > 0) await clock.sleep(IN_FLIGHT_MS, signal)
+  const later = await describeMirrorLogs(source, open, signal)
+  for (const log of open) {
+    const now = later.get(log)
+    if (now?.known && now.value.end >= log.highWatermark)
+      logs.set(log, known({ ...log, end: log.highWatermark }, now.by))
+  }
+  return logs
+}
+
 /** A row for each partition of the source, without the topics of Kafka, kdr and MirrorMaker. */
 export const assessCopies = async (
   clusters: ComparedClusters,
@@ -119,7 +140,7 @@ export const assessCopies = async (
   const listCopies = ({ topic, partition }: TopicPartition) =>
     (counterparts.get(topic) ?? []).map((name) => ({ topic: name, partition }))
   const partitions = listTopicPartitions(topics)
-  const logs = await describeMirrorLogs(source, partitions, signal)
+  const logs = await describeSettledLogs(clusters, partitions, signal)
   await clock.sleep(IN_FLIGHT_MS, signal)
   const copies = await describeExistingLogs(target, partitions.flatMap(listCopies), signal)
   const countOffsets = (log: ReturnType<typeof logs.get>) => (log?.known ? Number(log.value.end - log.value.start) : 0)

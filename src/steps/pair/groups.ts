@@ -104,7 +104,7 @@ export const findPositions = (
       const ends = cut.value().partitions.map(({ topic, partition, end }) => ({ topic, partition, offset: end }))
       const known = isPlanned
         ? { bookmarks: await takeBookmarks(link, signal) }
-        : { alsoGroups: (await readSettings(world)).groups }
+        : { commits: (await readSettings(world)).commits }
       const { positions, missing, notes } = await findGroupPositions(link, { ...known, ends }, signal)
       const lacking = missing.map((row) => `${row.group} in ${formatPartition(row)}`)
       const running = unique(positions.map(({ group }) => group)).filter((group) => hasMembers(now, group))

@@ -144,10 +144,10 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
       // The next heartbeat would show that the primary lives.
       const isFresh = incoming.heartbeat.known && now.takenAt - incoming.heartbeat.value < 2 * HEARTBEAT_WAIT_MS
       if (isFresh && judgeWriteAccess(now, 'source') === 'unknown') await world.clock.sleep(HEARTBEAT_WAIT_MS, signal)
-      const { metadata, origin, groups: alsoGroups } = await readSettings(world)
+      const { metadata, origin, commits } = await readSettings(world)
       const { positions, missing, notes } = await findGroupPositions(
         toMirrorLink(move.incoming, incoming),
-        { alsoGroups },
+        { commits },
         signal,
       )
       const absent = (metadata?.topics ?? []).filter(

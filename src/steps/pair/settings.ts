@@ -23,11 +23,12 @@ import { valueOr } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { getSubjectContext, type RawSchemaRecord } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
-import { raceAbort } from '../../ports/async.ts'
+import { callWithin } from '../../ports/async.ts'
 import type { GroupOffsets, NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { readCompactedTopic } from '../../survey/pair/mirror-status.ts'
-import { minutes, plural } from '../../units.ts'
+import { readCompactedTopic } from '../../survey/mirror/mirror-topics.ts'
+import type { KnownCommits } from '../../survey/mirror/positions.ts'
+import { minutes, parseInstant, plural } from '../../units.ts'
 import { createMissingUsers } from '../rebuild/users-and-configs.ts'
 import { createMissingAcls, createMissingQuotas } from '../restore/permissions.ts'
 import { appendByKey, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
@@ -35,7 +36,7 @@ import { appendByKey, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } f
 interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
   /** Without them, a group that has neither a bookmark nor a checkpoint would get no position. */
-  readonly groups: readonly GroupOffsets[]
+  readonly commits: KnownCommits
   /** The last value of each key in the registry's topic. */
   readonly schemas: ReadonlyMap<string, Buffer | null>
   /** Where they come from, or why there are none. */
@@ -48,7 +49,7 @@ export type SourceSettingsReader = (world: ReadWorld) => Promise<SourceSettings>
 
 const toNoSettings = (origin: string): SourceSettings => ({
   metadata: null,
-  groups: [],
+  commits: { groups: [], at: 0 },
   schemas: new Map(),
   origin,
   incomplete: [],
@@ -67,7 +68,7 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
     incomplete,
     signal,
   )
-  const schemas = await readCompactedTopic(source, move.source.schemasTopic, signal).catch(
+  const schemas = await readCompactedTopic(source.ports, move.source.schemasTopic, signal).catch(
     unlessAborted(signal, (error) => void incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)),
   )
   const groups = await source.ports.backup
@@ -81,7 +82,7 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   const relevant = incomplete.filter((text) => /ACLs|quotas|SCRAM|schemas|consumer groups/.test(text))
   return {
     metadata,
-    groups: groups ?? [],
+    commits: { groups: groups ?? [], at: groups === undefined ? 0 : Number.POSITIVE_INFINITY },
     schemas: schemas ?? new Map(),
     origin: source.cluster,
     incomplete: relevant,
@@ -114,7 +115,7 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
   const incomplete = chosen.status === 'complete' ? [] : [`${chosen.name} is incomplete`]
   return {
     metadata,
-    groups: toGroupOffsets(metadata.groups),
+    commits: { groups: toGroupOffsets(metadata.groups), at: parseInstant(chosen.date) },
     schemas: toSchemaValues(metadata.schemas),
     origin: `${chosen.name} of ${chosen.date}`,
     incomplete,
@@ -128,10 +129,8 @@ export const createSourceSettingsReader = (move: PairMove): SourceSettingsReader
     const now = await surveyPair(world)
     const { source, isPlanned } = getPair(now)
     if (isPlanned) return readLiveSettings(move, world.clock.deadline(minutes(5)))
-    const orNone = async (work: (signal: AbortSignal) => Promise<SourceSettings>) => {
-      const signal = world.clock.deadline(minutes(1))
-      return raceAbort(work(signal), signal).catch((error: unknown) => toNoSettings(errorMessage(error)))
-    }
+    const orNone = (work: (signal: AbortSignal) => Promise<SourceSettings>) =>
+      callWithin(world.clock, minutes(1), work).catch((error: unknown) => toNoSettings(errorMessage(error)))
     const live = source.contents.known ? await orNone((signal) => readLiveSettings(move, signal)) : null
     if (live !== null && live.metadata !== null && live.incomplete.length === 0) return live
     const saved = await orNone((signal) => readSavedSettings(move, now, signal))
@@ -278,7 +277,7 @@ export const findMissingSchemas = async (
   const topic = move.target.schemasTopic
   const isMirrored = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
   if (schemas.size === 0 || isMirrored) return { missing: [], conflicts: [] }
-  const own = (await readCompactedTopic(move.incoming.target, topic, signal)) ?? new Map<string, Buffer | null>()
+  const own = (await readCompactedTopic(move.incoming.target.ports, topic, signal)) ?? new Map<string, Buffer | null>()
   const listVersions = (all: SourceSettings['schemas']) =>
     [...all].flatMap(([key, value]) => {
       const { id, schema, subject } = parseJsonObject(value) ?? {}

@@ -60,8 +60,7 @@ export const hasLastRecord = async (
 }
 
 interface DrainOptions {
-  /** Default: all that the mirror copies. */
-  readonly topics?: readonly string[]
+  readonly topics: readonly string[]
   /** The mirror leaves out the records that kdr has replayed. */
   readonly ignoreReplayed?: boolean
   /** Logs whose records before these offsets are not meant to be copied. */
@@ -70,15 +69,12 @@ interface DrainOptions {
 
 /** The partitions of the source whose last committed record is not known to be on the target. */
 export const findUndrained = async (
-  link: MirrorLink,
+  { source, target, route }: MirrorLink,
   { topics: names, ignoreReplayed = false, leftOut = [] }: DrainOptions,
   signal: AbortSignal,
-): Promise<{ readonly examined: number; readonly behind: readonly (TopicPartition & { readonly why: string })[] }> => {
-  const { source, target, route, settings } = link
-  const { topics, missing } = await source.backup.topics(names ?? null, signal)
-  const partitions = listTopicPartitions(
-    topics.filter(({ name }) => names !== undefined || isTopicMirrored(route, settings, name)),
-  )
+): Promise<readonly (TopicPartition & { readonly why: string })[]> => {
+  const { topics, missing } = await source.backup.topics(names, signal)
+  const partitions = listTopicPartitions(topics)
   const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
   const logs = await describeMirrorLogs(source, partitions, signal)
   const copies = await describeExistingLogs(target, partitions.map(toCopy), signal)
@@ -88,13 +84,8 @@ export const findUndrained = async (
     const log = requireMirrorLog(logs, at)
     if (log.end < log.highWatermark) return 'a transaction is open'
     if (log.end === bounds.get(at) && requireMirrorLog(copies, toCopy(at)).end > 0n) return null
-    const isCopied = await hasLastRecord(
-      shared,
-      log,
-      () => requireMirrorLog(copies, toCopy(at)),
-      !ignoreReplayed,
-      signal,
-    )
+    const readCopy = () => requireMirrorLog(copies, toCopy(at))
+    const isCopied = await hasLastRecord(shared, log, readCopy, !ignoreReplayed, signal)
     return isCopied ? null : 'its last record is not on the other cluster'
   }
   const behind = await mapConcurrently(partitions, MIRROR_READ_CONCURRENCY, async (at) => {
@@ -102,7 +93,7 @@ export const findUndrained = async (
     return why === null ? null : { ...at, why }
   })
   const unlisted = missing.map(({ topic, error }) => ({ topic, partition: 0, why: error }))
-  return { examined: partitions.length, behind: [...compact(behind), ...unlisted] }
+  return [...compact(behind), ...unlisted]
 }
 
 interface UnmatchedRecord {

@@ -12,6 +12,7 @@ import {
   toTargetTopic,
 } from '../../model/pair/mirror.ts'
 import { PartitionMap } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { Instant } from '../../units.ts'
 import {
@@ -24,22 +25,49 @@ import {
   requireMirrorLog,
 } from './records.ts'
 
-/** The last record of each key, without deleted keys. */
-const readLatestByKey = async (side: MirrorSide, topics: readonly TopicMetadata[], signal: AbortSignal) => {
+interface KeyedRecord {
+  readonly key: Buffer
+  /** null: the key is deleted. */
+  readonly value: Buffer | null
+  readonly at: Instant
+}
+
+/** The last record of each key. `onReplaced` sees the earlier ones that compaction has left. */
+const readLatestByKey = async (
+  side: MirrorSide,
+  topics: readonly TopicMetadata[],
+  signal: AbortSignal,
+  onReplaced?: (before: KeyedRecord, after: KeyedRecord) => void,
+): Promise<KeyedRecord[]> => {
   const partitions = listTopicPartitions(topics)
   const logs = await describeMirrorLogs(side, partitions, signal)
-  const latest = new Map<string, { readonly key: Buffer; readonly value: Buffer; readonly at: Instant }>()
+  const latest = new Map<string, KeyedRecord>()
   for (const at of partitions) {
     const { start, end } = requireMirrorLog(logs, at)
     for await (const records of readCommitted(side, at, start, end, signal))
       for (const { key, value, timestamp } of records) {
         if (key === null) continue
         const name = `${at.topic} ${key.toString('latin1')}`
-        if (value === null) latest.delete(name)
-        else latest.set(name, { key: Buffer.from(key), value: Buffer.from(value), at: Number(timestamp) })
+        const record = { key: Buffer.from(key), value: value && Buffer.from(value), at: Number(timestamp) }
+        const before = latest.get(name)
+        if (before !== undefined) onReplaced?.(before, record)
+        latest.set(name, record)
       }
   }
   return [...latest.values()]
+}
+
+/** The last value of each key of a small compacted topic; null: the cluster has no such topic. */
+export const readCompactedTopic = async (
+  side: MirrorSide,
+  topic: string,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Buffer | null> | null> => {
+  const { topics, missing } = await side.backup.topics([topic], signal)
+  const refused = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+  if (refused !== undefined) throw new Error(`${topic}: ${refused.error}`)
+  const records = await readLatestByKey(side, topics, signal)
+  return topics.length === 0 ? null : new Map(records.map(({ key, value }) => [key.toString(), value]))
 }
 
 /** Leaves out records of another layout: other programs may write to these topics too. */
@@ -91,16 +119,21 @@ export interface MirrorCheckpoint extends MirrorOffset {
   readonly upstream: bigint
   readonly metadata: string
   readonly at: Instant
+  /** When a checkpoint last had a lower `upstream` than the one before it; null: none had. */
+  readonly rewoundAt: Instant | null
 }
 
-const decodeCheckpoint = ({ key, value, at }: { key: Buffer; value: Buffer; at: Instant }): MirrorCheckpoint | null => {
-  if (value.readInt16BE(0) !== 0) return null
+const decodeCheckpoint = ({ key, value, at }: KeyedRecord): Omit<MirrorCheckpoint, 'rewoundAt'> | null => {
+  if (value?.readInt16BE(0) !== 0) return null
   const [group, afterGroup] = readShortString(key, 0)
   const [topic, afterTopic] = readShortString(key, afterGroup)
   const [upstream, offset] = [value.readBigInt64BE(2), value.readBigInt64BE(10)]
   const [metadata] = readShortString(value, 18)
   return { group, topic, partition: key.readInt32BE(afterTopic), upstream, offset, metadata, at }
 }
+
+export const toGroupPartitionKey = ({ topic, partition, group }: TopicPartition & { readonly group: string }): string =>
+  `${topic} ${partition} ${group}`
 
 /** The last one of each group and partition. Throws `partition-unreadable`. */
 export const readCheckpoints = async (
@@ -111,8 +144,15 @@ export const readCheckpoints = async (
   // Some releases use the separator for this name, and others do not (KIP-949).
   const names = [...new Set([separator, '.'])].map((between) => [source, 'checkpoints', 'internal'].join(between))
   const { topics } = await target.backup.topics(names, signal)
-  const records = await readLatestByKey(target, topics, signal)
-  return decodeEach(records, decodeCheckpoint).toSorted((a, b) => a.at - b.at)
+  const rewinds = new Map<string, Instant>()
+  const noteRewind = (...records: KeyedRecord[]) => {
+    const [before, after] = decodeEach(records, decodeCheckpoint)
+    if (before !== undefined && after !== undefined && after.upstream < before.upstream)
+      rewinds.set(toGroupPartitionKey(after), after.at)
+  }
+  return decodeEach(await readLatestByKey(target, topics, signal, noteRewind), decodeCheckpoint)
+    .map((checkpoint) => ({ ...checkpoint, rewoundAt: rewinds.get(toGroupPartitionKey(checkpoint)) ?? null }))
+    .toSorted((a, b) => a.at - b.at)
 }
 
 /** The topic of a dedicated MirrorMaker, and those that may be of a Connect worker, which can have any name. */

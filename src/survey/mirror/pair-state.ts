@@ -1,13 +1,13 @@
 // What protect, readiness and diagnose read of a pair: its active direction, the mirror's lag, and what the other
 // cluster would lack in a failover.
-import { compact, unique } from '../../collections.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
 import { isMirrorOwnTopic, isTopicMirrored, type MirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairSettings } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { mapConcurrently, raceAbort } from '../../ports/async.ts'
+import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { getMirrorDirection, type MirrorDirection, type PairPorts } from '../../ports/pair.ts'
@@ -35,12 +35,10 @@ const readWithin = <T>(
   signal: AbortSignal,
   read: (deadline: AbortSignal) => Promise<T>,
 ): Promise<Known<T>> => {
-  const deadline = clock.deadline(timeout, signal)
-  const explain = (error: unknown) =>
-    deadline.aborted ? `${cluster} did not answer within ${formatDuration(timeout)}` : errorMessage(error)
-  return raceAbort(read(deadline), deadline).then(
+  const buildError = () => new Error(`${cluster} did not answer within ${formatDuration(timeout)}`)
+  return callWithin(clock, timeout, read, { parent: signal, buildError }).then(
     (value) => known(value, cluster),
-    unlessAborted(signal, (error) => unknown<T>(explain(error), cluster)),
+    unlessAborted(signal, (error) => unknown<T>(errorMessage(error), cluster)),
   )
 }
 
@@ -187,20 +185,26 @@ const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSigna
   }
 }
 
-/** The groups that have neither a bookmark nor a checkpoint. */
+/** The groups that have neither a bookmark nor a checkpoint, or none in one of their mirrored topics. */
 const readGroupGaps = async (link: MirrorLink, bookmarks: Known<BookmarkHistory>, signal: AbortSignal) => {
   const { source, target, route, settings } = link
   const [all, checkpoints] = await Promise.all([
     source.backup.groupOffsets(null, signal),
     settings?.isOld === true ? [] : readCheckpoints(target, route, signal),
   ])
-  const bookmarked = valueOr(bookmarks, null)?.partitions.flatMap(({ groups }) => groups) ?? []
-  const placed = new Set([...bookmarked, ...checkpoints].map(({ group }) => group))
+  const bookmarked = (valueOr(bookmarks, null)?.partitions ?? []).flatMap(({ topic, groups }) =>
+    groups.map(({ group }) => ({ group, topic: toTargetTopic(route, topic) })),
+  )
+  const placed = groupBy([...bookmarked, ...checkpoints], ({ group }) => group)
   const groups = all
     .filter(({ offsets }) => offsets.some(({ topic }) => !topic.startsWith('__')))
-    .map(({ group }) => group)
-    .filter((group) => !group.startsWith('console-consumer-'))
-  return { examined: groups.length, missing: groups.filter((group) => !placed.has(group)) }
+    .filter(({ group }) => !group.startsWith('console-consumer-'))
+  const isPlaced = ({ group, offsets }: (typeof groups)[number]) => {
+    const copies = new Set(placed.get(group)?.map(({ topic }) => topic))
+    const lacking = offsets.filter(({ topic, offset }) => offset >= 0n && !copies.has(toTargetTopic(route, topic)))
+    return copies.size > 0 && !lacking.some(({ topic }) => isTopicMirrored(route, settings, topic))
+  }
+  return { examined: groups.length, missing: groups.filter((each) => !isPlaced(each)).map(({ group }) => group) }
 }
 
 /** The names of the principals and users that would lack something. */

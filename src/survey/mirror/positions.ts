@@ -8,10 +8,10 @@ import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
-import type { Instant, Millis } from '../../units.ts'
+import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import { type AnchorSearch, CLOCK_SLACK_MS, type LogAnchor, locateAnchor, readAnchor } from './anchors.ts'
 import { type BookmarkedGroup, type BookmarkHistory, type BookmarkRound, readBookmarks } from './bookmarks.ts'
-import { type MirrorCheckpoint, readCheckpoints } from './mirror-topics.ts'
+import { type MirrorCheckpoint, readCheckpoints, toGroupPartitionKey } from './mirror-topics.ts'
 import {
   clampOffset,
   describeMirrorLogs,
@@ -45,9 +45,15 @@ export interface GroupPlacement {
   readonly positions: readonly GroupPosition[]
   /** Positions in partitions of the source that the target has no copy of. */
   readonly missing: readonly (TopicPartition & { readonly group: string })[]
-  readonly bookmarkedAt: Instant | null
   /** What makes the positions less exact. */
   readonly notes: readonly string[]
+}
+
+/** The offsets of the source's groups, from a backup or from the source itself. */
+export interface KnownCommits {
+  readonly groups: readonly GroupOffsets[]
+  /** Infinity: the source still answers, so no bookmark or checkpoint is newer. */
+  readonly at: Instant
 }
 
 interface PlacementOptions {
@@ -55,8 +61,8 @@ interface PlacementOptions {
   readonly bookmarks?: BookmarkRound
   /** Where the copied records end on the target. Default: at the end of each log. */
   readonly ends?: readonly MirrorOffset[]
-  /** Groups of the source that are known from elsewhere. Without a better position, they get the start of the log. */
-  readonly alsoGroups?: readonly GroupOffsets[]
+  /** They show rewinds, and further groups. Without a better position, those get the start of the log. */
+  readonly commits?: KnownCommits
 }
 
 type TargetLink = Omit<MirrorLink, 'source'>
@@ -65,7 +71,7 @@ type TargetLink = Omit<MirrorLink, 'source'>
 interface PositionSources extends TopicPartition {
   readonly group: string
   bookmark?: BookmarkedGroup
-  checkpoint?: MirrorCheckpoint
+  checkpoint?: MirrorCheckpoint | undefined
 }
 
 interface FoundPosition extends Pick<GroupPosition, 'method' | 'offset'> {
@@ -132,7 +138,7 @@ interface PositionContext {
 }
 
 const choosePosition = async (
-  { link, history, distrusted }: PositionContext,
+  { link, history, isPlanned, distrusted }: PositionContext,
   search: ReturnType<typeof createLogSearch>,
   { topic, bookmark, checkpoint }: PositionSources,
   wasRewound: boolean,
@@ -140,9 +146,13 @@ const choosePosition = async (
   const isOld = link.settings?.isOld ?? null
   const usable = isOld === true || distrusted.has(topic) ? undefined : checkpoint
   if (bookmark === undefined || history === null) return usable === undefined ? null : search.findByCheckpoint(usable)
-  const lead = (checkpoint?.at ?? 0) - history.at
-  // A newer checkpoint with a lower offset: the group was rewound after its last bookmark.
-  const isBehind = checkpoint !== undefined && lead > 0 && checkpoint.upstream < bookmark.offset
+  // No checkpoint is newer than the bookmarks of a planned move, whatever the mirror's clock says.
+  const bookmarkedAt = isPlanned ? Number.POSITIVE_INFINITY : history.at
+  const lead = (checkpoint?.at ?? 0) - bookmarkedAt
+  // A newer checkpoint with a lower offset: the group was rewound after its last bookmark. The mirror has another
+  // clock, so a rewind that its checkpoints show shortly before the bookmark may have come after it too.
+  const mayBeNewer = lead > 0 || (checkpoint?.rewoundAt ?? 0) > bookmarkedAt - CLOCK_SLACK_MS
+  const isBehind = checkpoint !== undefined && mayBeNewer && checkpoint.upstream < bookmark.offset
   const found = await search.findByBookmark(isBehind ? checkpoint.upstream : bookmark.offset)
   // A checkpoint with a higher offset is from before a rewind, unless it is the newer one.
   if (usable === undefined || (usable.upstream > bookmark.offset && lead <= (wasRewound ? CLOCK_SLACK_MS : 0)))
@@ -197,21 +207,28 @@ const placeGroupsOfPartition = async (
   })
 }
 
+/** A later commit with a lower offset: the group was rewound after its bookmark, or after its checkpoint. */
+const applyRewind = (entry: PositionSources, offset: bigint, at: Instant, bookmarkedAt: Instant): void => {
+  const { bookmark, checkpoint } = entry
+  if (offset < 0n) return
+  if (bookmark !== undefined && at > bookmarkedAt && offset < bookmark.offset) entry.bookmark = { ...bookmark, offset }
+  if (checkpoint !== undefined && at > checkpoint.at && offset < checkpoint.upstream) entry.checkpoint = undefined
+}
+
 /** Every group and partition that needs a position, by the name of the partition on the target. */
 const collectSources = (
   { link: { route, settings }, history, isPlanned }: PositionContext,
   checkpoints: readonly MirrorCheckpoint[],
-  alsoGroups: readonly GroupOffsets[],
+  commits: KnownCommits,
   existing: readonly TopicPartition[],
 ) => {
   const partitions = groupBy(existing, ({ topic }) => topic)
   const sources = new Map<string, PositionSources>()
   const missing = new Map<string, GroupPlacement['missing'][number]>()
   const mirrored = new Map<string, boolean>()
-  const toKey = ({ topic, partition, group }: PositionSources) => `${topic} ${partition} ${group}`
   const add = (group: string, { topic: name, partition }: TopicPartition): PositionSources => {
     const row = { group, topic: toTargetTopic(route, name), partition }
-    const key = toKey(row)
+    const key = toGroupPartitionKey(row)
     if (!mirrored.has(name)) mirrored.set(name, isTopicMirrored(route, settings, name))
     if (mirrored.get(name) !== true || partition >= (partitions.get(row.topic)?.length ?? 0))
       missing.set(key, { ...row, topic: name })
@@ -226,12 +243,13 @@ const collectSources = (
     // The bookmarks have every commit. An older checkpoint alone is of an offset that was deleted since.
     const entry =
       isPlanned || checkpoint.at <= (history?.at ?? 0)
-        ? sources.get(toKey(checkpoint))
+        ? sources.get(toGroupPartitionKey(checkpoint))
         : add(checkpoint.group, { topic, partition: checkpoint.partition })
     if (entry !== undefined) entry.checkpoint = checkpoint
   }
   if (!isPlanned) {
-    for (const { group, offsets } of alsoGroups) for (const at of offsets) add(group, at)
+    for (const { group, offsets } of commits.groups)
+      for (const row of offsets) applyRewind(add(group, row), row.offset, commits.at, history?.at ?? 0)
     // MirrorMaker writes no checkpoint for a partition in which the group is far behind.
     for (const [first] of groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())
       for (const { topic, partition } of partitions.get(first?.topic ?? '') ?? [])
@@ -243,7 +261,7 @@ const collectSources = (
 /** Throws `partition-unreadable` (exit 7) if it cannot read a partition that a group needs. */
 export const findGroupPositions = async (
   link: TargetLink,
-  { bookmarks, ends = [], alsoGroups = [] }: PlacementOptions,
+  { bookmarks, ends = [], commits = { groups: [], at: 0 } }: PlacementOptions,
   signal: AbortSignal,
 ): Promise<GroupPlacement> => {
   const { target, route, settings } = link
@@ -264,7 +282,7 @@ export const findGroupPositions = async (
   const distrusted = new Set<string>()
   const context = { link: { ...link, target: shareReads(target) }, history, isPlanned, distrusted }
   const existing = listTopicPartitions(topics)
-  const { byPartition, missing } = collectSources(context, checkpoints, alsoGroups, existing)
+  const { byPartition, missing } = collectSources(context, checkpoints, commits, existing)
   const needed = existing.filter((at) => byPartition.has(formatPartition(at)))
   const logs = await describeMirrorLogs(target, needed, signal)
   for (const { topic, partition, checkpoint } of [...byPartition.values()].flat())
@@ -282,15 +300,19 @@ export const findGroupPositions = async (
     return placeGroupsOfPartition(context, copied, byPartition.get(name) ?? [], rows, plannedEnds.get(name), signal)
   })
   const fallback = settings?.isOld === true ? 'the start of each log' : "MirrorMaker's checkpoints"
+  const lastSeen = history === null ? 'its last checkpoint' : `the bookmarks of ${formatInstant(history.at)}`
   return {
     positions: positions.flat(),
     missing,
-    bookmarkedAt: history?.at ?? null,
     notes: compact([
       !saved.known && `${saved.why}: kdr uses ${fallback}, so groups may read many records again`,
       !saved.known &&
-        alsoGroups.length === 0 &&
+        commits.groups.length === 0 &&
         'kdr knows no group without a checkpoint: such a group MAY SKIP records, by its auto.offset.reset',
+      !isPlanned &&
+        Number.isFinite(commits.at) &&
+        needed.length > 0 &&
+        `kdr cannot see whether a group was rewound after ${lastSeen}: such a group MAY SKIP records, so rewind it again`,
       ...notes,
       settings?.isOld === true &&
         'this MirrorMaker is older than 3.5: its checkpoints can skip records, and are not used',

@@ -40,6 +40,7 @@ export interface MirrorLog extends TopicPartition {
   readonly start: bigint
   /** The last stable offset. */
   readonly end: bigint
+  /** From a moment before `end`, so it is higher only if a transaction is open. */
   readonly highWatermark: bigint
   readonly hasSettings: boolean
   /** Also true without settings. */
@@ -67,12 +68,13 @@ export const describeMirrorLogs = async (
   signal: AbortSignal,
 ): Promise<PartitionMap<Known<MirrorLog>>> => {
   if (partitions.length === 0) return new PartitionMap()
-  const [configs, ...bounds] = await Promise.all([
+  const [configs, starts, highWatermarks] = await Promise.all([
     kafka.configs('topic', unique(partitions.map(({ topic }) => topic)), LOG_CONFIGS, signal),
-    ...(['log-start', 'last-stable', 'high-watermark'] as const).map((kind) =>
-      kafka.offsets({ kind }, partitions, signal),
-    ),
+    kafka.offsets({ kind: 'log-start' }, partitions, signal),
+    kafka.offsets({ kind: 'high-watermark' }, partitions, signal),
   ])
+  // Last: a record that arrives between the two requests must not look like an open transaction.
+  const bounds = [starts, await kafka.offsets({ kind: 'last-stable' }, partitions, signal), highWatermarks]
   const toLog = ({ topic, partition }: TopicPartition, index: number): Known<MirrorLog> => {
     const offsets = bounds.map((rows) => rows[index]?.offset ?? unknown<bigint>('no answer', 'ListOffsets'))
     const failed = offsets.find((offset) => !offset.known)

@@ -4,12 +4,10 @@ import { compact, parseJsonObject } from '../../collections.ts'
 import { unlessAborted } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import type { MirrorStatus } from '../../model/pair/pair.ts'
-import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
-import type { KafkaRecord } from '../../ports/kafka.ts'
 import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
-import { type Millis, seconds } from '../../units.ts'
+import type { Millis } from '../../units.ts'
+import { readCompactedTopic } from '../mirror/mirror-topics.ts'
 import { readKnown } from '../requests.ts'
-import { readPartitionExtent, readPartitionRecords } from '../schema-registry.ts'
 
 export const SOURCE_CONNECTOR = 'MirrorSourceConnector'
 /** The connectors of a dedicated MirrorMaker that write to topics and groups of the target. */
@@ -17,27 +15,6 @@ export const COPYING_CONNECTORS = [SOURCE_CONNECTOR, 'MirrorCheckpointConnector'
 
 export const nameConfigTopic = ({ source }: MirrorDirection): string => `mm2-configs.${source.alias}.internal`
 export const nameOffsetsTopic = ({ source }: MirrorDirection): string => `mm2-offsets.${source.alias}.internal`
-
-/** The last value of each key of a small compacted topic; null: the cluster has no such topic. */
-export const readCompactedTopic = async (
-  { ports }: Pick<PairSide, 'ports'>,
-  topic: string,
-  limit: AbortSignal,
-): Promise<ReadonlyMap<string, KafkaRecord['value']> | null> => {
-  const signal = createSharedSignal(limit)
-  const { topics, missing } = await ports.backup.topics([topic], signal)
-  const refused = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
-  if (refused !== undefined) throw new Error(`${topic}: ${refused.error}`)
-  if (topics[0] === undefined) return null
-  const all = await mapConcurrently(topics[0].partitions, 8, async ({ partition }) => {
-    const at = { topic, partition }
-    const { start } = await readPartitionExtent(ports.kafka, at, signal)
-    const [stable] = await ports.kafka.offsets({ kind: 'last-stable' }, [at], signal)
-    if (stable?.offset.known !== true) throw new Error(`${topic}-${partition} has no leader that answers`)
-    return readPartitionRecords(ports.kafka, at, { start, end: stable.offset.value }, signal)
-  })
-  return new Map(all.flat().map(({ key, value }) => [key?.toString('utf8') ?? '', value]))
-}
 
 /** `timeout`: for each cluster, because a lost one may not answer at all. */
 interface MirrorLookup {
@@ -131,7 +108,7 @@ const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLoo
   const scope = { clock: target.ports.clock, surveySignal: lookup.signal }
   const [topic, found] = await Promise.all([
     readKnown(scope, lookup.timeout, 'Fetch', (signal) =>
-      readCompactedTopic(target, nameConfigTopic(direction), signal),
+      readCompactedTopic(target.ports, nameConfigTopic(direction), signal),
     ),
     control.kind === 'service' ? findMirrorService(direction, control.name, lookup) : null,
   ])
@@ -161,7 +138,7 @@ const readDedicatedStatus = async (direction: MirrorDirection, lookup: MirrorLoo
 export const readMirrorStatus = async (
   direction: MirrorDirection,
   signal: AbortSignal,
-  timeout = seconds(8),
+  timeout: Millis,
 ): Promise<MirrorStatus> => {
   const { control } = direction
   if (control.kind !== 'connect') return readDedicatedStatus(direction, { signal, timeout })

@@ -137,7 +137,7 @@ export const listUndrained = async (
     .filter((row) => row.count > 0 && shared.has(formatPartition(row)) && !replayed.has(formatPartition(row)))
     .map((row) => ({ ...row, offset: row.end }))
   const ignoreReplayed = link.settings?.dropsReplayed ?? true
-  const { behind } = await findUndrained(link, { topics, ignoreReplayed, leftOut }, signal)
+  const behind = await findUndrained(link, { topics, ignoreReplayed, leftOut }, signal)
   return behind.map((at) => `${formatPartition(at)}: ${at.why}`)
 }
 

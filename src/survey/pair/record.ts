@@ -3,7 +3,7 @@ import * as v from 'valibot'
 import { compact, parseJsonObject } from '../../collections.ts'
 import { MIRROR_POLICIES, PAIR_RECORD_TOPIC, type PairRecord } from '../../model/pair/pair.ts'
 import type { PairSide } from '../../ports/pair.ts'
-import { readCompactedTopic } from './mirror-status.ts'
+import { readCompactedTopic } from '../mirror/mirror-topics.ts'
 
 const OffsetSchema = v.pipe(
   v.string(),
@@ -63,7 +63,7 @@ export const readPairRecord = async (
   signal: AbortSignal,
 ): Promise<PairRecord | null> => {
   const key = toPairRecordKey([side.alias, other.alias])
-  const value = (await readCompactedTopic(side, PAIR_RECORD_TOPIC, signal))?.get(key) ?? null
+  const value = (await readCompactedTopic(side.ports, PAIR_RECORD_TOPIC, signal))?.get(key) ?? null
   if (value === null) return null
   const parsed = v.safeParse(PairRecordSchema, parseJsonObject(value))
   if (!parsed.success) throw new Error(`the record in ${PAIR_RECORD_TOPIC} of ${side.cluster} is damaged`)

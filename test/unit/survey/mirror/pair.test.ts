@@ -53,6 +53,7 @@ describe('the records of a real MirrorMaker', () => {
           offset: 809n,
           metadata: 'm',
           at: expect.any(Number),
+          rewoundAt: null,
         },
       ]),
     )
@@ -228,6 +229,12 @@ describe('kdr readiness', () => {
       /^FAIL .*orders-0/,
     ],
     ['a failover', ({ record }) => record({ unplanned: true }), 'mirror-lag', /^FAIL .*no mirror/],
+    [
+      'a group with a position in only one of its topics',
+      ({ a, b }) => [a.log('bills'), b.log('bills'), a.commit('billing', 'bills', 0)],
+      'mirror-groups',
+      /^FAIL .*: billing$/,
+    ],
     ['a missing partition', ({ a }) => a.log('orders', 1), 'mirror-topics', /^FAIL .*: orders$/],
     ['a filter', ({ b }) => storeConnector(b, 'a', 'b', { topics: 'pay.*' }), 'mirror-topics', /^FAIL .*: orders$/],
     [
@@ -342,6 +349,18 @@ describe('kdr assess against another cluster', () => {
     b.log('orders').append(...listPlainRecords(0, 100), ...listPlainRecords(110, 280), ...listPlainRecords(900, 990))
     a.log('device.heartbeats').append(...listPlainRecords(0, 4))
     expect(await assess(a, b)).toEqual(['orders truncated 30', 'device.heartbeats missing 4'])
+  })
+
+  it.each([false, true])('compares a log that grows all the time; in transactions: %s', async (isTransactional) => {
+    const { a, b } = openMemoryPair()
+    const [log, copy] = [a.log('orders'), b.log('orders')]
+    const { offsets } = a.side.kafka
+    a.side.kafka.offsets = (...request) => {
+      if (isTransactional) log.openSince = log.entries.length
+      for (const each of [log, copy]) each.append(...listPlainRecords(each.entries.length, each.entries.length + 1))
+      return offsets(...request)
+    }
+    expect(await assess(a, b)).toEqual(['orders intact 0'])
   })
 
   it('takes neither compaction nor new timestamps for a loss, and an open transaction for unknown', async () => {

@@ -156,7 +156,7 @@ describe('whatever the mirror has done to the log', () => {
         .filter(({ offset }) => stranded?.ranges.some(({ from, to }) => from <= offset && offset < to))
       expect(found).toEqual(stranded?.exact ? lacking : expect.arrayContaining(lacking))
       expect(stranded).toMatchObject({ count: found.length, sourceLostRecords: false })
-      const { behind } = await findUndrained(link, {}, signal)
+      const behind = await findUndrained(link, { topics: ['t'] }, signal)
       if (!given.appendTime) expect(behind.length).toBe(Math.min(1, lacking.length))
       else if (!given.equal && lacking.length > 0) expect(behind).toHaveLength(1)
     })
@@ -176,7 +176,7 @@ describe('bookmarks', () => {
     expect(summarizeGroupPositions(positions)).toEqual([
       { group: 'g', method: 'bookmark', bookmarkAge: 3000, reread: 300, rereadIfIdle: 0 },
     ])
-    expect(notes).toEqual([])
+    expect(notes).toEqual([expect.stringMatching(/cannot see whether a group was rewound after the bookmarks of 2027/)])
   })
 
   it('count equal records within one millisecond', async () => {
@@ -290,6 +290,7 @@ describe('checkpoints', () => {
     expect(notes).toEqual([
       expect.stringContaining("no bookmarks: kdr uses MirrorMaker's checkpoints"),
       expect.stringContaining('MAY SKIP'),
+      expect.stringContaining('rewound after its last checkpoint'),
     ])
   })
 
@@ -306,6 +307,41 @@ describe('checkpoints', () => {
     for (const offset of [20, 90]) await save(offset)
     checkpoint(30, 11, time.now + 2000)
     expect((await first())?.offset).toBe(20n)
+  })
+
+  it("show that rewind also if the mirror's clock is behind, but not one of long ago", async () => {
+    const { save, checkpoint, first, time } = openCopiedPair(100)
+    for (const offset of [20, 90]) await save(offset)
+    checkpoint(90, 81, time.now - 30_000)
+    checkpoint(30, 11, time.now - 20_000)
+    checkpoint(35, 12, time.now - 15_000)
+    expect((await first())?.offset).toBe(20n)
+    time.now += minutes(2)
+    await save(90)
+    expect((await first())?.offset).toBe(90n)
+  })
+
+  it.each([30, 95])("do not move a group in a planned move if the mirror's clock is ahead: at %d", async (upstream) => {
+    const { a, link, checkpoint, time } = openCopiedPair(100)
+    a.commit('g', 't', 90)
+    checkpoint(upstream, upstream, time.now + minutes(5))
+    const bookmarks = await takeBookmarks(link, signal)
+    const { positions } = await findGroupPositions({ ...link, settings: NEW_MIRROR }, { bookmarks }, signal)
+    expect(positions[0]?.offset).toBe(90n)
+  })
+
+  it.each([
+    ['a primary that still answers', Number.POSITIVE_INFINITY, 20n],
+    ['a newer backup', 1000, 20n],
+    ['no older backup', -1000, 90n],
+  ])('and bookmarks give way to the lower offset of %s', async (_, later, offset) => {
+    const { a, link, save, checkpoint, time } = openCopiedPair(100)
+    for (const each of [20, 90]) await save(each)
+    checkpoint(90, 81)
+    a.commit('g', 't', 30)
+    const commits = { groups: await a.side.backup.groupOffsets(null, signal), at: time.now + later }
+    const { positions, notes } = await findGroupPositions({ ...link, settings: NEW_MIRROR }, { commits }, signal)
+    expect([positions[0]?.offset, notes.length]).toEqual([offset, Number(Number.isFinite(later))])
   })
 
   it('overtake bookmarks that are stale', async () => {
@@ -363,10 +399,22 @@ describe('the records that never crossed', () => {
     ])
   })
 
+  it('are not hidden by a transaction if the log only grows', async () => {
+    const { a, link } = openCopiedPair(50, 40)
+    const { offsets } = a.side.kafka
+    a.side.kafka.offsets = (...request) => {
+      a.log('t').append(...listPlainRecords(50, 51))
+      return offsets(...request)
+    }
+    expect(await findUndrained(link, { topics: ['t'] }, signal)).toMatchObject([
+      { why: expect.stringContaining('its last record') },
+    ])
+  })
+
   it('are not known while a transaction is open', async () => {
     const { a, link } = openCopiedPair(50, 40)
     a.log('t').openSince = 40
     await expect(findStranded(link, { cut: cutAt(40), sourceOffsets: [] }, signal)).rejects.toThrow('still open')
-    expect((await findUndrained(link, {}, signal)).behind).toMatchObject([{ why: 'a transaction is open' }])
+    expect(await findUndrained(link, { topics: ['t'] }, signal)).toMatchObject([{ why: 'a transaction is open' }])
   })
 })

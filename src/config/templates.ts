@@ -116,6 +116,8 @@ clusters:
   #   kafka:
   #     # The addresses that the brokers advertise. Default: kdr asks the platform.
   #     bootstrap: [broker-1:9092, broker-2:9092, broker-3:9092]
+  #     # Under Strimzi or Bitnami's chart: the user whose Secret has the login, instead of tls and sasl.
+  #     # user: kdr
   #     # The file of Kafka's own tools, instead of tls and sasl. movedFiles: where its files are on this machine.
   #     # commandConfig: client.properties
   #     # movedFiles: [{ from: /etc/kafka/truststore.jks, to: truststore.jks }]

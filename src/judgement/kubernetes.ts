@@ -22,23 +22,32 @@ const parseResource = (text: string): { readonly group: string; readonly resourc
 const formatYamlList = (values: Iterable<string>): string =>
   `[${[...values].map((value) => JSON.stringify(value)).join(', ')}]`
 
-const renderRules = (permissions: readonly PlatformPermission[]): readonly string[] =>
-  [...groupBy(permissions, ({ resource }) => resource)].flatMap(([text, needed]) => {
-    const { group, resource } = parseResource(text)
-    const verbs = unique(needed.map(({ verb }) => verb))
-    return [
-      `  - apiGroups: ${formatYamlList([group])}`,
-      `    resources: ${formatYamlList([resource])}`,
-      `    verbs: ${formatYamlList(verbs)}`,
-    ]
+type KubeGrant = Pick<PlatformPermission, 'verb' | 'resource' | 'name'>
+
+/** A rule for each resource, and another one for its objects that are granted by name. */
+export const buildRoleRules = (permissions: readonly KubeGrant[]) =>
+  [...groupBy(permissions, ({ resource, name }) => `${resource} ${name === undefined}`).values()].map((needed) => {
+    const { group, resource } = parseResource(needed[0]?.resource ?? '')
+    const resourceNames = unique(needed.flatMap(({ name }) => name ?? []))
+    return {
+      apiGroups: [group],
+      resources: [resource],
+      ...(resourceNames.length > 0 && { resourceNames }),
+      verbs: unique(needed.map(({ verb }) => verb)),
+    }
   })
 
-const renderRole = (namespace: string | null, permissions: readonly PlatformPermission[]): string =>
+const renderRules = (permissions: readonly KubeGrant[]): readonly string[] =>
+  buildRoleRules(permissions).flatMap((rule) =>
+    Object.entries(rule).map(([key, values], at) => `  ${at === 0 ? '-' : ' '} ${key}: ${formatYamlList(values)}`),
+  )
+
+export const renderRole = (name: string, namespace: string | null, permissions: readonly KubeGrant[]): string =>
   compact([
     'apiVersion: rbac.authorization.k8s.io/v1',
     `kind: ${namespace === null ? 'ClusterRole' : 'Role'}`,
     'metadata:',
-    '  name: kdr-missing',
+    `  name: ${name}`,
     namespace !== null && `  namespace: ${namespace}`,
     'rules:',
     ...renderRules(permissions),
@@ -52,7 +61,7 @@ export const renderMissingRoles = (permissions: readonly PlatformPermission[]): 
   const byNamespace = [...groupBy(listMissingPermissions(permissions), ({ namespace }) => namespace)].sort(([a], [b]) =>
     (b ?? '').localeCompare(a ?? ''),
   )
-  const documents = byNamespace.map(([namespace, missing]) => renderRole(namespace, missing))
+  const documents = byNamespace.map(([namespace, missing]) => renderRole('kdr-missing', namespace, missing))
   return documents.length === 0 ? '' : `${documents.join('\n---\n')}\n`
 }
 

@@ -108,6 +108,8 @@ export interface DeclaredListener {
   readonly problem: KdrError | null
   /** For the operator, although kdr can connect. */
   readonly note?: string
+  /** How to give kdr's user more ACLs, where an operator would remove those of kafka-acls. */
+  readonly grantAdvice?: string
   /** What kdr has to read for it. */
   readonly reads: readonly Pick<PlatformPermission, 'verb' | 'resource' | 'name'>[]
 }

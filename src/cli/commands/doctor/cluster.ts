@@ -27,6 +27,7 @@ import { findTeamOfRun } from '../../run/team-deps.ts'
 import { openRunHistory } from '../../run/team-history.ts'
 import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world-type.ts'
+import { checkDeclaredLogin } from './login.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
 import { checkPlatformAccess } from './platform.ts'
@@ -250,6 +251,7 @@ export const checkClusterAccess = async (
       : checkPlatformVisible(survey)),
     ...checkCapabilities(survey),
     ...allowed,
+    ...(await checkDeclaredLogin(world.ports.platform, signal)),
     ...(await checkPlatformAccess(world.ports.platform, signal)),
     ...checkBrokersReachable(survey),
     checkQuorumVisible(survey),

@@ -205,8 +205,16 @@ const findCanaryPolicyRefusal = async (
 }
 
 /** kdr's own login may not grant permissions. */
-const asAdministrator = ({ ports, settings: { tls, sasl, bootstrap } }: World): PlatformCommands =>
-  withCommandConfig(ports.platform.commands, { tls, sasl, bootstrap, commandConfig: ADMIN_CLIENT_PROPERTIES })
+const asAdministrator = ({ ports: { platform }, settings }: World) => {
+  const { bootstrap } = settings
+  const declared = platform.listener?.current()
+  const [tls, sasl] = [settings.tls ?? declared?.tls ?? null, settings.sasl ?? declared?.sasl ?? null]
+  const commands = { ...platform.commands, hasKafkaLogin: () => false }
+  return {
+    secured: tls !== null || sasl !== null,
+    commands: withCommandConfig(commands, { tls, sasl, bootstrap, commandConfig: ADMIN_CLIENT_PROPERTIES }),
+  }
+}
 
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
@@ -227,14 +235,10 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   const missing = acls.filter((acl) => hasAcl(authorized, acl, registry) === false)
   const unanswered = acls.filter((acl) => hasAcl(authorized, acl, registry) === null)
   if (missing.length > 0) {
-    const secured = world.settings.tls !== null || world.settings.sasl !== null
-    const commands = formatGrantCommands(
-      missing,
-      registry,
-      authorized.principal ?? 'User:<kdr>',
-      asAdministrator(world),
-    )
-    return check.fail(`missing: ${formatAcls(missing, registry)}`, formatGrantFix(commands, secured))
+    const { secured, commands } = asAdministrator(world)
+    const grants = formatGrantCommands(missing, registry, authorized.principal ?? 'User:<kdr>', commands)
+    const fix = world.ports.platform.listener?.current()?.grantAdvice ?? formatGrantFix(grants, secured)
+    return check.fail(`missing: ${formatAcls(missing, registry)}`, fix)
   }
   if (unanswered.length > 0 && isManagedService(survey)) return check.skip('this service does not report them')
   if (unanswered.length > 0)

@@ -32,7 +32,7 @@ import {
   MAX_INSTANCE_LENGTH,
   resolveDisposableLab,
 } from './kubernetes.ts'
-import { buildWorkerManifests, INSTALL_LABELS } from './permissions.ts'
+import { buildLoginRbac, buildWorkerManifests, INSTALL_LABELS } from './permissions.ts'
 import {
   buildProtectArgs,
   formatCrontab,
@@ -291,8 +291,10 @@ export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
   if (part === 'alerts')
     printYaml([invocation.options.prometheusOperator ? buildPrometheusRule(scope) : buildAlertGroups(scope)])
   else if (part === 'dashboard') terminal.out(...splitLines(JSON.stringify(buildGrafanaDashboard(scope), null, 2)))
-  else if (part === 'workers')
-    printYaml(buildWorkerManifests(BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)))
-  else await printSchedule(invocation, chosen, part)
+  else if (part === 'workers') {
+    const [name, namespace] = [BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)]
+    const login = await buildLoginRbac(invocation, chosen, { name, namespace })
+    printYaml([...buildWorkerManifests(name, namespace), ...login])
+  } else await printSchedule(invocation, chosen, part)
   return 'ok'
 }

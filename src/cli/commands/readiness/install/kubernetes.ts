@@ -32,7 +32,7 @@ import {
 } from '../../../wiring/cluster-names.ts'
 import { openDisposableFaults } from '../../../wiring/labs.ts'
 import { openClusterJobRunner, openLabLookup } from '../../../wiring/world.ts'
-import { buildBackupRbac, buildDrillRbac, INSTALL_LABELS } from './permissions.ts'
+import { buildBackupRbac, buildDrillRbac, buildLoginRbac, INSTALL_LABELS } from './permissions.ts'
 import type { ScheduledJob } from './schedule.ts'
 
 /** The pods of a schedule. */
@@ -316,7 +316,9 @@ export const buildKubernetesSchedule = async (
     jobs.filter(({ name }) => name.startsWith('drill-')),
     jobs.filter(({ name }) => !name.startsWith('drill-')),
   ]
-  const documents = [...buildCronJobManifests(others, own, buildBackupRbac(own.account, own.namespace))]
+  const isUnreachable = seen === null && chosen.settings.kafkaUser === undefined
+  const login = isUnreachable ? [] : await buildLoginRbac(invocation, chosen, { name: own.account, namespace: own.namespace })
+  const documents = [...buildCronJobManifests(others, own, [...buildBackupRbac(own.account, own.namespace), ...login])]
   if (lab === null) return { notes, documents, setting: own }
   if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)
   const drilled = buildKdrPodSettings(

@@ -1,5 +1,11 @@
 // What the pods of kdr may do: the service accounts and Roles of backups and drills, and their network policy.
+import { unlessAborted } from '../../../../errors.ts'
+import { buildRoleRules } from '../../../../judgement/kubernetes.ts'
+import type { Invocation } from '../../../invocation.ts'
 import type { KubernetesManifest } from '../../../jobs/job-spec.ts'
+import { printWrapped } from '../../../output/text.ts'
+import type { ChosenCluster } from '../../../wiring/cluster-names.ts'
+import { withWorld } from '../../../wiring/world.ts'
 
 export const INSTALL_LABELS = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr-readiness' }
 
@@ -19,6 +25,43 @@ export const BACKUP_ROLE_RULES = [
 
 const RBAC_GROUP = 'rbac.authorization.k8s.io'
 
+/** A Role or ClusterRole, and its binding to a service account. */
+const buildBoundRole = (
+  kind: string,
+  metadata: { readonly name: string; readonly namespace?: string; readonly labels: typeof INSTALL_LABELS },
+  rules: readonly object[],
+  account: { readonly name: string; readonly namespace: string },
+): readonly KubernetesManifest[] => [
+  { apiVersion: `${RBAC_GROUP}/v1`, kind, metadata, rules },
+  {
+    apiVersion: `${RBAC_GROUP}/v1`,
+    kind: `${kind}Binding`,
+    metadata,
+    roleRef: { apiGroup: RBAC_GROUP, kind, name: metadata.name },
+    subjects: [{ kind: 'ServiceAccount', ...account }],
+  },
+]
+
+/** The Role with which pods read the listener and its Secrets; empty if they read none. Only the cluster has the names. */
+export const buildLoginRbac = async (
+  invocation: Invocation,
+  { settings: { kafkaUser } }: ChosenCluster,
+  account: { readonly name: string; readonly namespace: string },
+): Promise<readonly KubernetesManifest[]> => {
+  const reads = await withWorld(invocation, 'read', async ({ ports }) => ports.platform.listener?.current()?.reads).catch(
+    unlessAborted(invocation.interruption.signal, () => undefined),
+  )
+  if (kafkaUser !== undefined && !reads?.some(({ resource }) => resource === 'secrets'))
+    printWrapped(
+      invocation.terminal,
+      `warning: kdr cannot see which Secrets the login of ${kafkaUser} needs; ` +
+        `bind the Role of deploy/rbac-secrets.yaml to the service account ${account.name}`,
+    )
+  if (reads === undefined || reads.length === 0) return []
+  const metadata = { name: `${account.name}-secrets`, namespace: account.namespace, labels: INSTALL_LABELS }
+  return buildBoundRole('Role', metadata, buildRoleRules(reads), account)
+}
+
 /** A service account with a Role in its namespace; with `clusterRules`, also with a ClusterRole. */
 const buildRbac = (
   account: string,
@@ -26,27 +69,13 @@ const buildRbac = (
   rules: readonly object[],
   clusterRules?: readonly object[],
 ): readonly KubernetesManifest[] => {
-  const subjects = [{ kind: 'ServiceAccount', name: account, namespace }]
-  const bind = (
-    kind: string,
-    metadata: { readonly name: string; readonly labels: typeof INSTALL_LABELS },
-    rules: readonly object[],
-  ) => [
-    { apiVersion: `${RBAC_GROUP}/v1`, kind, metadata, rules },
-    {
-      apiVersion: `${RBAC_GROUP}/v1`,
-      kind: `${kind}Binding`,
-      metadata,
-      roleRef: { apiGroup: RBAC_GROUP, kind, name: metadata.name },
-      subjects,
-    },
-  ]
+  const subject = { name: account, namespace }
   const metadata = { name: account, namespace, labels: INSTALL_LABELS }
   const clusterWide =
     clusterRules === undefined
       ? []
-      : bind('ClusterRole', { name: `${account}-${namespace}`, labels: INSTALL_LABELS }, clusterRules)
-  return [{ apiVersion: 'v1', kind: 'ServiceAccount', metadata }, ...bind('Role', metadata, rules), ...clusterWide]
+      : buildBoundRole('ClusterRole', { name: `${account}-${namespace}`, labels: INSTALL_LABELS }, clusterRules, subject)
+  return [{ apiVersion: 'v1', kind: 'ServiceAccount', metadata }, ...buildBoundRole('Role', metadata, rules, subject), ...clusterWide]
 }
 
 export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] =>

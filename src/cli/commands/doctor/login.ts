@@ -1,0 +1,32 @@
+// Checks the login that kdr takes from Strimzi or Bitnami's chart, and the Role that lets it read that login.
+import { listMissingPermissions, renderRole } from '../../../judgement/kubernetes.ts'
+import { toEvidence } from '../../../model/evidence.ts'
+import type { PlatformReader } from '../../../ports/platform.ts'
+import { formatMissingPermissions } from '../../run/permissions.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
+
+/** As in deploy/rbac-secrets.yaml. */
+const SECRETS_ROLE = 'kdr-secrets'
+
+/** Empty if only the configuration says how to connect. */
+export const checkDeclaredLogin = async (
+  platform: Pick<PlatformReader, 'listener' | 'permissions'>,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> => {
+  const { problem = null, reads = [] } = platform.listener?.current() ?? {}
+  if (problem === null && reads.length === 0) return []
+  const check = defineDoctorCheck('login', 'Listener and login from the platform', 'required')
+  const all = await platform.permissions('login', signal)
+  const missing = listMissingPermissions(all)
+  if (missing.length > 0) {
+    // The whole Role, because it replaces an earlier one of that name.
+    const role = renderRole(SECRETS_ROLE, all[0]?.namespace ?? null, all)
+    const fix =
+      "ask an administrator to apply this Role and to bind it to kdr's account " +
+      `(kubectl create rolebinding ${SECRETS_ROLE} --role=${SECRETS_ROLE} --user=…, or --serviceaccount=…):\n${role}`
+    return [{ ...check.fail(formatMissingPermissions(missing), fix), required: problem !== null }]
+  }
+  if (problem !== null) return [check.fail(problem.message, problem.hint)]
+  const secrets = reads.flatMap(({ resource, name }) => (resource === 'secrets' ? (name ?? []) : []))
+  return [check.pass(toEvidence(all.length, 'permission'), `kdr reads these Secrets: ${secrets.join(', ') || 'none'}`)]
+}

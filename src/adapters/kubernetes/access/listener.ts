@@ -8,13 +8,21 @@ import type { ListenerSource } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import type { ExpectedPod } from '../read/roster.ts'
-import { getStrimziClusterOf, listStrimziAddresses, readStrimziListener } from '../strimzi/connection.ts'
+import {
+  getStrimziClusterOf,
+  listStrimziAddresses,
+  readStrimziListener,
+  severalKafkasError,
+} from '../strimzi/connection.ts'
 import { readBitnamiListener } from './bitnami.ts'
 import { type KubeListener, type ListenerRequest, NO_LISTENER } from './request.ts'
 
 const READ_TIMEOUT_MS = seconds(15)
 /** In an outage, many requests to Kafka fail every second. */
 const MIN_READ_INTERVAL_MS = seconds(2)
+
+const listStrimziClusters = (roster: readonly ExpectedPod[]): readonly string[] =>
+  unique(roster.flatMap((entry) => (entry.roles.includes('broker') ? (getStrimziClusterOf(entry) ?? []) : [])))
 
 const readListener = async (
   client: KubeClient,
@@ -23,7 +31,7 @@ const readListener = async (
   signal: AbortSignal,
 ): Promise<KubeListener | null> => {
   const brokers = roster.filter(({ roles }) => roles.includes('broker'))
-  const clusters = unique(brokers.flatMap((entry) => getStrimziClusterOf(entry) ?? []))
+  const clusters = listStrimziClusters(roster)
   if (clusters.length > 0 || brokers.length === 0) return readStrimziListener(client, request, clusters, signal)
   const found = await readBitnamiListener(client, request, brokers, signal)
   if (found !== null || request.kafkaUser === undefined) return found
@@ -33,7 +41,7 @@ const readListener = async (
 
 export interface KubeListenerSource extends ListenerSource {
   current(): KubeListener | null
-  /** Takes note of the nodes, and returns them with the listener's addresses first. Never rejects for the listener. */
+  /** Takes note of the nodes, and returns them with the listener's addresses first. Throws `cluster-ambiguous`. */
   arrange(
     listed: { readonly members: readonly ClusterNode[]; readonly roster: readonly ExpectedPod[] },
     signal: AbortSignal,
@@ -79,6 +87,8 @@ export const openListenerSource = (client: KubeClient, request: ListenerRequest)
         : nodeAddresses
     },
     arrange: async (listed, signal) => {
+      const clusters = listStrimziClusters(listed.roster)
+      if (clusters.length > 1) throw severalKafkasError(clusters)
       roster = listed.roster
       if (listener?.port == null || listener.problem !== null) await refresh(signal)
       const ofStrimzi = new Set(roster.filter((entry) => getStrimziClusterOf(entry) !== null).map(({ name }) => name))

@@ -180,6 +180,11 @@ export const getPodRoles = (
   selectors: RoleSelectors,
 ): readonly NodeRole[] => {
   const byStrimzi = getStrimziRoles(labels)
+  // A selector with the name of a Kafka resource chooses among several in the namespace, for all roles.
+  const choice = selectors.flatMap(([role, all]) =>
+    all.filter(({ key }) => role === 'broker' && key === 'strimzi.io/cluster'),
+  )
+  if (byStrimzi !== null && !matchesSelector(labels, choice)) return []
   const found = byStrimzi ?? [
     ...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role)),
   ]

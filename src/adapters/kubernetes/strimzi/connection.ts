@@ -17,6 +17,13 @@ const INTERNAL_PORTS = [8443, 9090, 9091]
 export const getStrimziClusterOf = ({ pod, statefulSet }: ExpectedPod): string | null =>
   (pod ?? statefulSet)?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? null
 
+export const severalKafkasError = (names: readonly string[]): KdrError =>
+  usageError(
+    `the namespace has several Kafkas: ${names.join(', ')}`,
+    `choose one in the configuration, beside the namespace: selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${names[0]} }`,
+    'cluster-ambiguous',
+  )
+
 /**
  * Without the internal ports, so a controller has no address. First comes the listener's port with the name that ends in
  * `.svc`, which a broker's certificate has in every cluster domain.
@@ -279,11 +286,11 @@ export const readStrimziListener = async (
     const isConfigured = request.kafkaUser === undefined && (request.bootstrap.length > 0 || request.tls !== null)
     return isConfigured ? NO_LISTENER : withReads({ ...NO_LISTENER, problem: refusals[0] ?? null })
   }
-  if (others.length > 0) {
-    const names = [kafka, ...others].map(({ metadata }) => metadata.name).join(', ')
-    const hint = `choose one in the configuration: platform.kubernetes.selectors.broker: ${STRIMZI_CLUSTER_LABEL}=NAME`
-    return withReads({ ...NO_LISTENER, problem: usageError(`the namespace has several Kafkas: ${names}`, hint) })
-  }
+  if (others.length > 0)
+    return withReads({
+      ...NO_LISTENER,
+      problem: severalKafkasError([kafka, ...others].map(({ metadata }) => metadata.name)),
+    })
   const users = await listStrimziResources(client, 'KafkaUser', signal, kafka.metadata.name).catch(
     onCode(null, 'forbidden'),
   )

@@ -265,6 +265,21 @@ describe('--command-config', () => {
   })
 })
 
+describe('--kafka-user', () => {
+  it('is among the flags of every command that kdr prints', async () => {
+    expect(await find({ context: 'production', namespace: 'events', kafkaUser: 'kdr' })).toMatchObject({
+      flags: ['--context', 'production', '--namespace', 'events', '--kafka-user', 'kdr'],
+      settings: { kafkaUser: 'kdr' },
+    })
+  })
+
+  it.each([
+    [{ bootstrap: 'kafka-1:9092', kafkaUser: 'kdr' }, 'needs a cluster on Kubernetes'],
+    [{ namespace: 'events', kafkaUser: '' }, 'is not the name of a user'],
+    [{ namespace: 'events', kafkaUser: 'kdr', commandConfig: '/c' }, 'cannot be used together'],
+  ])('refuses %j', (options, why) => expect(find(options)).rejects.toThrow(why))
+})
+
 describe('a resumed run', () => {
   const resumed = (options: Readonly<Record<string, string>>, clusterFlags: readonly string[] | undefined) => {
     const { options: all, globals } = withClusterOfRun({ options, globals: {} } as unknown as Invocation, {
@@ -284,6 +299,12 @@ describe('a resumed run', () => {
       commandConfig: '/new',
     })
     expect(resumed({}, undefined)).toEqual({ cluster: 'production/events' })
+  })
+
+  it('keeps its Kafka user, unless another login is given', () => {
+    const flags = ['--namespace', 'events', '--kafka-user', 'kdr']
+    expect(resumed({}, flags)).toEqual({ namespace: 'events', kafkaUser: 'kdr' })
+    expect(resumed({ commandConfig: '/c' }, flags)).toEqual({ namespace: 'events', commandConfig: '/c' })
   })
 
   it('does not move to another cluster', () => {

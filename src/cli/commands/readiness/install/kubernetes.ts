@@ -317,7 +317,9 @@ export const buildKubernetesSchedule = async (
     jobs.filter(({ name }) => !name.startsWith('drill-')),
   ]
   const isUnreachable = seen === null && chosen.settings.kafkaUser === undefined
-  const login = isUnreachable ? [] : await buildLoginRbac(invocation, chosen, { name: own.account, namespace: own.namespace })
+  const login = isUnreachable
+    ? []
+    : await buildLoginRbac(invocation, chosen, { name: own.account, namespace: own.namespace })
   const documents = [...buildCronJobManifests(others, own, [...buildBackupRbac(own.account, own.namespace), ...login])]
   if (lab === null) return { notes, documents, setting: own }
   if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)

@@ -48,9 +48,11 @@ export const buildLoginRbac = async (
   { settings: { kafkaUser } }: ChosenCluster,
   account: { readonly name: string; readonly namespace: string },
 ): Promise<readonly KubernetesManifest[]> => {
-  const reads = await withWorld(invocation, 'read', async ({ ports }) => ports.platform.listener?.current()?.reads).catch(
-    unlessAborted(invocation.interruption.signal, () => undefined),
-  )
+  const reads = await withWorld(
+    invocation,
+    'read',
+    async ({ ports }) => ports.platform.listener?.current()?.reads,
+  ).catch(unlessAborted(invocation.interruption.signal, () => undefined))
   if (kafkaUser !== undefined && !reads?.some(({ resource }) => resource === 'secrets'))
     printWrapped(
       invocation.terminal,
@@ -74,8 +76,17 @@ const buildRbac = (
   const clusterWide =
     clusterRules === undefined
       ? []
-      : buildBoundRole('ClusterRole', { name: `${account}-${namespace}`, labels: INSTALL_LABELS }, clusterRules, subject)
-  return [{ apiVersion: 'v1', kind: 'ServiceAccount', metadata }, ...buildBoundRole('Role', metadata, rules, subject), ...clusterWide]
+      : buildBoundRole(
+          'ClusterRole',
+          { name: `${account}-${namespace}`, labels: INSTALL_LABELS },
+          clusterRules,
+          subject,
+        )
+  return [
+    { apiVersion: 'v1', kind: 'ServiceAccount', metadata },
+    ...buildBoundRole('Role', metadata, rules, subject),
+    ...clusterWide,
+  ]
 }
 
 export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] =>

@@ -1,0 +1,306 @@
+// kdr takes listener, CA and login from Strimzi's resources or Bitnami's chart. A server of this test stands for the API
+// server.
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { PassThrough } from 'node:stream'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
+import { openKafka } from '../../../../../src/adapters/kafka/open-kafka.ts'
+import type { ListenerRequest } from '../../../../../src/adapters/kubernetes/access/request.ts'
+import { buildLoginScript } from '../../../../../src/adapters/kubernetes/access/secrets.ts'
+import { openKubernetes } from '../../../../../src/adapters/kubernetes/open-kubernetes.ts'
+import { checkDeclaredLogin } from '../../../../../src/cli/commands/doctor/login.ts'
+import { createRedactor } from '../../../../../src/engine/redact.ts'
+import { renderKubeconfig } from '../../../../helpers/fake-machine.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'kdr-listener-'))
+const soon = () => AbortSignal.timeout(20_000)
+const STRIMZI_API = '/apis/kafka.strimzi.io/v1beta2'
+const KINDS = ['Kafka', 'KafkaUser'].map((kind) => ({ kind, name: `${kind.toLowerCase()}s`, namespaced: true }))
+
+/** Lists by their resource, single objects by `resource/name`. */
+let objects: Record<string, object>
+let forbidden: RegExp
+let requested: string[]
+
+const server = createServer(async (request, response) => {
+  const send = (code: number, body: object) =>
+    response.writeHead(code, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+  const { pathname } = new URL(request.url ?? '', 'http://api')
+  if (request.method === 'POST') {
+    const { resource } = JSON.parse(Buffer.concat(await request.toArray()).toString()).spec.resourceAttributes
+    return send(201, { spec: {}, status: { allowed: !forbidden.test(resource) } })
+  }
+  if (pathname === STRIMZI_API) return send(200, { resources: KINDS })
+  const [, key = ''] = pathname.split('/namespaces/kafka/')
+  requested.push(key)
+  if (forbidden.test(key)) return send(403, { message: 'forbidden' })
+  const found = objects[key] ?? (key === '' || key.includes('/') ? null : [])
+  if (found === null) return send(404, { message: 'not found' })
+  return send(200, Array.isArray(found) ? { metadata: {}, items: found } : found)
+})
+
+beforeAll(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  writeFileSync(join(folder, 'config'), renderKubeconfig('c', address))
+})
+afterAll(() => {
+  server.closeAllConnections()
+  server.close()
+  rmSync(folder, { recursive: true })
+})
+afterEach(() => vi.restoreAllMocks())
+
+const secret = (data: Record<string, string>) => ({
+  data: Object.fromEntries(Object.entries(data).map(([key, value]) => [key, btoa(value)])),
+})
+
+const strimziPod = (cluster: string, role: 'broker' | 'controller') => ({
+  metadata: {
+    name: `${cluster}-${role}-0`,
+    labels: { 'strimzi.io/kind': 'Kafka', 'strimzi.io/cluster': cluster, [`strimzi.io/${role}-role`]: 'true' },
+  },
+  spec: {
+    subdomain: `${cluster}-kafka-brokers`,
+    containers: [
+      {
+        name: 'kafka',
+        image: 'registry.example/streams/broker',
+        args: ['/opt/kafka/kafka_run.sh'],
+        ports: [9090, 9091, 9092, 9093, 9094].map((containerPort) => ({ containerPort })),
+      },
+    ],
+  },
+})
+
+const PLAIN = { name: 'plain', port: 9092, type: 'internal', tls: false }
+const MUTUAL = { name: 'tls', port: 9093, type: 'internal', tls: true, authentication: { type: 'tls' } }
+const SCRAM = { name: 'scram', port: 9094, type: 'internal', tls: true, authentication: { type: 'scram-sha-512' } }
+
+const kafkaWith = (listeners: readonly object[], status?: object) => [
+  { metadata: { name: 'shop', namespace: 'kafka' }, spec: { kafka: { listeners } }, status },
+]
+
+const open = async (request: Partial<ListenerRequest> = {}, selectors = {}) => {
+  const platform = openKubernetes({
+    cluster: 'test',
+    namespace: 'kafka',
+    kubeconfig: join(folder, 'config'),
+    context: null,
+    env: {},
+    selectors,
+    connection: { bootstrap: [], tls: null, sasl: null, ...request },
+  })
+  const nodes = await platform.members(soon())
+  const secretsRead = () => requested.filter((key) => key.startsWith('secrets')).sort()
+  const command = platform.commands.kafka('kafka-topics', ['--list'])
+  return { platform, nodes, secretsRead, command, listener: platform.listener?.current() }
+}
+
+beforeEach(() => {
+  forbidden = /^nothing$/
+  requested = []
+})
+
+describe('under Strimzi', () => {
+  const BROKER = 'shop-broker-0.shop-kafka-brokers.kafka.svc'
+  beforeEach(() => {
+    objects = {
+      pods: [strimziPod('shop', 'broker'), strimziPod('shop', 'controller')],
+      kafkas: kafkaWith([{ ...MUTUAL, name: 'outside', port: 9095, type: 'nodeport' }, MUTUAL, SCRAM]),
+      kafkausers: [
+        { metadata: { name: 'kdr' }, spec: { authentication: { type: 'tls' } } },
+        { metadata: { name: 'app' }, spec: { authentication: { type: 'scram-sha-512' } }, status: { secret: 'u-app' } },
+      ],
+      'secrets/shop-cluster-ca-cert': secret({ 'ca.crt': 'NEW', 'ca-2026.crt': 'OLD', 'ca.password': 'other' }),
+      'secrets/kdr': secret({ 'user.crt': 'CERT', 'user.key': 'KEY' }),
+      'secrets/u-app': secret({ password: 'hunter22' }),
+    }
+  })
+
+  it('logs in by mutual TLS on the internal listener, without a status', async () => {
+    const { listener, nodes, secretsRead } = await open({ kafkaUser: 'kdr' })
+    expect(listener).toMatchObject({ tls: { ca: 'NEW\nOLD', cert: 'CERT', key: 'KEY' }, sasl: null, problem: null })
+    expect(nodes.map(({ addresses }) => addresses[0])).toEqual([`${BROKER}:9093`, undefined])
+    expect(nodes.flatMap(({ addresses }) => addresses).join()).not.toMatch(/:909[01]/)
+    expect(secretsRead()).toEqual(['secrets/kdr', 'secrets/shop-cluster-ca-cert'])
+  })
+
+  it('logs in by SCRAM, and prints a command without the password that redaction leaves whole', async () => {
+    const onSecrets = vi.fn()
+    const { listener, command } = await open({ kafkaUser: 'app', onSecrets })
+    expect(listener?.sasl).toMatchObject({ mechanism: 'scram-sha-512', username: 'app', password: 'hunter22' })
+    expect(onSecrets).toHaveBeenCalledWith(['hunter22'])
+    expect(command).toMatch(/get secret shop-cluster-ca-cert u-app .*SASL_SSL.* \/opt\/kafka\/bin\/kafka-topics.sh /)
+    expect(command).toContain(`--bootstrap-server ${BROKER}:9094 --list`)
+    expect(createRedactor(['hunter22'])(command)).toBe(command)
+  })
+
+  it('lists the users if every listener needs a login, and reads none of their Secrets', async () => {
+    const { listener, secretsRead } = await open()
+    expect(listener?.problem).toMatchObject({ code: 'no-kafka-user', hint: expect.stringMatching(/users: kdr, app$/) })
+    expect(secretsRead()).toEqual(['secrets/shop-cluster-ca-cert'])
+  })
+
+  it('takes a listener without a login if no user is named', async () => {
+    objects['kafkas'] = kafkaWith([MUTUAL, PLAIN])
+    const { listener, command, secretsRead } = await open()
+    expect(listener).toMatchObject({ tls: null, problem: null })
+    expect(command).toMatch(/^kubectl .* exec shop-broker-0 .*svc:9092 --list$/)
+    expect(secretsRead()).toEqual([])
+  })
+
+  it('says that a user is unknown, or fits no listener', async () => {
+    objects['kafkas'] = kafkaWith([MUTUAL])
+    expect((await open({ kafkaUser: 'typo' })).listener?.problem?.message).toContain(
+      'Secret typo of user typo does not',
+    )
+    expect((await open({ kafkaUser: 'app' })).listener?.problem?.message).toContain('fits no listener')
+  })
+
+  it('reads no Secret for a configured login, and takes the port that fits it', async () => {
+    const sasl = { mechanism: 'scram-sha-512', username: 'app', password: 'own' } as const
+    const { listener, command, secretsRead } = await open({ tls: { ca: 'OWN', cert: null }, sasl })
+    expect(listener).toMatchObject({ tls: { ca: null }, sasl: null, problem: null })
+    expect(command).toMatch(/get secret shop-cluster-ca-cert u-app .*svc:9094 --list$/)
+    expect(secretsRead()).toEqual([])
+  })
+
+  it('adds nothing to a configured address that it does not know', async () => {
+    expect((await open({ bootstrap: ['proxy.example:9093'] })).listener).toMatchObject({ tls: null, problem: null })
+  })
+
+  it('takes no internal port if it may not read the Kafka resource', async () => {
+    forbidden = /^kafka/
+    const { listener, nodes } = await open({ tls: { ca: 'OWN', cert: null } })
+    expect(listener?.problem).toBeNull()
+    expect(nodes[0]?.addresses[0]).toBe(`${BROKER}:9092`)
+  })
+
+  it('lets doctor print a Role with the names of the Secrets', async () => {
+    forbidden = /^secrets/
+    const [finding] = await checkDeclaredLogin((await open({ kafkaUser: 'kdr' })).platform, soon())
+    expect(finding).toMatchObject({ result: 'FAIL', required: true })
+    expect(finding?.fix).toMatch(
+      /name: kdr-secrets\n.*resourceNames: \["kdr", "shop-cluster-ca-cert"\]\n +verbs: \["get"\]/s,
+    )
+  })
+
+  it('refuses two Kafkas, unless a selector chooses one', async () => {
+    objects['pods'] = [strimziPod('shop', 'broker'), strimziPod('logs', 'broker'), strimziPod('logs', 'controller')]
+    await expect(open()).rejects.toThrow('several Kafkas: logs, shop')
+    const { nodes } = await open({}, { broker: 'strimzi.io/cluster=shop' })
+    expect(nodes.map(({ name }) => name)).toEqual(['shop-broker-0'])
+  })
+
+  it('finds a Kafka and its Secrets that appear later, and a new CA', async () => {
+    const later = objects
+    objects = {}
+    const { platform } = await open({ kafkaUser: 'kdr' })
+    const dialled: string[] = []
+    const dial = (host: string, port: number) => {
+      dialled.push(`${host}:${port}`)
+      return new PassThrough().destroy(new Error('down'))
+    }
+    const { listener } = platform
+    const kafka = openKafka({
+      bootstrap: [],
+      clientId: 'kdr',
+      tls: null,
+      sasl: null,
+      requestTimeout: 5000,
+      dial,
+      listener,
+    })
+    const failLater = async () => {
+      const now = performance.now()
+      vi.spyOn(performance, 'now').mockReturnValue(now + 60_000)
+      await expect(kafka.metadata(soon())).rejects.toMatchObject({ code: 'no-broker-answered' })
+    }
+    objects = { ...later, pods: [] }
+    await failLater()
+    expect(dialled).toContain('shop-kafka-bootstrap.kafka.svc:9093')
+    objects['secrets/shop-cluster-ca-cert'] = secret({ 'ca.crt': 'REBUILT' })
+    await failLater()
+    expect(listener?.current()?.tls).toEqual({ ca: 'REBUILT', cert: 'CERT', key: 'KEY' })
+  })
+})
+
+describe("under Bitnami's chart", () => {
+  const configure = (protocol: string, mechanisms: string) => {
+    const lines = [
+      'listeners=CLIENT://:9092,INTERNAL://:9094',
+      `listener.security.protocol.map=INTERNAL:SASL_PLAINTEXT,CLIENT:${protocol}`,
+      `sasl.enabled.mechanisms=${mechanisms}`,
+    ]
+    objects['configmaps/shop-configuration'] = { data: { 'server.properties': lines.join('\n') } }
+  }
+  beforeEach(() => {
+    const labels = { 'app.kubernetes.io/name': 'kafka', 'app.kubernetes.io/component': 'controller-eligible' }
+    const spec = {
+      subdomain: 'shop-headless',
+      initContainers: [{ name: 'prepare', env: [{ name: 'KAFKA_CLIENT_USERS', value: 'user1,ops' }] }],
+      containers: [{ name: 'kafka', image: 'bitnami/kafka', ports: [{ name: 'client', containerPort: 9092 }] }],
+      volumes: [
+        { name: 'kafka-configmaps', configMap: { name: 'shop-configuration' } },
+        { name: 'kafka-sasl', projected: { sources: [{ secret: { name: 'shop-user-passwords' } }] } },
+        { name: 'kafka-certs', projected: { sources: [{ secret: { name: 'shop-tls' } }] } },
+      ],
+    }
+    objects = {
+      pods: [{ metadata: { name: 'shop-controller-0', labels }, spec }],
+      'secrets/shop-user-passwords': secret({ 'client-passwords': 'first-one,second-one' }),
+      'secrets/shop-tls': secret({ 'ca.crt': 'CA' }),
+    }
+    configure('SASL_PLAINTEXT', 'PLAIN,SCRAM-SHA-256')
+  })
+
+  it('lists the users, and reads no Secret', async () => {
+    const { listener, secretsRead } = await open()
+    expect(listener?.problem?.hint).toMatch(/users: user1, ops$/)
+    expect(secretsRead()).toEqual([])
+  })
+
+  it("takes the user's password, also in a printed command", async () => {
+    const { listener, command } = await open({ kafkaUser: 'ops' })
+    expect(listener).toMatchObject({ tls: null, sasl: { mechanism: 'plain', password: 'second-one' }, problem: null })
+    expect(createRedactor([])(command)).toBe(command)
+    const input = 'required username="ops" password="first-one,second-one";\n'
+    const filter = command.split(' | ')[1] ?? ''
+    expect(execFileSync('sh', ['-c', filter], { input }).toString()).toBe(input.replace('first-one,', ''))
+  })
+
+  it('follows the protocol and mechanisms of the ConfigMap', async () => {
+    configure('SASL_SSL', 'SCRAM-SHA-256')
+    const { listener } = await open({ kafkaUser: 'user1' })
+    expect(listener).toMatchObject({ tls: { ca: 'CA' }, sasl: { mechanism: 'scram-sha-256', password: 'first-one' } })
+  })
+
+  it('needs no user for a plain listener', async () => {
+    configure('PLAINTEXT', 'PLAIN')
+    expect((await open()).listener).toMatchObject({ tls: null, sasl: null, problem: null })
+  })
+})
+
+it('asks for nothing more where neither runs the brokers', async () => {
+  objects = {
+    pods: [{ metadata: { name: 'kafka-0', labels: { app: 'kafka' } }, spec: { containers: [{ name: 'k' }] } }],
+  }
+  expect((await open()).listener).toBeNull()
+  expect(requested.join()).not.toMatch(/secrets|kafkas|configmaps/)
+})
+
+it('gives a tool its login as a file and the rest as its input, and deletes the file', () => {
+  const temporary = mkdtempSync(join(folder, 'tmp-'))
+  const script = `tool() { cat "$2"; echo "$3"; cat; }; ${buildLoginScript('tool', '--command-config', true)}`
+  const options = { input: 'a="1\\n2"\nb=2\n\nrecord\n', env: { ...process.env, TMPDIR: temporary } }
+  expect(execFileSync('sh', ['-c', script, 'sh', 'an arg'], options).toString()).toBe(
+    'a="1\\n2"\nb=2\nan arg\nrecord\n',
+  )
+  expect(readdirSync(temporary)).toEqual([])
+})

@@ -316,6 +316,7 @@ export class RunContext {
     const readOnlyWorld = createReadWorld(deps, this.surveyMemory, { saveEvidence, saveFile })
     this.world = {
       ...readOnlyWorld,
+      folder: folder.path,
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)

@@ -65,8 +65,8 @@ export const renderMissingRoles = (permissions: readonly PlatformPermission[]): 
   return documents.length === 0 ? '' : `${documents.join('\n---\n')}\n`
 }
 
-// Operators that manage topics would undo a restore, because they enforce their own resources (Strimzi's Topic
-// Operator, strimzi-kafka-operator#2775; Confluent for Kubernetes). Pure.
+// Operators that would undo a restore, and that kdr cannot take the topics from: Confluent for Kubernetes, and
+// Strimzi's bidirectional Topic Operator before 0.41 (strimzi-kafka-operator#2775). Pure.
 
 const MATCH_RESOURCES_NOTE = 'its KafkaTopic resources must match the restored topics before the operator runs again'
 
@@ -103,6 +103,7 @@ export const listTopicOperatorWarnings = (now: Survey, source: readonly string[]
       `this cluster has ${here.join(' and ')}: ` +
         `its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`,
     here.length === 0 &&
+      !(now.declarations?.known === true && now.declarations.value !== null) &&
       there.length > 0 &&
       `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, ` +
         'and create its KafkaTopic resources before it runs again',

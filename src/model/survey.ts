@@ -1,8 +1,10 @@
 // A survey is one immutable snapshot of the whole system, taken through every adapter at once. Values that could not
 // be read are unknown, never assumed, and every value has its source.
+
 import type { Instant, Millis } from '../units.ts'
 import { type ClusterCapabilities, findLack } from './capabilities.ts'
 import type { AccessAndGroups, ClusterContents, GroupProgress, RunningClients } from './contents.ts'
+import type { DeclaredTopics } from './declarations.ts'
 import type { GoodNews } from './evidence.ts'
 import { isKnownAs, type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
@@ -174,6 +176,8 @@ export interface Survey {
   readonly volumes: Known<readonly UnusedVolume[]>
   /** What the deployment files would create or change. */
   readonly deployment: Known<DeploymentPlan>
+  /** Omitted on a platform without operators. null: none manages the topics of this cluster. */
+  readonly declarations?: Known<DeclaredTopics | null>
   readonly canary: Known<CanaryResult>
   /** Read without a platform, and with `contents`. */
   readonly capabilities?: Known<ClusterCapabilities>
@@ -250,6 +254,7 @@ export type SurveyAspect =
   | 'applications'
   | 'volumes'
   | 'deployment'
+  | 'declarations'
   /** Only in a run on a pair. `lag` and `drained` need `pair`, which needs `contents`. */
   | 'pair'
   | 'lag'
@@ -286,6 +291,7 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'lagging',
   'stalls',
   'all-signals',
+  'declarations',
 ]
 
 /** Empty also if the brokers could not be read. */

@@ -1,9 +1,11 @@
 // The platform that runs the nodes: local processes, Docker, Kubernetes or the simulation. All connections go through
 // `dial`. Disk space and rebuilds are optional parts of it.
+
 import type { Duplex } from 'node:stream'
 import type { KdrError } from '../errors.ts'
 import type { PasswordLogin } from '../model/connection.ts'
 import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
+import type { AccessForecast, ClientAccess, DeclaredTopics } from '../model/declarations.ts'
 import type { ReplicaOnDisk } from '../model/disks.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
@@ -183,9 +185,18 @@ export interface PlatformReader {
   readonly rebuild: RebuildReader | null
   /** Omitted if the platform cannot tell what fills a disk. */
   readonly disks?: DiskUsageReader
+  /** Omitted if no operator on this platform can manage topics and users. */
+  readonly declarations?: DeclarationReader
   /** How the platform runs the nodes that keep data. Omitted if nothing restarts, moves or limits them. */
   readonly precautions?: (signal: AbortSignal) => Promise<readonly NodePrecautions[]>
   close(): Promise<void>
+}
+
+/** Both answer null if no such operator manages this cluster, and throw what the platform refuses. */
+export interface DeclarationReader {
+  topics(signal: AbortSignal): Promise<DeclaredTopics | null>
+  /** What the operator of the users would do to this access, if the cluster had it. */
+  forecastAccess(access: ClientAccess, signal: AbortSignal): Promise<AccessForecast | null>
 }
 
 export interface ExecResult {
@@ -271,6 +282,11 @@ export interface PlatformWriter {
   readonly builder: RebuildWriter | null
   /** Omitted if kdr cannot free or add disk space here. */
   readonly diskSpace?: DiskSpaceWriter
+  /**
+   * Tells the operator to leave the topics of these resources alone, and marks each resource in the same write; or
+   * takes both back. It skips resources that the team itself keeps from the operator. Only with `declarations`.
+   */
+  readonly setTopicsManaged?: (resources: readonly string[], managed: boolean, signal: AbortSignal) => Promise<void>
 }
 
 // What fills the disks of one broker, and how to free space on them. Only platforms that reach a disk, or can grow it,

@@ -71,6 +71,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   saveEvidence(name: string, content: string | (() => string)): string
   /** Saves bytes unchanged and without redaction, and returns the path. A dry run does not read `source`. */
   saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
+  /** The run's folder, from which these paths lead. Omitted in a dry run. */
+  readonly folder?: string
   /** Long work may call it at any rate. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }

@@ -17,7 +17,13 @@ import { findLateWrites, judgeLateWrites } from '../steps/pair/late-writes.ts'
 import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '../steps/pair/mirror.ts'
 import { acceptFailoverLoss, checkPair, forecastLoss } from '../steps/pair/plan.ts'
 import { leaveOutStranded, replayStranded } from '../steps/pair/replay.ts'
-import { copyRights, copySchemas, copyTopicSettings, createSourceSettingsReader } from '../steps/pair/settings.ts'
+import {
+  copyRights,
+  copySchemas,
+  copyTopicSettings,
+  createSourceSettingsReader,
+  verifyCopiedRights,
+} from '../steps/pair/settings.ts'
 import { archiveRecords, findStrandedRecords, noNewStrandedGuard } from '../steps/pair/stranded.ts'
 import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../steps/pair/switch.ts'
 import { type FoundApplications, startApplications, stopApplications } from '../steps/rebuild/applications.ts'
@@ -122,6 +128,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         ...(move.kind === 'failback' ? [saveLate, lateSaved.step] : []),
         reportMove(move, { plan, found, late, lateSaved, readSettings }),
         ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
+        verifyCopiedRights(move, readSettings),
       ),
     ],
   }

@@ -1,6 +1,7 @@
 // Restores topics from a backup: kdr checks everything before it creates anything, loads records while retention and
 // limits are suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has
 // no page for it.
+
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
@@ -9,6 +10,8 @@ import { restoreClientSettings } from '../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, trackRestoreTopics } from '../steps/restore/context.ts'
+import { manageTopics, unmanageTopics } from '../steps/restore/declared-topics.ts'
+import { waitForOperators } from '../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
@@ -36,7 +39,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     symptoms: ['Topics or records are lost, and there is a backup of them'],
     // The objectives of a complete cluster loss, because the restore is its longest part.
     objectives: { rto: hours(4), rpoRecords: 0 },
-    aspects: ['contents', 'rights', 'clients'],
+    aspects: ['contents', 'rights', 'clients', 'declarations'],
     topics: () => topics(),
     steps: (options) => {
       const tracker = trackRestoreTopics(options, opening(options))
@@ -71,6 +74,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           'metadata',
           'Topics, ACLs and quotas',
           ...[
+            unmanageTopics(from),
             deleteReplacedTopics(from),
             createRestoredTopics(from),
             enterLoadMode(from),
@@ -92,8 +96,9 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           restoreTopicConfigs(from),
           groups.step,
           commitGroupOffsets(groups),
+          ...manageTopics(from),
         ),
-        phase('verify', 'Verify', verifyRestoredTopics(from), reportRestore(from, groups)),
+        phase('verify', 'Verify', waitForOperators(from), verifyRestoredTopics(from), reportRestore(from, groups)),
       ]
     },
   }

@@ -67,6 +67,13 @@ const readRebuildAspects = async (
   return { applications, volumes, deployment }
 }
 
+const readDeclarations = async (context: SurveyContext): Promise<Pick<Survey, 'declarations'>> => {
+  const { declarations } = context.ports.platform
+  if (declarations === undefined) return {}
+  const read = () => readInWave(context, 'last', 'declared topics', (signal) => declarations.topics(signal))
+  return { declarations: await readAspect(context, 'declarations', 'platform', read) }
+}
+
 const readRegistryAspect = async (context: SurveyContext, nodes: Survey['members']): Promise<Survey['registry']> => {
   const { settings, wants, timeLeft, base } = context
   if (!wants('registry', 'schemas')) return base?.registry ?? unknownNotAsked('Schema Registry')
@@ -199,6 +206,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const schemas = suppressUnhandledRejection(readRegistryAspect(context, first.members))
     const contents = suppressUnhandledRejection(readContentAspects(context))
     const rebuilding = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
+    const declarations = suppressUnhandledRejection(readDeclarations(context))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
     const isStalled = async (id: number) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
@@ -222,6 +230,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...details,
       ...(await contents),
       ...(await rebuilding),
+      ...(await declarations),
       registry,
       schemas: base?.schemas ?? unknown('no schema was tested', 'probe'),
       canary: base?.canary ?? unknown('no canary was sent', 'canary'),

@@ -311,7 +311,7 @@ describe('restore of a backup', () => {
       (await second.ports.platform.members(until)).map((member) => ({
         ...member,
         owner: known(
-          { name: 'Strimzi', minds: 'restart', instead: '', pause: null, freeTopics: 'kubectl annotate …' },
+          { name: 'Confluent', minds: 'restart', instead: '', pause: null, freeTopics: 'kubectl annotate …' },
           'labels',
         ),
       }))
@@ -326,7 +326,7 @@ describe('restore of a backup', () => {
       event.type === 'step.settled' && event.step === 'check-target' ? [event.detail] : [],
     )
     expect(planned).toMatch(
-      /Strimzi runs these brokers\. .*First: kubectl annotate …; .*the backup's cluster had __strimzi_store_topic/,
+      /Confluent runs these brokers\. .*First: kubectl annotate …; .*the backup's cluster had __strimzi_store_topic/,
     )
     expect(findRestoreReport(events)?.notRestored).toEqual([
       { what: 'topic __strimzi_store_topic', why: expect.stringContaining('kdr never restores internal topics') },

@@ -1,4 +1,5 @@
 // The platform port over one namespace of a Kubernetes cluster.
+
 import { KdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
@@ -50,6 +51,7 @@ import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
 import { planKubeRebuild } from './rebuild/plan.ts'
+import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
 import { saveStrimziDeployment } from './strimzi/save.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
@@ -313,6 +315,7 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
   return {
     ...reader,
     ...createKubeWriter(client, settings, inspector),
+    ...openStrimziDeclarations(client, parseRoleSelectors(settings.selectors), settings),
     disks: openPodDiskReader(client, reader.members),
     precautions: async (signal) =>
       listKubePrecautions(await takeKubeSnapshot(client, signal), settings.selectors, {

@@ -153,6 +153,8 @@ export interface RestoreReport {
   readonly notRestored: readonly NotRestoredItem[]
   /** The applications and topics that may be in a state that they never had; missing in reports of an older kdr. */
   readonly inconsistent: readonly string[]
+  /** How many of `notRestored`, the first ones, an operator undoes or may undo; missing in reports of an older kdr. */
+  readonly undone: number
 }
 
 /** The step whose result has the report as its target. */

@@ -112,6 +112,8 @@ interface RestorePlanInput {
   readonly emptyTopics: ReadonlySet<string>
   /** Old records must not expire before the operator agrees. */
   readonly keepOld: boolean
+  /** The topics that get their retention from a declaration, and not from the backup. */
+  readonly isDeclared?: (topic: string) => boolean
   readonly fit?: TargetFit
 }
 
@@ -347,7 +349,7 @@ const findExpiringByTopic = (
   })
 
 const formatExpiryNotes = (
-  { contents, keepOld }: RestorePlanInput,
+  { contents, keepOld, isDeclared }: RestorePlanInput,
   topics: readonly TopicRestorePlan[],
   beyond: RestorePlan['beyond'],
 ): readonly string[] => {
@@ -363,7 +365,7 @@ const formatExpiryNotes = (
     ])
     const limitSuffix = limits.length === 0 ? '' : ` of ${limits.join(' and ')}`
     const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limitSuffix}`
-    return keepOld
+    return keepOld || isDeclared?.(topic)
       ? `${message}: kdr keeps them until you agree that they expire`
       : `${message}: Kafka deletes them soon after the restore`
   })

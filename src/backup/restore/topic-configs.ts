@@ -3,7 +3,7 @@
 // and records that exceed the retention of their topic: Kafka would delete them minutes after the restore.
 import { pick, sumBy } from '../../collections.ts'
 import { LOAD_MARKER } from '../../model/contents.ts'
-import { days, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
+import { days, formatBytes, formatDuration, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
 import type { NotRestoredItem } from './options.ts'
 import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
 
@@ -252,5 +252,55 @@ export const findExpiringRecords = (
     records: sumBy(found, ({ records }) => records),
     partitions: found.filter(({ records }) => records > 0).map(({ partition }) => partition),
     by: (['age', 'size'] as const).filter((limit) => found.some((each) => each[limit])),
+  }
+}
+
+/** Records that expire this soon after a restore count as lost by it: no consumer has had time to read them. */
+const EXPIRY_HORIZON_MS = minutes(10)
+
+type PartitionRecords = Pick<StoredPartition, 'partition' | 'records' | 'bytes' | 'segments'>
+
+interface DeclaredSettings {
+  readonly declared: TopicConfigValues
+  readonly former: TopicConfigValues
+  readonly defaults: BrokerConfigDefaults
+}
+
+/**
+ * The partitions in which the declared settings delete records: at once, or sooner than the former settings would.
+ * null: there is none.
+ */
+export const findDeclaredLoss = (
+  { declared, former, defaults }: DeclaredSettings,
+  partitions: readonly PartitionRecords[],
+  now: Instant,
+) => {
+  const compacts = (configs: TopicConfigValues) =>
+    (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes('compact')
+  const isShorter = (get: typeof getRetentionMs) =>
+    (get(declared, defaults) ?? Number.POSITIVE_INFINITY) < (get(former, defaults) ?? Number.POSITIVE_INFINITY)
+  const [age, size] = [getRetentionMs(declared, defaults), getRetentionBytes(declared, defaults)]
+  const origin = (key: string) => (declared[key] === undefined ? 'default' : 'declared')
+  const byAge = `the ${origin('retention.ms')} retention of ${formatDuration(age ?? 0)}`
+  const bySize = `the ${origin('retention.bytes')} limit of ${formatBytes(size ?? 0)} for each partition`
+  const explain = ({ segments, bytes }: PartitionRecords): string | null => {
+    if (age !== null && segments.some(({ segment }) => segment.minTimestamp < now + EXPIRY_HORIZON_MS - age))
+      return `records are beyond ${byAge}, or will be within ${formatDuration(EXPIRY_HORIZON_MS)}`
+    if (size !== null && bytes > size) return `records are beyond ${bySize}`
+    if (isShorter(getRetentionMs)) return `${byAge} is shorter than before`
+    if (isShorter(getRetentionBytes)) return `${bySize} is lower than before`
+    return compacts(declared) && !compacts(former)
+      ? `the ${origin('cleanup.policy')} cleanup.policy compacts it, unlike before`
+      : null
+  }
+  const losing = partitions.flatMap((stored) => {
+    const because = stored.records === 0 ? null : explain(stored)
+    return because === null ? [] : [{ stored, because }]
+  })
+  if (losing[0] === undefined) return null
+  return {
+    partitions: losing.map(({ stored }) => stored.partition),
+    records: sumBy(losing, ({ stored }) => stored.records),
+    because: losing[0].because,
   }
 }

@@ -77,6 +77,12 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   return [...lines, line]
 }
 
+/** An item of a list. A kubectl command at its end stays whole on a line of its own, so that it can be copied. */
+export const wrapListItem = (item: string, width: number): readonly string[] => {
+  const [, text = item, command] = /^(.*:) (kubectl .*)$/.exec(item) ?? []
+  return [...wrapText(text, width, '  - ', '    '), ...(command === undefined ? [] : [`    ${sanitiseText(command)}`])]
+}
+
 /** Prints a text as wide as the terminal, with its later lines indented. */
 export const printWrapped = (terminal: Terminal, text: string, stream: 'out' | 'err' = 'err'): void =>
   terminal[stream](...wrapText(text, terminal.columns, '', '  '))

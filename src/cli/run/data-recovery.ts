@@ -22,7 +22,7 @@ import { formatInstant, type Instant, plural } from '../../units.ts'
 import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
-import { formatLabelledValues, joinWithLimit, wrapText } from '../output/text.ts'
+import { formatLabelledValues, joinWithLimit, wrapListItem } from '../output/text.ts'
 import { addStoreToAdvice } from '../terminal.ts'
 import {
   chooseBackupStore,
@@ -149,7 +149,7 @@ export const createDataRecoveryReporter = (columns: number, store?: string) => {
       '',
       `${title}${report.status === 'incomplete' ? ', INCOMPLETE' : ''}`,
       ...formatLabelledValues(rows, columns),
-      ...remarks.flatMap((remark) => wrapText(remark, columns, '  - ', '    ')),
+      ...remarks.flatMap((remark) => wrapListItem(remark, columns)),
     ]
   }
   return {
@@ -176,12 +176,12 @@ export const createRebuildReporter = (columns: number) => {
     if (event.step === 'map-groups') areGroupsBehind = read<GroupRestorePlan>().behind.length > 0
   }
   const getReport = () =>
-    restore?.status === 'incomplete' && (areGroupsBehind || !isBackupIncomplete) ? restore : null
+    restore?.status === 'incomplete' && (areGroupsBehind || restore.undone > 0 || !isBackupIncomplete) ? restore : null
   return {
     sink,
     lines: (): readonly string[] => {
       const items = getReport()?.notRestored ?? []
-      const lines = items.flatMap(({ what, why }) => wrapText(`${what}: ${why}`, columns, '  - ', '    '))
+      const lines = items.flatMap(({ what, why }) => wrapListItem(`${what}: ${why}`, columns))
       return lines.length === 0 ? [] : ['', 'The cluster is back, but the restore is INCOMPLETE', ...lines]
     },
     json: (run: object) => ({ ...run, ...omitUndefined({ notRestored: getReport()?.notRestored }) }),

@@ -35,6 +35,7 @@ export const pickPlatformReader = (
     'checkAccess',
     'rebuild',
     'disks',
+    'declarations',
     'precautions',
     'close',
   ]),
@@ -101,6 +102,7 @@ export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
     'workloads',
     'builder',
     'diskSpace',
+    'setTopicsManaged',
   ])
 
 export const pickKafkaWriter = (kafka: KafkaWriter): KafkaWriter =>

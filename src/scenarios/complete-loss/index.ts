@@ -72,7 +72,7 @@ export const completeLossScenario: Scenario = {
   example: (now) => projectEverythingLost(now),
   need: () => 'everything',
   rebuilds: true,
-  aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment'],
+  aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment', 'declarations'],
   about: ({ rebuild }) => ({
     applications: rebuild?.applications.map(({ name }) => name) ?? [],
     deployment: rebuild?.deployment ?? [],

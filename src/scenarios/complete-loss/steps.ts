@@ -1,6 +1,7 @@
 // Runbook page 3: everything is lost, disks included. This list differs from the runbook: kdr proves the loss for every
 // volume, verifies the backup before it creates anything, and starts the applications only when the cluster has its
 // data again.
+
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
@@ -41,6 +42,8 @@ import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
 import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
+import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
+import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
@@ -120,6 +123,7 @@ export const buildCompleteLossSteps = ({
         'data',
         'Restore the data from the backup',
         clients.step,
+        unmanageTopics(from),
         deleteReplacedTopics(from),
         createRestoredTopics(from),
         enterLoadMode(from),
@@ -133,6 +137,8 @@ export const buildCompleteLossSteps = ({
         ),
         groups.step,
         commitGroupOffsets(groups),
+        ...manageTopics(from, { isRebuilt: true }),
+        waitForOperators(from),
         verifyRestoredTopics(from, (now) => findApplicationSkipReason(now, applications)),
         reportRestore(from, groups, (saved, now) => [
           ...listUnrestoredUsers(saved, now),

@@ -25,7 +25,7 @@ export const topicScenario: Scenario = {
   diagnosis: [],
   example: (survey) => ({ survey, description: 'as if a topic had been deleted' }),
   need: () => 'look',
-  aspects: ['contents', 'rights', 'clients'],
+  aspects: ['contents', 'rights', 'clients', 'declarations'],
   drill: {
     faults: { 'delete-topic': { prepares: 'topic' }, 'recreate-topic': { prepares: 'topic' } },
     usual: 'recreate-topic',

@@ -1,5 +1,6 @@
 // Recovers one topic. kdr saves what the topic has now, and joins the old records and the saved ones into one backup in
 // memory. From then on, these are the steps of a restore.
+
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
@@ -13,6 +14,8 @@ import { planTopicRestore, replaceLiveTopic, saveLiveTopic } from '../../steps/d
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import type { RestoreContext } from '../../steps/restore/context.ts'
+import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
+import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
@@ -66,6 +69,7 @@ export const buildTopicSteps = ({
         'data',
         'Restore the records',
         ...[
+          unmanageTopics(from),
           replaceLiveTopic(from, incident, records),
           createRestoredTopics(from),
           enterLoadMode(from),
@@ -80,10 +84,12 @@ export const buildTopicSteps = ({
         restoreTopicConfigs(from),
         groups.step,
         commitGroupOffsets(groups),
+        ...manageTopics(from),
       ),
       phase(
         'verify',
         'Verify',
+        waitForOperators(from),
         verifyRestoredTopics(from),
         reportRestore(from, groups),
         reportTopicRecovery(incident, records),

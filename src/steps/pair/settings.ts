@@ -1,11 +1,12 @@
 // Gives the target what MirrorMaker leaves out: ACLs, quotas, SCRAM users, some topic settings, and schemas. They come
 // from the source if it answers, else from its newest backup. kdr only adds; it removes nothing that the target has.
+
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata, GroupBackup } from '../../backup/format/manifest.ts'
 import { isSavedCopy, scanBackupStore } from '../../backup/read/catalog.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
 import { compact, groupBy, isPlainObject, parseJsonObject, unique } from '../../collections.ts'
-import { act, type Step } from '../../engine/step.ts'
+import { act, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
@@ -19,6 +20,7 @@ import {
   SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import { type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
+import type { AccessForecast } from '../../model/declarations.ts'
 import { valueOr } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { getSubjectContext, type RawSchemaRecord } from '../../model/schema-registry.ts'
@@ -28,10 +30,11 @@ import type { GroupOffsets, NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { readCompactedTopic } from '../../survey/mirror/mirror-topics.ts'
 import type { KnownCommits } from '../../survey/mirror/positions.ts'
-import { minutes, parseInstant, plural } from '../../units.ts'
+import { type Instant, type Millis, minutes, parseInstant, plural } from '../../units.ts'
 import { createMissingUsers } from '../rebuild/users-and-configs.ts'
-import { createMissingAcls, createMissingQuotas } from '../restore/permissions.ts'
-import { appendByKey, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
+import { computeUserWait, listRemovedAccess, listVanishedAccess } from '../restore/declared-users.ts'
+import { createMissingAcls, createMissingQuotas, forecastAccess } from '../restore/permissions.ts'
+import { appendByKey, isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
 
 interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
@@ -176,6 +179,42 @@ export const copyRights = (move: PairMove, read: SourceSettingsReader): readonly
     return metadata?.quotas ?? origin
   }),
 ]
+
+/** At the end of a move: the clients get the target first, also if its operator will remove what kdr has copied. */
+export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: SourceSettingsReader): Step =>
+  inspect<{ readonly forecast: AccessForecast; readonly until: Instant; readonly wait: Millis }>({
+    id: 'verify-declared-access',
+    title: `Verify that the ACLs and quotas stay on ${target.cluster}`,
+    why: 'An operator of users removes all ACLs, quotas and SCRAM users that nothing declares.',
+    aspects: ['rights'],
+    budget: SHORT_BUDGET,
+    minTimeout: ({ wait }) => wait + minutes(1),
+    resolve: async (world) => {
+      const nothing = 'no operator manages the users'
+      if (world.platform.declarations === undefined) return { nothing }
+      const now = await surveyPair(world)
+      if (isMoveProjected(now)) return { nothing: 'kdr checks this after the switch' }
+      const { metadata } = await read(world)
+      const topics = metadata?.topics.map(({ name }) => name) ?? []
+      const forecast = await forecastAccess(world, { ...metadata, acls: selectAcls(now, metadata?.acls ?? [], topics) })
+      if (forecast === null) return { nothing }
+      const removed = (await listRemovedAccess(world, forecast)).map(({ what, why }) => `${what} (${why})`)
+      const wait = computeUserWait(forecast)
+      if (removed.length === 0) return { target: { forecast, until: now.takenAt + wait, wait } }
+      return {
+        blocked: `${target.cluster} is active, but clients will lose their access there: ${removed.join('; ')}`,
+        hint: 'declare these users, then: kdr runs resume',
+      }
+    },
+    preview: ({ forecast }) => `check them after the next turn of ${forecast.operator}`,
+    done: (now, { forecast, until }) => {
+      const detail = `waiting for the next turn of ${forecast.operator}`
+      if (now.takenAt < until) return { state: 'under-way', detail, remaining: until - now.takenAt }
+      const [lost] = listVanishedAccess(forecast, now).map(({ what, why }) => `${what}: ${why}`)
+      if (lost !== undefined) return { state: 'not-started', detail: lost, fatalReason: lost }
+      return { state: 'done', detail: `${forecast.operator} keeps them` }
+    },
+  })
 
 /** MirrorMaker leaves these out. Retention is not among them: a standby may keep its records longer on purpose. */
 const LEFT_OUT_CONFIG_PATTERN =

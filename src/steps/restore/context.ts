@@ -1,5 +1,6 @@
 // What the steps of a restore share: its options and decisions, the archives (each process opens them once), and each
 // partition's progress in a survey.
+
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import {
   type ArchiveSource,
@@ -17,6 +18,7 @@ import type { Decision, Guard, GuardRefusal, StepProgress } from '../../engine/s
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
 import { type AccessAndGroups, type OffsetExtent, STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
+import type { DeclaredTopic, DeclaredTopics } from '../../model/declarations.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -228,6 +230,17 @@ export const findTopicOverrides = (now: Survey, topic: string): ReadonlyMap<stri
   const existing = now.contents.known ? now.contents.value.topics.get(topic) : undefined
   return existing?.overrides.known === true ? existing.overrides.value : null
 }
+
+/** null also if they could not be read. */
+export const getDeclaredTopics = ({ declarations }: Survey): DeclaredTopics | null =>
+  declarations?.known === true ? declarations.value : null
+
+export const findDeclaredTopic = (now: Survey, topic: string): DeclaredTopic | undefined =>
+  getDeclaredTopics(now)?.topics.get(topic)
+
+/** The topics whose settings are up to kdr. An operator sets those of the others. */
+export const omitManagedTopics = (now: Survey, plans: readonly TopicRestorePlan[]): readonly TopicRestorePlan[] =>
+  plans.filter(({ target }) => findDeclaredTopic(now, target)?.isManaged !== true)
 
 /**
  * Whether the backup's topic still has to replace this one. False once kdr has created the new topic, which has another

@@ -1,5 +1,6 @@
 // Restores ACLs (those that deny first) and quotas, and checks the permissions that kdr itself needs for a restore.
 // Kafka does not reveal passwords, so no backup has them.
+
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import {
   buildKafkaAclsArgs,
@@ -23,6 +24,7 @@ import {
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type AccessAndGroups, type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
+import type { AccessForecast, ClientAccess } from '../../model/declarations.ts'
 import { type Known, mapKnown, valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
@@ -114,8 +116,24 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
   })
 
-export const createMissingAcls = (read: DesiredStateReader<AclBinding>): Step =>
-  buildCreateMissingStep<MissingNamesTarget>('acls', {
+/** null: no operator manages the users, or there is no access that it could remove. */
+export const forecastAccess = async (
+  { platform, clock }: ReadWorld,
+  { acls = [], quotas = [], scramUsers = [] }: Partial<ClientAccess>,
+): Promise<AccessForecast | null> =>
+  acls.length + quotas.length + scramUsers.length === 0
+    ? null
+    : ((await platform.declarations?.forecastAccess({ acls, quotas, scramUsers }, clock.deadline(minutes(1)))) ?? null)
+
+/** An operator may remove these before kdr has seen them, so kdr does not wait for them. The end of the run names them. */
+const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAccess>): Promise<Set<string>> => {
+  const removed = (await forecastAccess(world, access).catch(() => null))?.removed ?? []
+  return new Set(removed.flatMap(({ acls, quotas }) => [...acls.map(toAclKey), ...quotas.flatMap(toQuotaKeys)]))
+}
+
+export const createMissingAcls = (read: DesiredStateReader<AclBinding>): Step => {
+  let removed = new Set<string>()
+  return buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
@@ -138,20 +156,29 @@ export const createMissingAcls = (read: DesiredStateReader<AclBinding>): Step =>
     act: async (world, { names }, signal) => {
       const selected = new Set(names)
       const acls = listDesired(await read(world, signal))
+      const forecast = await listRemovedKeys(world, { acls })
       await world.change.restore.createAcls(
         acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst),
         signal,
       )
-      return undefined
+      removed = forecast
     },
-    done: (existing, { names }) => checkAllExist(existing, names, 'ACL'),
+    done: (existing, { names }) => checkAllExist(existing, names, 'ACL', removed),
   })
+}
 
-const checkAllExist = (existing: Known<ReadonlySet<string>>, names: readonly string[], noun: string): StepProgress => {
+const checkAllExist = (
+  existing: Known<ReadonlySet<string>>,
+  names: readonly string[],
+  noun: string,
+  removed: ReadonlySet<string>,
+): StepProgress => {
   if (!existing.known) return { state: 'unknown', detail: `${noun}s could not be read: ${existing.why}` }
-  const missing = names.filter((name) => !existing.value.has(name)).length
+  const kept = names.filter((name) => !removed.has(name))
+  const missing = kept.filter((name) => !existing.value.has(name)).length
   if (missing > 0) return { state: 'not-started', detail: `${missing} of ${plural(names.length, noun)} missing` }
-  return { state: 'done', detail: plural(names.length, `${noun} exists`, `${noun}s exist`) }
+  const undeclared = kept.length === names.length ? '' : `; an operator will remove ${names.length - kept.length} more`
+  return { state: 'done', detail: plural(kept.length, `${noun} exists`, `${noun}s exist`) + undeclared }
 }
 
 export const restoreQuotas = (restore: RestoreContext): Step =>
@@ -161,8 +188,9 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     return selected.flatMap(toQuotaKeys).length === 0 ? 'the backup has no quotas to restore' : selected
   })
 
-export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>): Step =>
-  buildCreateMissingStep<MissingNamesTarget>('quotas', {
+export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>): Step => {
+  let removed = new Set<string>()
+  return buildCreateMissingStep<MissingNamesTarget>('quotas', {
     id: 'restore-quotas',
     title: 'Set the quotas',
     why: 'Quotas protect the cluster when all clients come back at once.',
@@ -187,10 +215,13 @@ export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>): Step
       const selected = new Set(names)
       const quotas = listDesired(await read(world, signal))
       const missing = quotas.filter((quota) => toQuotaKeys(quota).some((name) => selected.has(name)))
+      const forecast = await listRemovedKeys(world, { quotas: missing })
       await world.change.restore.alterQuotas(missing, signal)
+      removed = forecast
     },
-    done: (existing, { names }) => checkAllExist(existing, names, 'quota'),
+    done: (existing, { names }) => checkAllExist(existing, names, 'quota', removed),
   })
+}
 
 // kdr checks its own permissions before it creates anything: a restore that Kafka refuses half-way leaves the cluster
 // half restored. Permissions that the brokers do not report are no reason to refuse.

@@ -39,6 +39,7 @@ import { judgeRestoreConsistency } from './consistency.ts'
 import {
   type ChosenBackup,
   computeCompareConcurrency,
+  findDeclaredTopic,
   getStoredPartition,
   indexStoredPartitions,
   type RestoreContext,
@@ -358,6 +359,7 @@ export const resolveRestorePlan = async (
     now: now.takenAt,
     emptyTopics: rebuilt === null ? new Set<string>() : findEmptySchemaTopics(now),
     keepOld: rebuilt !== null,
+    isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }
   const usual = planRestore(input)
   if ('refused' in usual) return { blocked: usual.refused, hint: usual.hint }

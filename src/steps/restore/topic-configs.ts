@@ -17,10 +17,12 @@ import { minutes, plural } from '../../units.ts'
 import { describeKafkaRefusals } from '../partitions/tool-commands.ts'
 import {
   checkLoadProgress,
+  findDeclaredTopic,
   findTopicOverrides,
   indexTopicPlans,
   listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
+  omitManagedTopics,
   type RestoreContext,
   restoresData,
 } from './context.ts'
@@ -48,12 +50,16 @@ const listTopicsBeyondRetention = (plan: RestorePlan): ReadonlySet<string> => {
   return topics
 }
 
-/** The topic's final settings. kdr keeps retention that an operator has already restored. */
+/**
+ * The topic's final settings. kdr keeps retention that a person has already restored. A declared topic gets its
+ * retention from its operator, later.
+ */
 export const computeFinalConfigs = (
   { plan }: RestoreContext,
   now: Survey,
   { target, final }: TopicRestorePlan,
 ): Readonly<Record<string, string>> => {
+  if (findDeclaredTopic(now, target) !== undefined) return { ...final, ...UNLIMITED_RETENTION }
   if (!listTopicsBeyondRetention(plan.value()).has(target)) return final
   const current = findTopicOverrides(now, target)
   const alreadyRestored = current !== null && !hasLoadModeConfigs(current) && !hasUnlimitedRetention(current)
@@ -109,7 +115,8 @@ const collectConfigChanges = (
   spec: TopicConfigStepSpec,
 ): ReadonlyMap<string, TopicConfigChanges> | string => {
   const changesByTopic = new Map<string, TopicConfigChanges>()
-  for (const plan of plans) {
+  if (now.declarations?.known === false) return `the declared topics could not be read: ${now.declarations.why}`
+  for (const plan of omitManagedTopics(now, plans)) {
     const changes = computeConfigChanges(now, plan, spec)
     if (changes === null) return `the settings of ${plan.target} could not be read`
     if (Object.keys(changes).length > 0) changesByTopic.set(plan.target, changes)
@@ -122,16 +129,18 @@ const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, re
   return current === null ? null : diffTopicConfigs(current, desired(plan, now), removable(plan))
 }
 
+const CONFIG_ASPECTS = ['contents', 'declarations'] as const
+
 const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec): Step =>
   act<RestoreTopicsTarget>({
     ...pick(spec, ['id', 'title', 'why']),
     effect: 'change',
     recheckOnResume: true,
-    aspects: ['contents'],
+    aspects: CONFIG_ASPECTS,
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
-      const now = await world.survey(['contents'])
+      const now = await world.survey(CONFIG_ASPECTS)
       const skip = spec.skip(now)
       if (skip !== null) return { nothing: skip }
       const changes = collectConfigChanges(now, restore.plan.value().topics, spec)
@@ -146,7 +155,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
         .map((plan) => formatAlterConfigCommand(commands, { type: 'topic', name: plan.target }, spec.previewed(plan))),
     }),
     act: async (world, target, signal) => {
-      const changes = collectConfigChanges(await world.survey(['contents']), getTopicPlans(restore, target), spec)
+      const changes = collectConfigChanges(await world.survey(CONFIG_ASPECTS), getTopicPlans(restore, target), spec)
       if (typeof changes === 'string') throw new KdrError(changes, { code: 'not-seen' })
       await alterTopicConfigs(world, changes, signal)
     },
@@ -160,7 +169,8 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
     done: (now, target) => {
       const skip = spec.skip(now)
       if (skip !== null) return { state: 'done', detail: skip }
-      const changes = getTopicPlans(restore, target).map((plan) => computeConfigChanges(now, plan, spec))
+      const plans = omitManagedTopics(now, getTopicPlans(restore, target))
+      const changes = plans.map((plan) => computeConfigChanges(now, plan, spec))
       const all = plural(target.topics.length, 'topic')
       return checkConfigsChanged(
         changes,
@@ -244,7 +254,12 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
     }),
     resolve: async (world) => {
       const now = await world.survey()
-      const suspended = restore.plan.value().beyond.filter(({ topic }) => mayHaveSuspendedRetention(now, topic))
+      if (now.declarations?.known === false) return { unknown: `the declared topics: ${now.declarations.why}` }
+      const suspended = restore.plan
+        .value()
+        .beyond.filter(
+          ({ topic }) => findDeclaredTopic(now, topic) === undefined && mayHaveSuspendedRetention(now, topic),
+        )
       return suspended.length === 0
         ? { nothing: 'no record is beyond the retention of its topic' }
         : { target: { topics: suspended } }

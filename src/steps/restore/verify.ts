@@ -2,6 +2,7 @@
 // - First and last records are compared with the backup before the topic settings are restored: after that, compaction
 //   and retention may delete records. kdr polls a partition until it answers; an unread one never passes.
 // - Then kdr checks the log end offset of every partition and the settings of every topic.
+
 import { type BackupMetadata, GAP_REASON_DELETED, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
 import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
@@ -41,6 +42,7 @@ import {
   getStoredPartition,
   listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
+  omitManagedTopics,
   openChosenChain,
   openStoredPartitions,
   type RestoreContext,
@@ -49,6 +51,8 @@ import {
   restoresMetadata,
   toTargetPartition,
 } from './context.ts'
+import { listOperatorChanges } from './declared-topics.ts'
+import { listUnkeptAccess } from './declared-users.ts'
 import type { LoadSource, LoadWorld } from './loader.ts'
 import { explainNoAcls, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
@@ -244,7 +248,7 @@ const listUnreadableConfigs = (restore: RestoreContext, now: Survey): readonly s
   restore.plan.value().topics.flatMap(({ target }) => (findTopicOverrides(now, target) === null ? [target] : []))
 
 const listMismatchedConfigs = (restore: RestoreContext, now: Survey): readonly string[] =>
-  restore.plan.value().topics.flatMap((plan) => {
+  omitManagedTopics(now, restore.plan.value().topics).flatMap((plan) => {
     const current = findTopicOverrides(now, plan.target)
     const matches =
       current !== null &&
@@ -261,7 +265,7 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     why: 'Every topic must have its settings, and every partition must end after its last record.',
     proves: 'recovery',
     examined: (now, { topics }) => toEvidence(topics - listUnreadableConfigs(restore, now).length, 'topic'),
-    aspects: ['contents'],
+    aspects: ['contents', 'declarations'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
@@ -280,7 +284,7 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
           'its broker died before it saved their deletion. Run the same command again to delete them'
         return { state: 'not-started', detail, fatalReason: detail }
       }
-      const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
+      const [mismatch] = describeTopicMismatches(now, omitManagedTopics(now, restore.plan.value().topics))
       if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
       const unreadable = listUnreadableConfigs(restore, now)
       if (unreadable.length > 0)
@@ -365,15 +369,17 @@ export const reportRestore = (
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: async (world) => {
       // The partitions have the ids of the new topics.
-      const now = await world.survey(['partitions', 'contents', 'rights'])
+      const now = await world.survey(['partitions', 'contents', 'rights', 'declarations'])
       const signal = world.clock.deadline(minutes(10))
       const plan = restore.plan.value()
       const consistency = await judgeRestoreConsistency(await openChosenChain(restore, world, signal), plan, signal)
       const shareGroups = listUnrestoredShareGroups(now, groupPlan.value())
       const settings = await listUnrestoredClientSettings(restore, world)
+      const declared = listOperatorChanges(restore, now)
+      const undone = [...declared.lost, ...(await listUnkeptAccess(restore, world, now))]
       const lacks =
         consistency.inconsistent.length > 0 ||
-        shareGroups.length + settings.lost.length > 0 ||
+        shareGroups.length + settings.lost.length + undone.length > 0 ||
         restore.chosen.value().status === 'incomplete' ||
         restore.options.earlierTopics !== undefined ||
         countExpiredRecords(plan.partitions) > 0 ||
@@ -390,7 +396,10 @@ export const reportRestore = (
         partitions: await listRestoredPartitions(restore, world, now, signal),
         backedUpAt: restore.chosen.value().date,
         inconsistent: consistency.inconsistent,
+        undone: undone.length,
         notRestored: [
+          ...undone,
+          ...declared.changed,
           ...consistency.notRestored,
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),

@@ -7,12 +7,12 @@ import type { Survey } from '../../../src/model/survey.ts'
 import { asKnown, changeNode, makeHealthySurvey, UNKNOWN_VALUE } from '../../helpers/survey.ts'
 
 const STORE = '__strimzi_store_topic'
-const strimzi: ManagingTool = {
-  name: 'Strimzi',
+const confluent: ManagingTool = {
+  name: 'Confluent for Kubernetes',
   minds: 'restart',
   instead: 'x',
   pause: null,
-  freeTopics: 'kubectl -n kafka annotate kafkatopics --all strimzi.io/managed="false"',
+  freeTopics: 'kubectl -n kafka annotate kafkatopics --all block-reconcile=true',
 }
 const argo: ManagingTool = { name: 'Argo CD', minds: 'spec', instead: 'x', pause: null }
 
@@ -45,10 +45,10 @@ describe('operators that mind topics', () => {
   })
 
   it('are named once if they run the brokers, with the command that stops them from managing topics', () => {
-    const notes = listTopicOperatorWarnings(onKubernetes(strimzi), [])
+    const notes = listTopicOperatorWarnings(onKubernetes(confluent), [])
     expect(notes).toEqual([
       expect.stringMatching(
-        /^Strimzi runs these brokers\. .*First: kubectl -n kafka annotate kafkatopics --all strimzi.io\/managed="false"; /,
+        /^Confluent for Kubernetes runs these brokers\. .*First: kubectl -n kafka annotate kafkatopics --all block-reconcile=true; /,
       ),
     ])
   })

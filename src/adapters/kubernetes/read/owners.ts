@@ -41,7 +41,6 @@ const detectStrimzi: ManagerDetector = (chain, namespace) => {
   const cluster = findLabel(chain, 'strimzi.io/cluster')
   if (cluster === undefined && findController(chain, 'core.strimzi.io') === null) return null
   const kind = STRIMZI_RESOURCE_BY_KIND[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
-  const topicSelector = cluster === undefined ? '--all' : `-l strimzi.io/cluster=${cluster}`
   return {
     name: 'Strimzi',
     minds: 'restart',
@@ -50,7 +49,6 @@ const detectStrimzi: ManagerDetector = (chain, namespace) => {
       cluster === undefined
         ? null
         : `kubectl -n ${namespace} annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`,
-    freeTopics: `kubectl -n ${namespace} annotate kafkatopics ${topicSelector} strimzi.io/managed="false"`,
   }
 }
 

@@ -10,7 +10,14 @@ import type { RestoreReport } from '../../../backup/restore/options.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import type { DeploymentSummary } from '../../../model/rebuild.ts'
 import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
-import { formatLabelledValues, formatTable, formatThousands, formatUtcTime, wrapText } from '../../output/text.ts'
+import {
+  formatLabelledValues,
+  formatTable,
+  formatThousands,
+  formatUtcTime,
+  wrapListItem,
+  wrapText,
+} from '../../output/text.ts'
 
 /** A row of a listing: kdr's own backups and those of the old script. */
 export interface BackupListRow {
@@ -172,7 +179,7 @@ export const formatRestoreReport = (
     ],
     columns,
   ),
-  ...notRestored.flatMap(({ what, why }) => wrapText(`${what}: ${why}`, columns, '  - ', '    ')),
+  ...notRestored.flatMap(({ what, why }) => wrapListItem(`${what}: ${why}`, columns)),
 ]
 
 /** `1 Kafka, 2 KafkaNodePools` */

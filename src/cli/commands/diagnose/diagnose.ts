@@ -1,8 +1,10 @@
 // kdr diagnose: surveys the cluster, and says what is broken, which command repairs it and what not to do, as text or
 // as JSON (docs/json.md). Repeats with --watch.
+
 import { compact, pick } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { valueOr } from '../../../model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
@@ -84,6 +86,7 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
     incidents: incidents.map((incident) => ({ ...incident, next: addClusterArgs(incident.next, view) })),
     notSeen,
     notChecked: listNotChecked(survey),
+    left: listLeftChanges(survey),
     run: openRun && {
       id: openRun.id,
       scenario: openRun.summary?.started?.scenario ?? null,

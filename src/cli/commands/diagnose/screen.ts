@@ -1,7 +1,9 @@
 // The text of kdr diagnose: one story on one screen, with `Next:` at its end. Long texts are cut to fit. With -v
 // nothing is cut, and the evidence follows the story.
+
 import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { formatDuration } from '../../../units.ts'
@@ -164,7 +166,10 @@ export const formatDiagnosis = (
   const width = columns - LABEL_COLUMNS
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
-  const choices = formatChoices(view, style, width)
+  const left = listLeftChanges(view.survey).flatMap(({ what, command }) =>
+    labelLines('Left:', [...wrapText(what, width), command]),
+  )
+  const choices = [...left, ...formatChoices(view, style, width)]
   const format = ([label]: ScreenEntry, lines: readonly string[]): readonly string[] =>
     labelLines(label, label === 'Verdict:' ? lines.map(getVerdictColour(verdict, style)) : lines)
   if (verbose) {

@@ -27,17 +27,14 @@ describe('the owner of a node', () => {
       minds: 'restart',
       instead: 'kubectl -n kafka annotate pod my-kafka-2 strimzi.io/manual-rolling-update="true"',
       pause: 'kubectl -n kafka annotate kafka my strimzi.io/pause-reconciliation="true"',
-      freeTopics: 'kubectl -n kafka annotate kafkatopics -l strimzi.io/cluster=my strimzi.io/managed="false"',
     })
   })
 
   it('is Strimzi, by its StrimziPodSet alone', () => {
     const controller = { kind: 'StrimziPodSet', name: 'my-kafka', apiVersion: 'core.strimzi.io/v1beta2' }
-    const freeTopics = 'kubectl -n kafka annotate kafkatopics --all strimzi.io/managed="false"'
     expect(detectManagingTool([owned({ controller })], 'kafka')).toMatchObject({
       name: 'Strimzi',
       pause: null,
-      freeTopics,
     })
   })
 

@@ -111,6 +111,7 @@ describe('a restore', () => {
     groups: 1,
     partitions: [],
     backedUpAt: '2026-11-20T03:15:00Z',
+    undone: 0,
     inconsistent: [],
     notRestored: [{ what: 'user alice', why: 'Kafka gives no SCRAM secret away: set a new one' }],
   } as const

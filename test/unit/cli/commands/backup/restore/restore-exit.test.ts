@@ -37,6 +37,7 @@ const report = (status: RestoreReport['status']): RestoreReport => ({
   groups: 0,
   partitions: [],
   backedUpAt: '2026-11-20T03:15:00Z',
+  undone: 0,
   inconsistent: [],
   notRestored: [],
 })

@@ -1,0 +1,146 @@
+// The declarations of the platform port under Strimzi: finds the Topic and User Operators of the brokers' Kafka, and
+// reads and changes their resources. Where no broker pod has Strimzi's labels, it lists none of Strimzi's kinds.
+import type { V1EnvVar } from '@kubernetes/client-node'
+import { compact, unique } from '../../../collections.ts'
+import { KdrError } from '../../../errors.ts'
+import type { DeclaredTopics } from '../../../model/declarations.ts'
+import { mapConcurrently } from '../../../ports/async.ts'
+import type { DeclarationReader, PlatformWriter } from '../../../ports/platform.ts'
+import { minutes, seconds } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { createKubectlFormatter, type KubectlTarget } from '../kubectl-commands.ts'
+import { nullIfNotFound, patchKubeObject } from '../objects.ts'
+import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
+import { listResources } from '../resources.ts'
+import { listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
+import { ANNOTATE_ARGUMENTS, type KafkaTopicResource, planManagedPatch, toDeclaredTopics } from './topics.ts'
+import { forecastUserOperator, IGNORED_USERS_VARIABLE, type KafkaUserResource } from './users.ts'
+
+interface EntityOperatorSpec {
+  readonly watchedNamespace?: string
+  readonly reconciliationIntervalMs?: number
+  /** Only in v1beta2. */
+  readonly reconciliationIntervalSeconds?: number
+}
+
+type KafkaWithEntityOperator = StrimziResource<
+  {
+    readonly kafka?: { readonly authorization?: { readonly type: string; readonly supportsAdminApi?: boolean } }
+    readonly entityOperator?: {
+      readonly topicOperator?: EntityOperatorSpec
+      readonly userOperator?: EntityOperatorSpec
+      readonly template?: { readonly userOperatorContainer?: { readonly env?: readonly V1EnvVar[] } }
+    }
+  },
+  { readonly operatorLastSuccessfulVersion?: string }
+>
+
+const DEFAULT_INTERVAL_MS = minutes(2)
+/** The User Operator compares with a copy of the ACLs and quotas that it reads every 15 s. A turn takes time too. */
+const USER_TURN_MARGIN_MS = seconds(20)
+const PARALLEL_PATCHES = 8
+
+const getInterval = ({ reconciliationIntervalMs: ms, reconciliationIntervalSeconds: s }: EntityOperatorSpec = {}) =>
+  ms ?? (s === undefined ? DEFAULT_INTERVAL_MS : seconds(s))
+
+/** Before 0.48, the operator always ignored `*` and ANONYMOUS. A pattern that only Java can read ignores no user. */
+const getIgnoredUsers = ({ spec, status }: KafkaWithEntityOperator): RegExp | null => {
+  if (/^0\.([0-3]?\d|4[0-7])\./.test(status?.operatorLastSuccessfulVersion ?? '')) return /^(?:\*|ANONYMOUS)$/
+  const variables = spec?.entityOperator?.template?.userOperatorContainer?.env
+  const pattern = variables?.find(({ name }) => name === IGNORED_USERS_VARIABLE)?.value
+  try {
+    return pattern === undefined ? null : new RegExp(`^(?:${pattern})$`)
+  } catch {
+    return null
+  }
+}
+
+/** null: Strimzi does not run the brokers. Throws `several-clusters`. */
+const findBrokersKafka = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal) => {
+  const pods = await listResources(client, 'pods', signal, { labelSelector: 'strimzi.io/kind=Kafka' })
+  const brokers = pods.filter((pod) => getRolesOfPod(pod, selectors).includes('broker'))
+  const [name, ...others] = unique(compact(brokers.map(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL])))
+  if (name === undefined) return null
+  if (others.length > 0)
+    throw new KdrError(`the broker pods belong to several Kafka resources: ${[name, ...others].join(', ')}`, {
+      code: 'several-clusters',
+      hint: `choose one in the configuration: selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${name} }`,
+    })
+  const all: readonly KafkaWithEntityOperator[] = await listStrimziResources(client, 'Kafka', signal)
+  return all.find(({ metadata }) => metadata.name === name) ?? null
+}
+
+const readOperatorState = async (client: KubeClient, cluster: string, signal: AbortSignal) => {
+  const labelSelector = `strimzi.io/name=${cluster}-entity-operator`
+  const [deployment] = await listResources(client, 'deployments.apps', signal, { labelSelector })
+  if (deployment?.spec?.replicas === 0) return 'stopped'
+  return deployment === undefined || (deployment.status?.readyReplicas ?? 0) > 0 ? 'running' : 'starting'
+}
+
+export const openStrimziDeclarations = (
+  client: KubeClient,
+  selectors: RoleSelectors,
+  target: Omit<KubectlTarget, 'getLastNodes'>,
+): { readonly declarations: DeclarationReader } & Required<Pick<PlatformWriter, 'setTopicsManaged'>> => {
+  /** An operator that is deployed on its own is not in the Kafka resource. The status of its resources shows it. */
+  const listWatched = async <Resource extends StrimziResource>(
+    kind: 'KafkaTopic' | 'KafkaUser',
+    signal: AbortSignal,
+  ) => {
+    const kafka = await findBrokersKafka(client, selectors, signal)
+    if (kafka === null) return null
+    const spec = kafka.spec?.entityOperator?.[kind === 'KafkaTopic' ? 'topicOperator' : 'userOperator']
+    const namespace = spec?.watchedNamespace ?? client.namespace
+    const all = await listStrimziResources({ ...client, namespace }, kind, signal, kafka.metadata.name)
+    const isDeployed = spec !== undefined || all.some(({ status }) => status !== undefined)
+    const kubectl = createKubectlFormatter({ ...target, namespace })
+    return { kafka, spec, namespace, kubectl, isDeployed, resources: all as readonly Resource[] }
+  }
+  const topics = async (signal: AbortSignal): Promise<DeclaredTopics | null> => {
+    const watched = await listWatched<KafkaTopicResource>('KafkaTopic', signal)
+    if (watched === null) return null
+    const { kafka, spec, kubectl, isDeployed, resources } = watched
+    const annotate = kubectl('annotate kafkatopic')
+    return {
+      operator: 'the Topic Operator',
+      kind: 'KafkaTopic',
+      state: isDeployed ? await readOperatorState(client, kafka.metadata.name, signal) : 'stopped',
+      interval: getInterval(spec),
+      topics: toDeclaredTopics(resources),
+      commands: { manage: [annotate, ANNOTATE_ARGUMENTS.manage], unmanage: [annotate, ANNOTATE_ARGUMENTS.unmanage] },
+    }
+  }
+  const forecastAccess: DeclarationReader['forecastAccess'] = async (access, signal) => {
+    const watched = await listWatched<KafkaUserResource>('KafkaUser', signal)
+    if (watched === null || !watched.isDeployed) return null
+    const { kafka, spec, namespace, kubectl, resources } = watched
+    const authorization = kafka.spec?.kafka?.authorization
+    const rules = {
+      apiVersion: kafka.apiVersion,
+      cluster: kafka.metadata.name,
+      namespace,
+      users: resources,
+      managesAcls: authorization?.type === 'simple' || authorization?.supportsAdminApi === true,
+      ignored: getIgnoredUsers(kafka),
+    }
+    return {
+      operator: 'the User Operator',
+      ...forecastUserOperator(rules, access),
+      turn: getInterval(spec) + USER_TURN_MARGIN_MS,
+      applyCommand: kubectl('apply -f'),
+    }
+  }
+  return {
+    declarations: { topics, forecastAccess },
+    setTopicsManaged: async (names, managed, signal) => {
+      const selected = new Set(names)
+      const all = (await listWatched<KafkaTopicResource>('KafkaTopic', signal))?.resources ?? []
+      await mapConcurrently(all, PARALLEL_PATCHES, async (resource) => {
+        const annotations = selected.has(resource.metadata.name) ? planManagedPatch(resource, managed) : null
+        if (annotations === null) return
+        const patch = { type: 'merge-patch+json', body: { metadata: { annotations } } } as const
+        await nullIfNotFound(patchKubeObject(client, resource, patch, signal, {}))
+      })
+    },
+  }
+}

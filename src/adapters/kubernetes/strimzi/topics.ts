@@ -1,0 +1,63 @@
+// KafkaTopics: what they declare, and how kdr takes them from the Topic Operator. Each change of a KafkaTopic starts a
+// turn for it, and the operator writes its condition after it has changed the topic (BatchingTopicController).
+
+import { groupBy } from '../../../collections.ts'
+import type { DeclaredTopic } from '../../../model/declarations.ts'
+import { isPauseRequested } from './pause.ts'
+import { hasStrimziCondition, type StrimziResource } from './resources.ts'
+
+const MANAGED_ANNOTATION = 'strimzi.io/managed'
+/** Tells kdr's `managed: "false"` from the team's own, also after a crash and without the journal. */
+const KDR_MARK_ANNOTATION = 'kdr.dev/unmanaged'
+
+export const UNMANAGED_BY_KDR = { [MANAGED_ANNOTATION]: 'false', [KDR_MARK_ANNOTATION]: 'true' } as const
+
+export type KafkaTopicResource = StrimziResource<{
+  readonly topicName?: string
+  readonly config?: Readonly<Record<string, unknown>>
+}>
+
+const isManaged = ({ metadata }: KafkaTopicResource): boolean => metadata.annotations?.[MANAGED_ANNOTATION] !== 'false'
+
+/** The team itself keeps the operator from this topic. */
+export const isLeftAlone = (resource: KafkaTopicResource): boolean =>
+  isManaged(resource) ? isPauseRequested(resource) : resource.metadata.annotations?.[KDR_MARK_ANNOTATION] === undefined
+
+const findReadyCondition = ({ status }: KafkaTopicResource) => status?.conditions?.find(({ type }) => type === 'Ready')
+
+const isObserved = (resource: KafkaTopicResource): boolean =>
+  isManaged(resource) ? findReadyCondition(resource) !== undefined : hasStrimziCondition(resource, 'Unmanaged')
+
+/** Of several KafkaTopics for one topic, the operator follows the oldest. */
+const toDeclaredTopic = (all: readonly KafkaTopicResource[]): DeclaredTopic => {
+  const getCreation = ({ metadata }: KafkaTopicResource) => new Date(metadata.creationTimestamp ?? 0).getTime()
+  const oldest = all.reduce((first, each) => (getCreation(each) < getCreation(first) ? each : first))
+  const ready = findReadyCondition(oldest)
+  const configs = Object.entries(oldest.spec?.config ?? {}).filter(([, value]) => value !== null)
+  return {
+    resources: all.map(({ metadata }) => metadata.name),
+    // A list becomes its items with commas between them, as for the operator.
+    configs: Object.fromEntries(configs.map(([key, value]) => [key, String(value)])),
+    isManaged: all.some(isManaged),
+    isObserved: all.every(isObserved),
+    problem: ready?.status === 'False' ? (ready.message ?? ready.reason ?? 'it is not ready') : null,
+  }
+}
+
+export const toDeclaredTopics = (resources: readonly KafkaTopicResource[]): ReadonlyMap<string, DeclaredTopic> => {
+  const followed = resources.filter((resource) => !isLeftAlone(resource))
+  const byTopic = groupBy(followed, ({ spec, metadata }) => spec?.topicName ?? metadata.name)
+  return new Map([...byTopic].map(([topic, all]) => [topic, toDeclaredTopic(all)]))
+}
+
+/** The annotations for a merge patch; null: this KafkaTopic needs none, or is the team's to change. */
+export const planManagedPatch = (resource: KafkaTopicResource, managed: boolean) => {
+  if (isLeftAlone(resource) || isManaged(resource) === managed) return null
+  return managed ? { [MANAGED_ANNOTATION]: null, [KDR_MARK_ANNOTATION]: null } : UNMANAGED_BY_KDR
+}
+
+/** The same for `kubectl annotate`. */
+export const ANNOTATE_ARGUMENTS = {
+  manage: `${MANAGED_ANNOTATION}- ${KDR_MARK_ANNOTATION}-`,
+  unmanage: `--overwrite ${MANAGED_ANNOTATION}=false ${KDR_MARK_ANNOTATION}=true`,
+} as const

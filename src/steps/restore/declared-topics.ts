@@ -1,0 +1,300 @@
+// Topics that an operator manages. It would reset their settings during the load, so kdr has it leave them alone. They
+// keep every record until kdr gives them back, and a declaration that deletes restored records needs an approval first.
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { findDeclaredLoss } from '../../backup/restore/topic-configs.ts'
+import { compact, sumBy } from '../../collections.ts'
+import { act, type Step, type StepProgress, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import {
+  type DeclaredTopics,
+  formatManageCommand,
+  listTopicResources,
+  listUnmanagedTopics,
+} from '../../model/declarations.ts'
+import { known, valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { minutes, plural } from '../../units.ts'
+import { retryWhileUnknown } from '../polling.ts'
+import {
+  findDeclaredTopic,
+  findTargetExtent,
+  findTopicOverrides,
+  getDeclaredTopics,
+  getStoredPartition,
+  indexTopicPlans,
+  isFullyLoaded,
+  needsReplacement,
+  openStoredPartitions,
+  type RestoreContext,
+  startsBeforeBaseOffset,
+} from './context.ts'
+
+interface ManageTarget {
+  readonly topics: readonly string[]
+  readonly resources: readonly string[]
+  readonly operator: string
+  readonly command: string
+}
+
+const ASPECTS = ['partitions', 'contents', 'declarations'] as const
+const UNREADABLE = 'kdr cannot tell whether an operator manages the topics'
+
+const toTarget = (declared: DeclaredTopics, managed: boolean, topics: readonly string[]): ManageTarget => ({
+  topics,
+  resources: listTopicResources(declared, topics),
+  operator: declared.operator,
+  command: formatManageCommand(declared, managed ? 'manage' : 'unmanage', topics),
+})
+
+const resolveDeclared =
+  <T>(resolve: (now: Survey, declared: DeclaredTopics, world: ReadWorld) => Promise<StepResolution<T>>) =>
+  async (world: ReadWorld): Promise<StepResolution<T>> => {
+    const nothing = 'no operator manages the topics'
+    if (world.platform.declarations === undefined) return { nothing }
+    const judge = async (now: Survey): Promise<StepResolution<T>> => {
+      if (now.declarations?.known === false)
+        return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: now.declarations.hint ?? 'kdr doctor' }
+      const declared = getDeclaredTopics(now)
+      return declared === null ? { nothing } : resolve(now, declared, world)
+    }
+    return retryWhileUnknown(world, judge, { aspects: ASPECTS })
+  }
+
+/** The parts that the three steps share. */
+const buildManageParts = (managed: boolean) =>
+  ({
+    recheckOnResume: true,
+    aspects: ASPECTS,
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(10) },
+    act: async ({ change }, { resources }, signal) => {
+      await change.platform.setTopicsManaged?.(resources, managed, signal)
+    },
+    expect: (now, { topics }) => {
+      const declared = getDeclaredTopics(now)
+      if (declared === null) return now
+      const changed = topics.flatMap((name) => {
+        const topic = declared.topics.get(name)
+        return topic === undefined ? [] : [[name, { ...topic, isManaged: managed, isObserved: true }] as const]
+      })
+      const after = { ...declared, topics: new Map([...declared.topics, ...changed]) }
+      return { ...now, declarations: known(after, 'projected') }
+    },
+  }) satisfies Partial<WriteStepSpec<ManageTarget>>
+
+const checkManaged = (now: Survey, { topics, operator }: ManageTarget, managed: boolean): StepProgress => {
+  if (now.declarations?.known === false) return { state: 'unknown', detail: `${UNREADABLE}: ${now.declarations.why}` }
+  const left = topics.filter((topic) => findDeclaredTopic(now, topic)?.isManaged === !managed)
+  const state = managed ? 'managed' : 'unmanaged'
+  if (left.length > 0) return { state: 'not-started', detail: `not ${state} yet: ${joinTruncated(left, 3)}` }
+  // A turn that has begun before may still reset a topic. An operator that starts later reads the change first.
+  const unseen = topics.filter((topic) => findDeclaredTopic(now, topic)?.isObserved === false)
+  if (managed || unseen.length === 0 || getDeclaredTopics(now)?.state !== 'running')
+    return { state: 'done', detail: `${plural(topics.length, 'topic is', 'topics are')} ${state}` }
+  const measure = { done: topics.length - unseen.length, total: topics.length, unit: 'topics' }
+  return { state: 'under-way', detail: `${operator} has not confirmed it for ${joinTruncated(unseen, 3)}`, measure }
+}
+
+/** Whether the restore still has to delete, create or load a topic. */
+const hasTopicsToWrite = ({ plan }: RestoreContext, now: Survey): boolean =>
+  plan.value().topics.some((topic) => needsReplacement(now, topic) || findTopicOverrides(now, topic.target) === null) ||
+  plan.value().partitions.some((each) => !isFullyLoaded(now, each) || startsBeforeBaseOffset(now, each))
+
+export const unmanageTopics = (restore: RestoreContext): Step =>
+  act<ManageTarget>({
+    ...buildManageParts(false),
+    id: 'unmanage-topics',
+    title: 'Take declared topics from their operator',
+    why: 'An operator would recreate them, and reset their retention while kdr loads old records.',
+    effect: 'change',
+    resolve: resolveDeclared(async (now, declared) => {
+      const topics = [...indexTopicPlans(restore.plan.value()).keys()].filter((name) => declared.topics.has(name))
+      if (topics.length === 0) return { nothing: `${declared.operator} manages none of these topics` }
+      if (!hasTopicsToWrite(restore, now)) return { nothing: 'every record is already loaded' }
+      const target = toTarget(declared, false, topics)
+      return checkManaged(now, target, false).state === 'done' ? { nothing: 'they are already unmanaged' } : { target }
+    }),
+    preview: ({ topics, operator, command }) => ({
+      sentence: `tell ${operator} to leave ${plural(topics.length, 'topic')} alone: ${joinTruncated(topics, 10)}`,
+      changes: ['kdr gives them back after the load; until then kdr diagnose names them'],
+      commands: [command],
+    }),
+    done: (now, target) =>
+      hasTopicsToWrite(restore, now)
+        ? checkManaged(now, target, false)
+        : { state: 'done', detail: 'every record is already loaded' },
+  })
+
+interface DeclaredLoss {
+  readonly topic: string
+  readonly partitions: readonly number[]
+  /** All restored records of these partitions. */
+  readonly records: number
+  readonly because: string
+}
+
+/** The unmanaged topics that a run gives back, each with what its declaration would delete. */
+type ReturnPlanner = (
+  now: Survey,
+  declared: DeclaredTopics,
+  world: ReadWorld,
+) => Promise<readonly { readonly topic: string; readonly loss: Omit<DeclaredLoss, 'topic'> | null }[]>
+
+const getBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(contents.value.defaults, null) : null)
+
+/** `isRebuilt`: the survey has every topic, and the rebuild has also left those unmanaged that the backup lacks. */
+const planRestoredReturns =
+  (restore: RestoreContext, isRebuilt: boolean): ReturnPlanner =>
+  async (now, declared, world) => {
+    const stored = await openStoredPartitions(restore, world, world.clock.deadline(minutes(10)))
+    const isUnused = (topic: string) =>
+      now.contents.known &&
+      (now.contents.value.topics.get(topic)?.partitions ?? []).every((at) => at.known && at.value.end === 0n)
+    return listUnmanagedTopics(declared).flatMap((target) => {
+      const plan = indexTopicPlans(restore.plan.value()).get(target)
+      if (plan === undefined) return isRebuilt && isUnused(target) ? [{ topic: target, loss: null }] : []
+      const filled = Array.from({ length: plan.partitions }, (_, partition) => partition).flatMap((partition) => {
+        const extent = findTargetExtent(now, { target, partition })
+        const isEmpty = extent !== null && extent.start === extent.end
+        return isEmpty ? [] : [getStoredPartition(stored, { topic: plan.topic, partition })]
+      })
+      const configs = declared.topics.get(target)?.configs ?? {}
+      const settings = { declared: configs, former: plan.final, defaults: getBrokerDefaults(now) }
+      return [{ topic: target, loss: findDeclaredLoss(settings, filled, now.takenAt) }]
+    })
+  }
+
+/** On kept volumes a topic has its own settings, which may be newer than its declaration. Throws `not-seen`. */
+const planKeptReturns: ReturnPlanner = async (now, declared) =>
+  listUnmanagedTopics(declared).map((topic) => {
+    const live = now.contents.known ? now.contents.value.topics.get(topic) : null
+    if (live === undefined) return { topic, loss: null }
+    if (live === null || !live.overrides.known)
+      throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
+    const former = Object.fromEntries([...live.overrides.value].map(([key, value]) => [key, value ?? '']))
+    const partitions = live.partitions.map((at, partition) => {
+      return { partition, records: at.known ? Number(at.value.end - at.value.start) : 1, bytes: 0, segments: [] }
+    })
+    const settings = { declared: declared.topics.get(topic)?.configs ?? {}, former, defaults: getBrokerDefaults(now) }
+    return { topic, loss: findDeclaredLoss(settings, partitions, now.takenAt) }
+  })
+
+const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>
+  act<ManageTarget>({
+    ...buildManageParts(true),
+    id,
+    title: 'Give the topics back to their operator',
+    why: 'Their declared settings apply again. None of these settings deletes a record early.',
+    effect: 'change',
+    resolve: resolveDeclared<ManageTarget>(async (now, declared, world) => {
+      const topics = (await planReturns(now, declared, world)).flatMap(({ topic, loss }) =>
+        loss === null ? [topic] : [],
+      )
+      return topics.length === 0 ? { nothing: 'no topic to give back' } : { target: toTarget(declared, true, topics) }
+    }),
+    preview: ({ topics, operator, command }) => ({
+      sentence: `let ${operator} manage ${plural(topics.length, 'topic')} again: ${joinTruncated(topics, 10)}`,
+      changes: ['the declared settings replace the present ones'],
+      commands: [command],
+    }),
+    done: (now, target) => checkManaged(now, target, true),
+  })
+
+const manageExpiringTopics = (id: string, planReturns: ReturnPlanner): Step =>
+  act<ManageTarget & { readonly losses: readonly DeclaredLoss[] }>({
+    ...buildManageParts(true),
+    id,
+    title: 'Give back the topics whose declared settings delete records',
+    why: 'The operator applies these settings at once. Kafka then deletes records that kdr has just restored.',
+    effect: 'lose-data',
+    optional: true,
+    losses: ({ losses }) => ({
+      partitions: losses.flatMap(({ topic, partitions }) =>
+        partitions.map((partition) => formatPartition({ topic, partition })),
+      ),
+      statement: losses.map(
+        ({ topic, records, because }) => `${topic}: up to ${plural(records, 'record')}; ${because}`,
+      ),
+      challenge: `${sumBy(losses, ({ records }) => records)}`,
+    }),
+    resolve: resolveDeclared(async (now, declared, world) => {
+      const losses = (await planReturns(now, declared, world)).flatMap(({ topic, loss }) =>
+        loss === null ? [] : [{ topic, ...loss }],
+      )
+      if (losses.length === 0) return { nothing: 'no declared setting deletes a restored record' }
+      const topics = losses.map(({ topic }) => topic)
+      return { target: { ...toTarget(declared, true, topics), losses } }
+    }),
+    preview: ({ topics, operator, command }) => ({
+      sentence: `let ${operator} manage ${joinTruncated(topics)} again, and let Kafka delete restored records`,
+      changes: ['if you decline, these topics stay unmanaged and keep every record'],
+      commands: [command],
+    }),
+    done: (now, target) => checkManaged(now, target, true),
+  })
+
+export const manageTopics = (restore: RestoreContext, { isRebuilt = false } = {}): readonly Step[] => [
+  manageHarmlessTopics('manage-topics', planRestoredReturns(restore, isRebuilt)),
+  manageExpiringTopics('manage-expiring-topics', planRestoredReturns(restore, isRebuilt)),
+]
+
+/** After a rebuild on kept volumes, which restores nothing. */
+export const manageKeptTopics = (): readonly Step[] => [
+  manageHarmlessTopics('manage-kept-topics', planKeptReturns),
+  manageExpiringTopics('manage-kept-expiring-topics', planKeptReturns),
+]
+
+/** The planned topics that their operator has back, and has not looked at yet. */
+export const listUnobservedTopics = ({ plan }: RestoreContext, now: Survey): readonly string[] =>
+  plan.value().topics.flatMap(({ target }) => {
+    const declared = findDeclaredTopic(now, target)
+    return declared?.isManaged === true && !declared.isObserved ? [target] : []
+  })
+
+/** How the topic differs from the backup after the operator's turn. */
+const listDifferences = (now: Survey, { target, final, partitions }: TopicRestorePlan): readonly string[] => {
+  const current = findTopicOverrides(now, target) ?? new Map<string, string>()
+  const count = now.contents.known ? now.contents.value.topics.get(target)?.partitions.length : undefined
+  return compact([
+    count !== undefined && count !== partitions && `${plural(count, 'partition')} instead of ${partitions}`,
+    ...[...new Set([...Object.keys(final), ...current.keys()])].map((key) => {
+      const [is, was] = [current.get(key) ?? 'default', final[key] ?? 'default']
+      return is !== was && `${key}=${is} instead of ${was}`
+    }),
+  ])
+}
+
+/** For the report. `lost` makes the restore incomplete; `changed` does not. */
+export const listOperatorChanges = (
+  restore: RestoreContext,
+  now: Survey,
+): Record<'lost' | 'changed', readonly NotRestoredItem[]> => {
+  const what = 'the declared settings of the topics'
+  if (now.declarations?.known === false)
+    return { lost: [{ what, why: `not checked: ${now.declarations.why}` }], changed: [] }
+  const declared = getDeclaredTopics(now)
+  if (declared === null) return { lost: [], changed: [] }
+  const { operator, kind, state } = declared
+  const unobserved = listUnobservedTopics(restore, now)
+  const changed = restore.plan.value().topics.flatMap((plan) => {
+    const topic = declared.topics.get(plan.target)
+    if (topic === undefined || unobserved.includes(plan.target)) return []
+    const differences = listDifferences(now, plan)
+    const resource = `${kind} ${topic.resources.join(', ')}`
+    const why = topic.isManaged
+      ? compact([
+          differences.length > 0 && `${operator} follows ${resource}: ${differences.join(', ')}`,
+          topic.problem !== null && `${resource} is not ready: ${topic.problem}`,
+        ]).join('; ')
+      : `it stays UNMANAGED, without a retention, because ${resource} would delete restored records. ` +
+        `Change that, or accept the loss; then: ${formatManageCommand(declared, 'manage', [plan.target])}`
+    return why === '' ? [] : [{ what: `topic ${plan.target}: settings`, why }]
+  })
+  const reason = state === 'running' ? 'has not reported' : 'does not run, and has had no turn'
+  const why = `not checked: ${operator} ${reason} for ${joinTruncated(unobserved)}`
+  return { lost: unobserved.length === 0 ? [] : [{ what, why }], changed }
+}

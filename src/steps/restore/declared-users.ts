@@ -1,0 +1,135 @@
+// ACLs, quotas and SCRAM users under an operator that removes all which nothing declares. kdr names them with the
+// objects that keep them, and verifies the rest after the operators' next turn.
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import { compact, unique } from '../../collections.ts'
+import { inspect, type Step } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { toAclKey, toQuotaKeys } from '../../model/contents.ts'
+import type { AccessForecast, ClientAccess } from '../../model/declarations.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
+import {
+  findDeclaredTopic,
+  getAccessPart,
+  getDeclaredTopics,
+  type RestoreContext,
+  readChosenMetadata,
+  restoresMetadata,
+} from './context.ts'
+import { listUnobservedTopics } from './declared-topics.ts'
+import { forecastAccess, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
+
+/** An operator that is just starting needs some minutes. After that, the report says what was not checked. */
+const TOPIC_TURN_MARGIN_MS = minutes(5)
+
+const describeAccess = ({ acls, quotas, scramUsers }: ClientAccess): readonly string[] =>
+  compact([
+    ...acls.map((acl) => `ACL ${acl.permission} ${acl.operation} on ${acl.resourceType} ${acl.resourceName}`),
+    ...quotas.flatMap(({ values }) => Object.entries(values).map(([key, value]) => `quota ${key}=${value}`)),
+    scramUsers.length > 0 && 'SCRAM login',
+  ])
+
+/** One item for each principal. Saves their manifests in one file, unchanged, so that the file can be applied. */
+export const listRemovedAccess = async (
+  world: ReadWorld,
+  { operator, removed, applyCommand }: AccessForecast,
+): Promise<readonly NotRestoredItem[]> => {
+  const manifests = compact(removed.map(({ manifest }) => manifest))
+  const content = async function* () {
+    yield Buffer.from(manifests.join('---\n'))
+  }
+  const file = manifests.length === 0 ? '' : await world.saveFile('users.yaml', content())
+  return removed.map((each) => ({
+    what: `${each.principal}: ${joinTruncated(describeAccess(each), 10)}`,
+    why:
+      `${operator} removes what is not declared; ${each.remedy}` +
+      (each.manifest === null ? '' : `: ${applyCommand} ${shellQuote(`${world.folder ?? '.'}/${file}`)}`),
+  }))
+}
+
+const forecastRestoredAccess = async (restore: RestoreContext, world: ReadWorld): Promise<AccessForecast | null> => {
+  if (!restoresMetadata(restore) || world.platform.declarations === undefined) return null
+  const { acls, quotas, scramUsers } = await readChosenMetadata(restore, world)
+  const { topics, topicPrefix } = restore.options
+  return forecastAccess(world, {
+    acls: selectAclsToRestore(restore, acls),
+    quotas: selectQuotasToRestore(restore, quotas),
+    scramUsers: topics.length === 0 && topicPrefix === null ? scramUsers : [],
+  })
+}
+
+/** For the report: what the operator removes, and what it should have left alone and is missing after its turn. */
+export const listUnkeptAccess = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  now: Survey,
+): Promise<readonly NotRestoredItem[]> => {
+  const forecast = await forecastRestoredAccess(restore, world)
+  return forecast === null ? [] : [...(await listRemovedAccess(world, forecast)), ...listVanishedAccess(forecast, now)]
+}
+
+export const listVanishedAccess = (forecast: AccessForecast, now: Survey): readonly NotRestoredItem[] => {
+  const lacks = (part: 'acls' | 'quotas', key: string) => !valueOr(getAccessPart(now, part), null)?.has(key)
+  const acls = forecast.tolerated.acls.filter((acl) => lacks('acls', toAclKey(acl)))
+  const quotas = forecast.tolerated.quotas.filter((quota) => toQuotaKeys(quota).some((key) => lacks('quotas', key)))
+  const principals = unique([
+    ...acls.map(({ principal }) => principal),
+    ...quotas.map((q) => `User:${q.entity[0]?.name}`),
+  ])
+  return compact([
+    principals.length > 0 && {
+      what: `${joinTruncated(principals)}: ${joinTruncated(describeAccess({ acls, quotas, scramUsers: [] }), 10)}`,
+      why: `kdr does not see them after the turn of ${forecast.operator}`,
+    },
+  ])
+}
+
+interface OperatorTurns {
+  readonly since: Instant
+  /** How long kdr waits at most for the operator of the topics. */
+  readonly topics: Millis
+  /** How long it waits for that of the users. */
+  readonly users: Millis
+}
+
+/**
+ * A turn for undeclared users can be neither seen nor started. So kdr waits a whole interval, and only for access that
+ * it will report as restored although nothing declares it.
+ */
+export const computeUserWait = (forecast: AccessForecast | null): Millis =>
+  forecast === null || forecast.tolerated.acls.length + forecast.tolerated.quotas.length === 0 ? 0 : forecast.turn
+
+export const waitForOperators = (restore: RestoreContext): Step =>
+  inspect<OperatorTurns>({
+    id: 'wait-for-operators',
+    title: 'Wait for the next turn of the operators',
+    why: 'An operator undoes what its declarations lack. Only a verification after its turn shows what stays.',
+    aspects: ['declarations'],
+    budget: { expected: seconds(10), deadline: minutes(10) },
+    minTimeout: ({ topics, users }) => Math.max(topics, users) + minutes(1),
+    resolve: async (world) => {
+      const nothing = 'no operator has anything to undo'
+      if (world.platform.declarations === undefined) return { nothing }
+      const now = await world.survey(['declarations'])
+      const forecast = await forecastRestoredAccess(restore, world)
+      const users = computeUserWait(forecast)
+      const hasTopics = restore.plan.value().topics.some(({ target }) => findDeclaredTopic(now, target)?.isManaged)
+      if (users === 0 && !hasTopics && now.declarations?.known !== false) return { nothing }
+      const topics = (getDeclaredTopics(now)?.interval ?? 0) + TOPIC_TURN_MARGIN_MS
+      return { target: { since: now.takenAt, topics, users } }
+    },
+    preview: ({ users }) => `wait for the operators${users === 0 ? '' : `, at least ${formatDuration(users)}`}`,
+    done: (now, { since, topics, users }) => {
+      const waited = now.takenAt - since
+      const unobserved = now.declarations?.known === false ? ['the topics'] : listUnobservedTopics(restore, now)
+      const detail = `no turn was seen for ${joinTruncated(unobserved, 3)}`
+      if (unobserved.length > 0 && waited < topics && getDeclaredTopics(now)?.state !== 'stopped')
+        return { state: 'under-way', detail }
+      if (waited < users)
+        return { state: 'under-way', detail: 'users that nothing declares must outlast it', remaining: users - waited }
+      return { state: 'done', detail: unobserved.length > 0 ? detail : 'the operators have had their turn' }
+    },
+  })

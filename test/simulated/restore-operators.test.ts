@@ -1,0 +1,269 @@
+// A restore under operators that undo what nothing declares: what kdr calls restored is still there minutes later.
+import { describe, expect, it } from 'vitest'
+import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.ts'
+import type { RestoreOptions } from '../../src/backup/restore/options.ts'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import { rehearse } from '../../src/engine/rehearsal.ts'
+import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
+import type { AclBinding } from '../../src/model/contents.ts'
+import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import { topicScenario } from '../../src/scenarios/topic/index.ts'
+import { manageKeptTopics } from '../../src/steps/restore/declared-topics.ts'
+import { days, minutes } from '../../src/units.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
+import { numbered, Shop } from './data-recovery-setup.ts'
+import { openPair, RECOVERED } from './failover-setup.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { SimOperators } from './operators.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  dumpPartition,
+  findRestoreReport,
+  openSourceCluster,
+  signal,
+} from './restore-setup.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
+
+const MARKED = Object.keys(UNMANAGED_BY_KDR)
+const SHORT = { 'retention.ms': 900_000 }
+const FOREVER = { 'retention.ms': -1 }
+const COMPACT = { 'cleanup.policy': 'compact' }
+const ORDERS = ['orders-0', 'orders-1', 'orders-2']
+
+const grant = (acceptLoss: readonly string[] = []) =>
+  createGrantApprover(
+    { allow: ['change', 'stop', 'delete', 'lose-data'], confirm: 'simulated', acceptLoss },
+    'simulated',
+  )
+
+const allowRead = (user: string): AclBinding => ({
+  resourceType: 'TOPIC',
+  resourceName: 'orders',
+  patternType: 'LITERAL',
+  principal: `User:${user}`,
+  host: '*',
+  operation: 'READ',
+  permission: 'ALLOW',
+})
+
+/** The records are 14 days old. In the backup, orders keeps them for ever, and people is compacted. */
+const backUp = async (rights: SimulationOptions['rights'] = {}) => {
+  const [source, store] = [await openSourceCluster({ rights }), createMemoryStore()]
+  return { store, name: await backUpSimulation(source, store), before: await dumpAllPartitions(source) }
+}
+type Backup = Awaited<ReturnType<typeof backUp>>
+const plain = await backUp()
+
+const openTarget = () => {
+  const target = openSimulation({ topics: [], rights: { acls: [] } })
+  return { target, operators: new SimOperators(target) }
+}
+
+const compose = (
+  target: Simulation,
+  { store, name }: Backup,
+  loss: string[] = [],
+  more: Partial<RestoreOptions> = {},
+) => {
+  const { deps, events } = composeRestore(target, store, { name, ...more })
+  return { deps: { ...deps, approver: grant(loss) }, events }
+}
+
+const restore = async (...request: Parameters<typeof compose>) => {
+  const { deps, events } = compose(...request)
+  const result = await startRun(deps)
+  await request[0].clock.sleep(minutes(5))
+  return { ...result, report: findRestoreReport(events) }
+}
+
+const listLeft = async (target: Simulation) =>
+  listLeftChanges(await composeRun(target).deps.observe(DIAGNOSIS_ASPECTS, null, signal))
+
+describe('declared topics', () => {
+  it('are unmanaged while they load, and come back with their declared settings', async () => {
+    const { target, operators } = openTarget()
+    operators.declare('orders', 3, { 'retention.ms': -1, 'segment.ms': 60_000 }).declare('people', 1, COMPACT)
+    // Some turns of the operator pass during the load.
+    const { exit, report } = await restore(target, plain, [], { bytesPerSecond: 1000 })
+    expect([exit, report?.status]).toEqual(['ok', 'complete'])
+    expect(report?.notRestored).toContainEqual({
+      what: 'topic orders: settings',
+      why: expect.stringMatching(/orders-resource: min.insync.replicas=default instead of 2, .*segment.ms=60000/),
+    })
+    expect(await dumpAllPartitions(target)).toEqual(plain.before)
+    expect(operators.listAnnotations()).toEqual({ orders: [], people: [] })
+    expect(await listLeft(target)).toEqual([])
+    const again = await restore(target, plain)
+    expect([again.exit, again.gates]).toEqual(['ok', []])
+  })
+
+  it.each([
+    ['a short retention', SHORT, 'beyond the declared retention of 15 min'],
+    ['no retention', {}, 'beyond the default retention'],
+    ['a retention that is only shorter', { 'retention.ms': days(100) }, 'is shorter than before'],
+    ['a size limit', { ...FOREVER, 'retention.bytes': 10 }, 'beyond the declared limit'],
+    ['compaction', COMPACT, 'compacts it'],
+  ])('stay unmanaged with every record if they declare %s, and no one accepts the loss', async (_, config, because) => {
+    const { target, operators } = openTarget()
+    operators.declare('orders', 3, config).declare('people', 1, COMPACT)
+    const { exit, why, hint, gates } = await restore(target, plain, ['all'])
+    const command = 'kubectl annotate kafkatopic orders-resource strimzi.io/managed- kdr.dev/unmanaged-'
+    expect([exit, hint]).toEqual(['ok', `to do it later: ${command}`])
+    expect(why).toContain('left out: let the Topic Operator manage orders again')
+    expect(gates.find(({ effect }) => effect === 'lose-data')?.text.join()).toContain(because)
+    expect(await dumpAllPartitions(target)).toEqual(plain.before)
+    expect(operators.listAnnotations()).toEqual({ orders: MARKED, people: [] })
+    expect(await listLeft(target)).toEqual([{ what: expect.stringContaining('left orders unmanaged'), command }])
+  })
+
+  it('lose their old records only by a grant, also in a later run or one of the metadata alone', async () => {
+    const { target, operators } = openTarget()
+    operators.declare('orders', 3, SHORT)
+    await restore(target, plain)
+    await restore(target, plain, [], { what: 'metadata' })
+    expect(await dumpAllPartitions(target)).toEqual(plain.before)
+    expect(await restore(target, plain, ORDERS)).toMatchObject({ exit: 'ok', lossAccepted: ORDERS })
+    expect(await dumpPartition(target, 'orders', 0)).toEqual(['100 to 100'])
+    expect(operators.listAnnotations()).toEqual({ orders: [] })
+  })
+
+  it('stay as they are if the team has unmanaged them, or if another restore has', async () => {
+    const { target, operators } = openTarget()
+    operators.declare('orders', 3, SHORT, { 'strimzi.io/managed': 'false' }).declare('x', 1, {}, UNMANAGED_BY_KDR)
+    expect(await restore(target, plain, ORDERS)).toMatchObject({ exit: 'ok', hint: null, lossAccepted: [] })
+    expect(operators.listAnnotations()).toEqual({ orders: ['strimzi.io/managed'], x: MARKED })
+  })
+
+  it('show their gate in a dry run, which changes nothing', async () => {
+    const { target, operators } = openTarget()
+    operators.declare('orders', 3, SHORT).declare('people', 1, COMPACT)
+    const { changes } = await rehearse(compose(target, plain).deps)
+    expect(changes.filter(({ key }) => key.includes('manage')).map(({ key, gate }) => `${key} ${gate.effect}`)).toEqual(
+      ['unmanage-topics change', 'manage-topics change', 'manage-expiring-topics lose-data'],
+    )
+    expect(operators.listAnnotations()).toEqual({ orders: [], people: [] })
+  })
+
+  it('are restored while the operator is stopped, but not called complete', async () => {
+    const { target, operators } = openTarget()
+    operators.declare('orders', 3, FOREVER).state = 'stopped'
+    Object.assign(operators.topics[0] ?? {}, { condition: null })
+    const { report } = await restore(target, plain)
+    expect(report?.status).toBe('incomplete')
+    expect(report?.notRestored[0]?.why).toContain('the Topic Operator does not run')
+    expect(await dumpAllPartitions(target)).toEqual(plain.before)
+  })
+
+  it('stop the restore before any change if kdr may not read them', async () => {
+    const { target, operators } = openTarget()
+    operators.isForbidden = true
+    expect(await restore(target, plain)).toMatchObject({ exit: 'unknown', why: expect.stringContaining('forbidden') })
+    expect(target.state.topics.has('orders')).toBe(false)
+  })
+
+  it.each([[[]], [ORDERS]])('end alike after a kill at each line of these steps; loss of %j', async (loss) => {
+    const open = () => {
+      const { target, operators } = openTarget()
+      return { target, operators: operators.declare('orders', 3, SHORT).declare('people', 1, COMPACT) }
+    }
+    const whole = open()
+    const { run } = await restore(whole.target, plain, loss)
+    const pattern = /"type":"step\.(?:intent|acted|settled)".*"step":"(?:(?:un)?manage-|wait-for-operators)/
+    const { lines } = whole.target.store.find(run).read()
+    const kills = lines.flatMap((line, at) => (pattern.test(line) ? [at + 1] : []))
+    expect(kills).toHaveLength(loss.length === 0 ? 7 : 10)
+    for (const line of kills) {
+      const { target, operators } = open()
+      target.crashAfterLine(line)
+      await startRun(compose(target, plain, loss).deps).catch(() => {})
+      const second = operators.attach(target.reboot())
+      await second.clock.sleep(minutes(1))
+      const [id = ''] = second.store.list()
+      const result = await resumeRun({ ...compose(second, plain, loss).deps, takeOver: id }, id)
+      await second.clock.sleep(minutes(1))
+      expect(result.exit, `line ${line}: ${result.why}`).toBe('ok')
+      expect(operators.listAnnotations(), `line ${line}`).toEqual(whole.operators.listAnnotations())
+      expect(await dumpAllPartitions(second), `line ${line}`).toEqual(await dumpAllPartitions(whole.target))
+    }
+  })
+
+  it('keep every record after a complete loss, and those that the backup lacks come back', async () => {
+    const lost = await openLostCluster()
+    const operators = new SimOperators(lost.simulation)
+    operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('new', 1, {}, UNMANAGED_BY_KDR)
+    const result = await startRun(composeRebuild(lost, {}, { approver: grant(['all']) }).deps)
+    expect(result.outcome, result.why).toBe('recovered')
+    await lost.simulation.clock.sleep(minutes(5))
+    const after = await dumpAllPartitions(lost.simulation)
+    for (const name of ORDERS) expect(after[name]).toEqual(expect.arrayContaining(lost.before[name]?.slice(1) ?? ['']))
+    expect(operators.listAnnotations()).toEqual({ orders: MARKED, new: [] })
+    expect(lost.simulation.state.topics.has('new')).toBe(true)
+  })
+
+  it('on kept volumes stay unmanaged if they declare less than the topic has', async () => {
+    const simulation = await openSourceCluster()
+    const operators = new SimOperators(simulation)
+    operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('people', 1, COMPACT, UNMANAGED_BY_KDR)
+    const { deps } = composeRun(simulation, { approver: createDrillApprover() })
+    await startRun({ ...deps, scenario: { ...deps.scenario, steps: manageKeptTopics } })
+    expect(operators.listAnnotations()).toEqual({ orders: MARKED, people: [] })
+  })
+
+  it('are recovered after the operator has recreated them empty', async () => {
+    const shop = new Shop()
+    const operators = new SimOperators(shop.simulation).declare('orders', 3, { 'retention.ms': days(1) })
+    operators.writtenAt = shop.simulation.clock.now()
+    await shop.send(numbered('a', 30))
+    const before = await shop.readKeys()
+    await shop.backUp()
+    await shop.break('delete-topic')
+    await shop.simulation.clock.sleep(minutes(1))
+    const result = await shop.recover(topicScenario, {}, { approver: grant() })
+    expect([result.exit, result.hint], result.why).toEqual(['ok', null])
+    expect(result.gates[0]?.text[0]).toContain('tell the Topic Operator to leave 1 topic alone')
+    await shop.simulation.clock.sleep(minutes(5))
+    expect(await shop.readKeys()).toEqual(before)
+    expect(operators.listAnnotations()).toEqual({ orders: [] })
+  })
+})
+
+describe('users that nothing declares', () => {
+  it('are named with their KafkaUser, and make the restore incomplete', async () => {
+    const quotas = [{ entity: [{ type: 'user', name: 'CN=shop' }], values: { producer_byte_rate: 1024 } }]
+    const { target } = openTarget()
+    const { report } = await restore(target, await backUp({ acls: [allowRead('CN=shop')], quotas }))
+    expect(report?.status).toBe('incomplete')
+    expect(report?.notRestored[0]).toEqual({
+      what: 'User:CN=shop: ACL ALLOW READ on TOPIC orders, quota producer_byte_rate=1024',
+      why: expect.stringMatching(/a new KafkaUser shop keeps this: kubectl apply -f .*users.yaml/),
+    })
+    expect(target.state.security.acls?.size).toBe(0)
+  })
+
+  it.each([
+    ['complete', /legacy/],
+    ['incomplete', null],
+  ])('are %s by what the next turn does to an ignored one', async (status, spared) => {
+    const { target, operators } = openTarget()
+    Object.assign(operators, { ignored: /legacy/, spared })
+    expect((await restore(target, await backUp({ acls: [allowRead('legacy')] }))).report?.status).toBe(status)
+  })
+
+  it('keep a failover open after the switch, until they are declared', async () => {
+    const pair = await openPair()
+    await pair.sims.a.write.restore.createAcls([allowRead('alice')], signal)
+    const operators = new SimOperators(pair.sims.b)
+    Object.assign(operators, { ignored: /^(?!alice)/, spared: /^(?!alice)/ })
+    const { run, exit, why } = await pair.run('failover-planned')
+    expect([exit, why]).toEqual(['stopped', expect.stringMatching(/is active, but .*User:alice.*KafkaUser alice/)])
+    const acls = [{ resource: { type: 'topic', name: 'orders' }, operations: ['Read'] }]
+    const spec = { authorization: { type: 'simple', acls } }
+    operators.users.push({ apiVersion: 'v1', kind: 'KafkaUser', metadata: { name: 'alice' }, spec })
+    const resumed = await resumeRun(pair.compose('failover-planned').deps, run)
+    expect(resumed, resumed.why).toMatchObject(RECOVERED)
+  })
+})

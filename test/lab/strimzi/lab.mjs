@@ -114,7 +114,7 @@ const deployOperator = async () => {
   const container = {
     name: OPERATOR,
     image: 'kdr.local/kdr:1',
-    resources: { requests: { cpu: '20m' } },
+    resources: { requests: { cpu: '200m' } },
     command: ['node', '/opt/kdr/stand-in/operator.cjs', 'cluster'],
     env: [
       { name: 'STRIMZI_NAMESPACE', ...watched },

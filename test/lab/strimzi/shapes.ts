@@ -60,7 +60,7 @@ export const PROGRAM_FOLDER = '/opt/kdr/stand-in'
 const SECRETS_FOLDER = '/opt/kafka/secrets'
 const OPERATOR_IMAGE = 'kdr.local/kdr:1'
 /** Beside pods that request CPU, a pod without a request gets almost none. */
-const CPU_REQUEST = { requests: { cpu: '20m' } }
+const CPU_REQUEST = { requests: { cpu: '200m' } }
 
 export const hasRole = ({ pool }: PoolNode, role: string): boolean => pool.spec?.roles.includes(role) === true
 

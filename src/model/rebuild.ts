@@ -37,6 +37,16 @@ export interface UnusedVolume {
   readonly state: Known<'intact' | 'blank' | 'gone'>
   /** The command that gives the volume back to its node. */
   readonly giveBack: string
+  /** Its node is gone too, and an operator ran it: a rebuild from a backup's resources binds the volume again. */
+  readonly outlivedCluster?: true
+}
+
+/** The volumes that a rebuild would start the cluster on. */
+export interface KeptVolumes {
+  /** Each with its volume claim. */
+  readonly names: readonly string[]
+  /** Why the cluster must not start on them; null: it may. */
+  readonly problem: { readonly why: string; readonly hint: string } | null
 }
 
 export interface DeploymentChange {
@@ -61,6 +71,10 @@ export interface DeploymentPlan {
    * was none.
    */
   readonly begun?: true
+  /** An operator creates declared topics, so a new cluster may have empty topics. */
+  readonly createsTopics?: true
+  /** Omitted: every node starts on a new, empty disk. */
+  readonly keptVolumes?: KeptVolumes
 }
 
 /** What a survey asks the platform when a cluster is rebuilt. */

@@ -79,10 +79,20 @@ export interface PlatformPermission {
 /**
  * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do;
  * `recreate`: also recreate a workload; `restore`: also put a copy on the disk of a stopped node; `roll`: also restart
- * and scale services. `everything`: all of them. `workers`, alone: to run kdr itself in the cluster. `login`, alone:
+ * and scale services. `everything`: all of them. `saved-resources`, alone: to create the objects of a backup.
+ * `workers`, alone: to run kdr itself in the cluster. `login`, alone:
  * to read the listener and its Secrets.
  */
-export type PermissionScope = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers' | 'login'
+export type PermissionScope =
+  | 'look'
+  | 'recover'
+  | 'recreate'
+  | 'restore'
+  | 'roll'
+  | 'everything'
+  | 'saved-resources'
+  | 'workers'
+  | 'login'
 
 /** One thing that a recovery will need of a host or node, as the platform has tried it. */
 export interface AccessCheck {
@@ -381,6 +391,10 @@ export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
    * running broker is enough.
    */
   readonly registered?: () => Promise<boolean>
+  /** Gets what the platform waits for. Throws when the run is to stop. */
+  readonly report?: (detail: string) => void
+  /** The id of the run, for the marks that it leaves. */
+  readonly run?: string
 }
 
 export interface RebuildReader {
@@ -408,6 +422,21 @@ export interface SavedDeploymentAccess {
     cluster: { readonly getId: () => Promise<string | null>; readonly encrypted: boolean },
     signal: AbortSignal,
   ): Promise<SavedDeployment | null>
+  /** Whether a backup is of this cluster, although no node is left whose addresses could show that. */
+  isOwn(brokers: readonly string[], saved: SavedDeployment | undefined): boolean
+  /**
+   * From now on, `plan` and `deploy` build from these objects, and the cluster has an identity even if the place where
+   * it ran is gone. The objects stay out of surveys and options, which reach journals.
+   */
+  use(source: SavedDeploymentSource): void
+}
+
+export interface SavedDeploymentSource extends SavedDeployment {
+  /** The backup that has the objects. */
+  readonly name: string
+  readonly takenAt: Instant
+  /** Volumes that are lost for good, as the operator says. */
+  readonly lost: readonly string[]
 }
 
 export interface RebuildWriter {

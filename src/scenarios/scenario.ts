@@ -39,6 +39,11 @@ export interface RebuildOptions {
   readonly backup: RestoreOptions | null
   /** Id of the cluster that was backed up; null or omitted: not known. */
   readonly backupOf?: string | null
+  /**
+   * The cluster is built from the resources in the backup: on `new` disks, or on its `kept` volumes without a restore.
+   * Omitted: from `deployment`.
+   */
+  readonly fromBackup?: 'new' | 'kept'
   /** Absolute paths of the deployment's files and folders; empty: kdr uses what the platform knows. */
   readonly deployment: readonly string[]
   /** Empty: kdr finds the applications by their settings, in no particular order. */

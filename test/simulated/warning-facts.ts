@@ -70,6 +70,8 @@ const FACTS: Readonly<Record<keyof typeof warnings, ((cluster: SimCluster) => bo
   KEEP_OTHER_VOTERS: ({ ensemble }) =>
     ensemble.voters.some(isActiveInQuorum) && !ensemble.nodes.every((node) => ensemble.serves(node)),
   KEEP_BACKUPS: ({ brokers }) => !brokers.some(hasData),
+  // The simulation has no operator whose volumes outlive their cluster.
+  KEEP_VOLUMES: null,
   NO_NEW_TOPICS: ({ brokers }) => !brokers.some(hasData),
   KEEP_REGISTRY_RUNNING: (cluster) =>
     cluster.nodesWithRole('schema-registry').some(isNodeUp) &&

@@ -3,10 +3,12 @@
 // lock only when a person says so (resume or --take-over).
 import { createHash } from 'node:crypto'
 import { type V1Lease, V1MicroTime } from '@kubernetes/client-node'
-import { hasCode, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
+import { retry } from '../../ports/retry.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import { formatDuration, isInstant, type Millis, seconds } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
 import { targetLockedError } from '../system/file-lock.ts'
 import { KDR_FIELD_MANAGER, type KubeAction, type KubeClient, kubeUnreachableError, openKubeClient } from './client.ts'
 import { nullIfNotFound } from './objects.ts'
@@ -29,6 +31,14 @@ export const buildLeaseName = ({ identity }: TargetIdentity): string =>
     .update(identity.split('|').at(-1) ?? identity)
     .digest('hex')
     .slice(0, 16)}`
+
+/** On a namespace that a run has created: it stands for the UID, so that the run keeps its identity and its lock. */
+export const IDENTITY_ANNOTATION = `${ANNOTATION_PREFIX}/identity`
+const LOST_NAMESPACE_PREFIX = 'lost-'
+
+/** In place of the UID, for a run that will create the namespace. */
+export const toLostNamespaceId = ({ server, namespace }: KubeClient): string =>
+  `${LOST_NAMESPACE_PREFIX}${createHash('sha256').update(`${server} ${namespace}`).digest('hex').slice(0, 16)}`
 
 /** null: no run holds the lock. */
 export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
@@ -283,13 +293,49 @@ const lockTakenError = (
   return targetLockedError(target, holder, alive, describeHolderState(alive, renewalAge))
 }
 
+/** The lock of a run that will create the namespace: it takes the Lease as soon as there can be one. */
+const deferLease = (holder: LockHolder, cluster: string, acquire: () => Promise<HeldLock>): HeldLock => {
+  const released = new AbortController()
+  let held: HeldLock | null = null
+  let refusal: unknown = null
+  const acquiring = retry(systemClock, acquire, {
+    when: (error) => !hasCode(error, 'locked'),
+    every: RENEW_RETRY_MS,
+    signal: released.signal,
+  }).then(
+    (lock) => {
+      held = lock
+    },
+    (error: unknown) => {
+      refusal = error
+    },
+  )
+  return {
+    holder,
+    check: () => {
+      if (refusal !== null) throw lockLostError(holder.run, cluster, errorMessage(refusal))
+      held?.check()
+    },
+    release: async () => {
+      released.abort()
+      await acquiring
+      await held?.release()
+    },
+  }
+}
+
+/** No object can be created in a namespace that is gone or being deleted. */
+const isNamespaceUnusable = (error: unknown): boolean =>
+  hasCode(error, 'not-found') || errorMessage(error).includes('because it is being terminated')
+
 const acquireLease = async (
   client: KubeClient,
   target: TargetIdentity,
   run: string,
   takeOver: string | null,
   requester: KubeLockRequester,
-) => {
+  mayDefer = target.identity.includes(`|${LOST_NAMESPACE_PREFIX}`),
+): Promise<HeldLock> => {
   const api = openLeaseApi(client, buildLeaseName(target))
   for (let attempt = 1; ; attempt += 1) {
     const read = await api.read()
@@ -316,6 +362,8 @@ const acquireLease = async (
       const lease = await (read === null ? api.create(body) : api.replace(body))
       return new HeldKubeLease(api, target.cluster, holder, lease, requestedAt)
     } catch (error) {
+      if (mayDefer && isNamespaceUnusable(error))
+        return deferLease(holder, target.cluster, () => acquireLease(client, target, run, takeOver, requester, false))
       if (!hasCode(error, 'conflict') || attempt >= MAX_ACQUIRE_ATTEMPTS) throw error
     }
   }

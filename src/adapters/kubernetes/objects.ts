@@ -133,6 +133,11 @@ export const createKubeObject = async (
   return client.request<KubeManifest>(signal, { verb: 'create', ...action }, request)
 }
 
+export const deleteKubeObject = async (client: KubeClient, object: KubeManifest, signal: AbortSignal) => {
+  const { path, action } = await resolveObjectPath(client, object, signal)
+  return client.request<unknown>(signal, { verb: 'delete', ...action }, { method: 'DELETE', path })
+}
+
 export interface KubePatch {
   readonly type: 'merge-patch+json' | 'strategic-merge-patch+json' | 'json-patch+json'
   readonly body: object

@@ -48,11 +48,8 @@ import {
   parseRoleSelectors,
 } from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
-import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './rebuild/applications.ts'
-import { deployKubeCluster, listUnboundVolumes } from './rebuild/deploy.ts'
-import { planKubeRebuild } from './rebuild/plan.ts'
+import { type KubeRebuild, openKubeRebuild } from './rebuild/open-rebuild.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
-import { saveStrimziDeployment } from './strimzi/save.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
 // The read half: nothing here changes the cluster.
@@ -113,8 +110,9 @@ const createKubeReader = (
   settings: KubernetesSettings,
   inspector: PodInspector,
   listener: KubeListenerSource,
+  rebuild: KubeRebuild,
 ): Omit<PlatformReader, 'dial' | 'close'> => {
-  const { core, namespace } = client
+  const { namespace } = client
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
@@ -138,11 +136,8 @@ const createKubeReader = (
     listener,
     identity: async (signal) => {
       const { context, server } = client.target()
-      const action = { verb: 'get', resource: 'namespaces', name: namespace }
-      const { metadata } = await client.call(signal, action, (options) =>
-        core.readNamespace({ name: namespace }, options),
-      )
-      return { platform: 'kubernetes', cluster: settings.cluster, identity: `${context}|${server}|${metadata?.uid}` }
+      const id = await rebuild.readNamespaceId(signal)
+      return { platform: 'kubernetes', cluster: settings.cluster, identity: `${context}|${server}|${id}` }
     },
     members: listNodes,
     logs: async (node, { tail, previous }, signal) => {
@@ -176,15 +171,7 @@ const createKubeReader = (
     },
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
     permissions: (need, signal) => checkKubePermissions(client, need, signal, listener.current()),
-    rebuild: {
-      applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
-      unusedVolumes: (signal) => listUnboundVolumes(client, selectors, signal),
-      plan: async (files, signal) => {
-        const { parts: _, ...plan } = await planKubeRebuild({ client, selectors }, files, signal)
-        return plan
-      },
-      saved: { read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal) },
-    },
+    rebuild: rebuild.reader,
   }
 }
 
@@ -196,8 +183,7 @@ const createKubeWriter = (
   client: KubeClient,
   settings: KubernetesSettings,
   inspector: PodInspector,
-): PlatformWriter => {
-  const roles = parseRoleSelectors(settings.selectors)
+): Omit<PlatformWriter, 'builder'> => {
   const withDiskPod = openDiskPodRunner(client)
   const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
   const find = async (name: string, signal: AbortSignal): Promise<ExpectedPod> =>
@@ -280,11 +266,6 @@ const createKubeWriter = (
       },
       grow: (claim, bytes, signal) => growVolumeClaim(client, claim, bytes, signal),
     },
-    builder: {
-      hold: (application, signal) => holdKubeApplication(client, application, signal),
-      release: (application, replicas, signal) => releaseKubeApplication(client, application, replicas, signal),
-      deploy: (files, plan, signal) => deployKubeCluster({ client, selectors: roles }, inspector, files, plan, signal),
-    },
     workloads: {
       scale: (workload, replicas, signal) => scaleKubeWorkload(client, workload, replicas, signal),
       recreate: (workload, change, keep, signal) => recreateKubeStatefulSet(client, workload, change, keep, signal),
@@ -311,11 +292,13 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
   const inspector = openPodInspector(client)
   const dialer = openKubeDialer(client)
   const listener = openListenerSource(client, settings.connection ?? { bootstrap: [], tls: null, sasl: null })
-  const reader = createKubeReader(client, settings, inspector, listener)
+  const rebuild = openKubeRebuild({ client, selectors: parseRoleSelectors(settings.selectors) }, inspector)
+  const reader = createKubeReader(client, settings, inspector, listener, rebuild)
   return {
     ...reader,
     ...createKubeWriter(client, settings, inspector),
     ...openStrimziDeclarations(client, parseRoleSelectors(settings.selectors), settings),
+    builder: rebuild.writer,
     disks: openPodDiskReader(client, reader.members),
     precautions: async (signal) =>
       listKubePrecautions(await takeKubeSnapshot(client, signal), settings.selectors, {

@@ -64,6 +64,16 @@ const REBUILD_VERBS: readonly RequiredKubeVerbs[] = [
   ['persistentvolumeclaims', ['create', 'delete']],
 ]
 
+/** To build a cluster of Strimzi from a backup: deploy/rbac-strimzi-rebuild.yaml grants this list. */
+const SAVED_RESOURCES_VERBS: readonly RequiredKubeVerbs[] = [
+  ['kafkas.kafka.strimzi.io', ['create', 'patch']],
+  ['kafkanodepools.kafka.strimzi.io', ['create']],
+  ['kafkatopics.kafka.strimzi.io', ['create', 'patch']],
+  ['kafkausers.kafka.strimzi.io', ['create']],
+  ['kafkas.kafka.strimzi.io/status', ['patch']],
+  ['kafkanodepools.kafka.strimzi.io/status', ['patch']],
+]
+
 /** To run kdr itself in the cluster: deploy/rbac-workers.yaml grants this list. */
 const WORKER_VERBS: readonly RequiredKubeVerbs[] = [
   ['jobs.batch', ['create', 'get', 'list', 'delete']],
@@ -80,6 +90,7 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
   restore: [...READ_VERBS, ...RECOVER_VERBS, ...RESTORE_VERBS],
   roll: [...READ_VERBS, ...RECOVER_VERBS, ...ROLL_VERBS],
   everything: [...READ_VERBS, ...RECOVER_VERBS, ...RECREATE_VERBS, ...ROLL_VERBS, ...REBUILD_VERBS],
+  'saved-resources': SAVED_RESOURCES_VERBS,
   workers: WORKER_VERBS,
   // The listener says what kdr reads for it: deploy/rbac-secrets.yaml.
   login: [],

@@ -132,15 +132,16 @@ export const withScenarioRunbook = async <T>(
   if (backup === null) return use(await loadRunbook(withClusterTitle(entry, world)))
   const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
   const archives = createLazyArchiveSource(invocation, backup.store)
+  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store)
   try {
     const { passwordOf } = NO_SCENARIO_SOURCES
     const sources = {
-      ...NO_SCENARIO_SOURCES,
+      openStore,
       archives: withNextBestBackupHint(archives, invocation, world, backup),
       passwordOf: world.settings.scramPassword ?? passwordOf,
     }
     return await use(await loadRunbook(entry, sources))
   } finally {
-    await archives.close()
+    await Promise.all([archives.close(), close()])
   }
 }

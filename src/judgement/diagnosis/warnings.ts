@@ -146,6 +146,10 @@ export const KEEP_BACKUPS: DiagnosisWarning = {
   text: 'do not prune or delete backups: no broker has the records any more',
 }
 
+export const KEEP_VOLUMES: DiagnosisWarning = {
+  text: 'do not delete these volumes, and do not apply the Kafka resource by hand: it would get a new cluster id',
+}
+
 export const NO_NEW_TOPICS: DiagnosisWarning = {
   text: 'do not create topics again before the backup is chosen and checked',
 }

@@ -80,6 +80,10 @@ const checkNodeLost = (now: Survey, node: ClusterNode, declared: DeclaredLosses)
   )
 }
 
+const REBIND_ADVICE =
+  'add --store with a backup that holds the resources of the cluster, and kdr starts the cluster on its volumes. ' +
+  'Without one, do not apply the Kafka resource as it is: it needs its old cluster id (docs/strimzi.md has the steps)'
+
 /** Volumes that no node uses. */
 const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
   if (!now.volumes.known)
@@ -91,7 +95,11 @@ const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): Complet
   if (first === undefined) return null
   const others = left.length === 1 ? '' : `, and ${left.length - 1} more`
   const goneHint = first.state.known ? '' : `; if it has no data: --gone ${shellQuote(first.name)}`
-  const instead = `give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}${goneHint}`
+  const advice =
+    first.outlivedCluster === true
+      ? REBIND_ADVICE
+      : `give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}`
+  const instead = `${advice}${goneHint}`
   return (first.state.known ? dataKept : dataUnseen)(
     `volume ${first.name} still exists: ${first.what}${others}`,
     instead,
@@ -120,7 +128,16 @@ const findRebuildSign = (now: Survey): string | null => {
   const loading = topics.find(([, { overrides }]) => overrides.known && hasLoadModeConfigs(overrides.value))
   if (loading !== undefined) return `topic ${loading[0]} has the settings of a running restore`
   const names = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
-  return names?.every(isInfrastructureTopic) === true ? 'it has no topics yet' : null
+  if (names?.every(isInfrastructureTopic) === true) return 'it has no topics yet'
+  const unwritten = new Set(
+    topics.flatMap(([name, { partitions }]) =>
+      partitions.every((at) => at.known && at.value.end === 0n) ? [name] : [],
+    ),
+  )
+  const areDeclared = now.deployment.known && now.deployment.value.createsTopics === true
+  return areDeclared && names?.every((name) => isInfrastructureTopic(name) || unwritten.has(name)) === true
+    ? 'no record was ever written to its topics'
+    : null
 }
 
 /** kdr does not delete topics that clients have created since. */

@@ -1,8 +1,15 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
-import { type DiagnosisRule, ruleExcluded, ruleMatches, ruleUnknown } from '../../judgement/diagnosis/rules.ts'
-import { KEEP_BACKUPS, NO_NEW_TOPICS } from '../../judgement/diagnosis/warnings.ts'
-import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
-import { isKnownAs } from '../../model/known.ts'
+import {
+  type DiagnosisRule,
+  doesBrokerAnswer,
+  RULE_NOT_APPLICABLE,
+  ruleExcluded,
+  ruleMatches,
+  ruleUnknown,
+} from '../../judgement/diagnosis/rules.ts'
+import { KEEP_BACKUPS, KEEP_VOLUMES, NO_NEW_TOPICS } from '../../judgement/diagnosis/warnings.ts'
+import { evidenceFor, joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours, plural } from '../../units.ts'
@@ -46,6 +53,24 @@ const allDisksLostRule: DiagnosisRule = {
   },
 }
 
+/** The nodes are gone, as after a deleted namespace, but their volumes are not. */
+const keptVolumesRule: DiagnosisRule = {
+  layer: 'brokers',
+  verdict: 'complete-loss',
+  everything: true,
+  doNot: [KEEP_VOLUMES],
+  evaluate: ({ survey }) => {
+    const kept = valueOr(survey.volumes, []).filter(({ outlivedCluster }) => outlivedCluster)
+    if (kept.length === 0 || doesBrokerAnswer(survey)) return RULE_NOT_APPLICABLE
+    const names = kept.map(({ name }) => name).join(', ')
+    const because = `the cluster is gone, but ${plural(kept.length, 'volume')} of it may have every record: ${names}`
+    return {
+      ...ruleMatches('complete-loss', because, survey.volumes.by),
+      evidence: kept.map(({ name, what }) => evidenceFor('complete-loss', `${name}: ${what}`, survey.volumes.by)),
+    }
+  },
+}
+
 export const completeLossScenario: Scenario = {
   id: 'complete-loss',
   title: 'Complete cluster loss',
@@ -68,7 +93,7 @@ export const completeLossScenario: Scenario = {
     '--cluster prod --backup full_backup_20261123_031500 --gone 1,2,3',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  diagnosis: [allDisksLostRule],
+  diagnosis: [keptVolumesRule, allDisksLostRule],
   example: (now) => projectEverythingLost(now),
   need: () => 'everything',
   rebuilds: true,

@@ -15,7 +15,7 @@ import {
   sendTestEvent,
 } from '../../steps/checks/applications.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
-import { createUnknownLossMeter } from '../../steps/checks/loss-meter.ts'
+import { createUnknownLossMeter, type LossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import {
   discoverApplications,
@@ -31,6 +31,7 @@ import {
   createPriorRestoreCheck,
 } from '../../steps/rebuild/complete-loss.ts'
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
+import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import {
   listUnrestoredSettings,
   listUnrestoredUsers,
@@ -42,7 +43,7 @@ import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
 import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
-import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
+import { manageKeptTopics, manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
@@ -56,17 +57,53 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 /** For a page that is printed without a backup. */
 const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] }
 
+/** The cluster is gone, but every volume is kept. This list has no step that restores or deletes anything. */
+const buildKeptVolumeSteps = ({ thresholds, stability }: RecoveryOptions, loss: LossMeter): readonly RunbookPart[] => {
+  const built = recordNewBrokers()
+  const proof = {
+    through: () => built.value().brokers,
+    before: () => null,
+    thresholds,
+    extraChecks: checkQuorumHealth,
+    extraAspects: ['contents'] as const,
+    loss,
+  }
+  return [
+    buildInspectionPhase(checkKeptVolumes()),
+    phase(
+      'infrastructure',
+      'Rebuild the cluster',
+      startOnKeptVolumes(),
+      waitForNewQuorum(),
+      waitForNewBrokers(),
+      built.step,
+      ...manageKeptTopics(),
+    ),
+    phase(
+      'verify',
+      'Verify',
+      sendCanaryRecords(proof),
+      verifyRecovery(proof),
+      checkStability({ ...proof, interval: stability }),
+    ),
+  ]
+}
+
 /**
  * `archives` has the key of encrypted archives, `passwordOf` the passwords of SCRAM users: no journal may have them.
  */
 export const buildCompleteLossSteps = ({
   archives,
   passwordOf,
+  openStore,
 }: ScenarioSources): ((options: RecoveryOptions) => readonly RunbookPart[]) => {
   // A plan and its run read the archives only once.
   const opening = cacheChainOpener(archives)
-  return ({ gone, rebuild, thresholds, stability }: RecoveryOptions): readonly RunbookPart[] => {
+  return (given: RecoveryOptions): readonly RunbookPart[] => {
+    const { gone, rebuild, thresholds, stability } = given
     const options = rebuild?.backup ?? NO_BACKUP
+    if (rebuild?.fromBackup === 'kept')
+      return buildKeptVolumeSteps(given, createKeptVolumesLossMeter(openStore, options.name))
     const declared = { gone, goneNodes: rebuild?.goneNodes ?? [] }
     const order = rebuild?.applications ?? []
     const health = new Map(order.map((each) => [each.name, each.health]))

@@ -1,6 +1,15 @@
 // Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record
 // through each.
-import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import {
+  act,
+  type Decision,
+  decide,
+  type Guard,
+  inspect,
+  type Step,
+  type StepProgress,
+  type WriteStepSpec,
+} from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
@@ -74,13 +83,23 @@ const pollRegistration = async (world: WriteWorld): Promise<boolean> => {
 }
 
 export const applyDeployment = (files: readonly string[], declared: DeclaredLosses): Step =>
-  act<ApplyDeploymentTarget>({
+  buildDeployStep(files, [...declared.goneNodes, ...declared.gone.map(String)], {
     id: 'apply-deployment',
     title: 'Build the cluster again from its deployment files',
     why: 'Every node starts on a new, empty disk. Together they form one new cluster.',
+    guards: [noOldDataGuard(declared)],
+  })
+
+/** `lost`: as in `DeployRequest`. */
+export const buildDeployStep = (
+  files: readonly string[],
+  lost: readonly string[],
+  spec: Pick<WriteStepSpec<ApplyDeploymentTarget>, 'id' | 'title' | 'why' | 'guards'>,
+): Step =>
+  act<ApplyDeploymentTarget>({
+    ...spec,
     effect: 'change',
     aspects: ['members', 'volumes', 'deployment'],
-    guards: [noOldDataGuard(declared)],
     budget: { expected: minutes(3), deadline: minutes(30) },
     resolve: async (world) => {
       const { deployment } = await world.survey()
@@ -102,10 +121,13 @@ export const applyDeployment = (files: readonly string[], declared: DeclaredLoss
       changes: [...changes, ...diff],
     }),
     act: async (world, { digest }, signal) => {
-      const lost = [...declared.goneNodes, ...declared.gone.map(String)]
+      const report = (detail: string): void => {
+        world.interruptSignal.throwIfAborted()
+        world.reportProgress({ detail })
+      }
       await world.change.platform.builder?.deploy(
         files,
-        { digest, lost, registered: () => pollRegistration(world) },
+        { digest, lost, registered: () => pollRegistration(world), report, run: world.run },
         signal,
       )
     },

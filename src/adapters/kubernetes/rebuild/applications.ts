@@ -210,6 +210,10 @@ export const getHeldReplicas = ({ metadata }: KubeWorkloadObject): number | null
 const isSwitchedOff = ({ object }: ScalableKubeWorkload): boolean =>
   object.spec?.replicas === 0 && getHeldReplicas(object) === null && getDeclaredReplicas(object) === 0
 
+/** Strimzi's entity operator, exporter and Cruise Control: they belong to the Kafka resource, and are no applications. */
+const isPartOfKafka = ({ object }: ScalableKubeWorkload): boolean =>
+  object.metadata?.labels?.['strimzi.io/kind'] === 'Kafka'
+
 interface NamespaceWorkloads {
   readonly client: KubeClient
   readonly all: readonly ScalableKubeWorkload[]
@@ -301,7 +305,8 @@ export const listKubeApplications = async (
   const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
   const findAddress = createAddressFinder(client, { labels, selectors }, signal)
   const found = own.all.filter(
-    (each) => !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each),
+    (each) =>
+      !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each) && !isPartOfKafka(each),
   )
   const findServiceRole = ({ object }: ScalableKubeWorkload) =>
     SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))

@@ -48,15 +48,18 @@ const formatRebindCommand = ({ metadata, spec }: V1PersistentVolume): string => 
   )
 }
 
-const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnusedVolume => {
+type UnboundVolume = UnusedVolume & { readonly claim: string }
+
+const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnboundVolume => {
   const { metadata, spec, status } = volume
-  const claim = spec?.claimRef?.name
+  const claim = spec?.claimRef?.name ?? ''
   const what =
     status?.phase === 'Available'
       ? `Available, and kept for volume claim ${claim}`
       : `${status?.phase}, formerly of volume claim ${claim}`
   return {
     name: metadata?.name ?? '',
+    claim,
     what,
     state: isOurs
       ? known('intact', VOLUMES_SOURCE)
@@ -73,7 +76,7 @@ export const listUnboundVolumes = async (
   client: KubeClient,
   selectors: RoleSelectors,
   signal: AbortSignal,
-): Promise<readonly UnusedVolume[]> => {
+): Promise<readonly UnboundVolume[]> => {
   const [statefulSets, volumes] = await Promise.all([
     listClusterStatefulSets(client, selectors, signal),
     listResources(client, 'persistentvolumes', signal),

@@ -13,6 +13,7 @@ import {
 } from '../objects.ts'
 import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
 import { getControllerRef, listResourcePage } from '../resources.ts'
+import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
 import {
   applyLikeKubectl,
   isForbiddenNamespace,
@@ -104,7 +105,7 @@ export interface KubeRebuildContext {
 }
 
 /** Either manifests to apply, or StatefulSets to scale. */
-export interface KubeRebuildSource {
+export interface KubeRebuildSource extends Pick<DeploymentPlan, 'createsTopics'> {
   readonly source: string
   readonly manifests: readonly KubeManifest[]
   readonly statefulSets: readonly StatefulSetScale[]
@@ -115,10 +116,10 @@ const isClusterManifest = (manifest: KubeManifest, { client, selectors }: KubeRe
   manifest.metadata.namespace === client.namespace &&
   isClusterWorkload(manifest as V1StatefulSet, selectors)
 
-/** Whether there are brokers without a StatefulSet: then an operator has created them, and kdr has nothing to do. */
-const hasOperatorBrokers = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<boolean> => {
+/** A broker without a StatefulSet: an operator has created it, and kdr has nothing to do. */
+const findOperatorBroker = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal) => {
   const { items } = await listResourcePage(client, 'pods', signal)
-  return items.some(
+  return items.find(
     (pod) => getControllerRef(pod.metadata)?.kind !== 'StatefulSet' && getRolesOfPod(pod, selectors).includes('broker'),
   )
 }
@@ -131,8 +132,10 @@ const resolveRebuildSource = async (
   signal: AbortSignal,
 ): Promise<KubeRebuildSource> => {
   const { namespace } = context.client
-  if (files.length === 0 && (await hasOperatorBrokers(context, signal)))
-    return { source: 'their operator', manifests: [], statefulSets: [] }
+  const broker = files.length === 0 ? await findOperatorBroker(context, signal) : undefined
+  const isStrimzi = broker?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] !== undefined
+  if (broker !== undefined)
+    return { source: 'their operator', manifests: [], statefulSets: [], ...(isStrimzi && { createsTopics: true }) }
   if (files.length === 0)
     return {
       source: `the StatefulSets of namespace ${namespace}`,
@@ -302,5 +305,6 @@ export const planKubeRebuild = async (
     changes: changes.length === 0 && begun ? [end] : changes,
     ...(skipped.length === 0 ? {} : { skipped }),
     ...(begun ? { begun: true as const } : {}),
+    ...(parts.createsTopics && { createsTopics: true }),
   }
 }

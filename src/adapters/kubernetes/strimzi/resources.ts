@@ -19,7 +19,7 @@ const GROUP_BY_KIND = {
 export type StrimziKind = keyof typeof GROUP_BY_KIND
 
 /** Strimzi 0.49 added v1, and 1.0 removed v1beta2. */
-const API_VERSIONS = ['v1', 'v1beta2']
+export const STRIMZI_API_VERSIONS = ['v1', 'v1beta2']
 
 export interface StrimziCondition {
   readonly type?: string
@@ -47,9 +47,10 @@ export const listStrimziResources = async <Spec = unknown, Status = unknown>(
   kind: StrimziKind,
   signal: AbortSignal,
   cluster?: string,
+  versions = STRIMZI_API_VERSIONS,
 ): Promise<readonly StrimziResource<Spec, Status>[]> => {
   const group = GROUP_BY_KIND[kind]
-  for (const version of API_VERSIONS) {
+  for (const version of versions) {
     const apiVersion = `${group}/${version}`
     const found = await findApiResource(client, { apiVersion, kind, metadata: { name: '' } }, signal)
     if (found === null) continue
@@ -78,7 +79,7 @@ export const isStrimziInstalled = async (client: KubeClient, signal: AbortSignal
       { apiVersion: `${GROUP_BY_KIND.Kafka}/${version}`, kind: 'Kafka', metadata: { name: '' } },
       signal,
     )
-  return (await Promise.all(API_VERSIONS.map(find))).some((found) => found !== null)
+  return (await Promise.all(STRIMZI_API_VERSIONS.map(find))).some((found) => found !== null)
 }
 
 export const hasStrimziCondition = ({ status }: StrimziResource, type: string): boolean =>

@@ -8,13 +8,24 @@ import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, nullIfNotFound, readKubeObject } from '../objects.ts'
 import { listResourcePage, listResources } from '../resources.ts'
-import { listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziKind } from './resources.ts'
+import {
+  listStrimziResources,
+  STRIMZI_API_VERSIONS,
+  STRIMZI_CLUSTER_LABEL,
+  type StrimziKind,
+  type StrimziResource,
+} from './resources.ts'
+import { KDR_MARK_ANNOTATION, MANAGED_ANNOTATION } from './topics.ts'
 
 /** An object with the fields that a rebuild reads. */
 export interface StrimziObject extends KubeManifest {
   readonly spec?: KubeJsonObject
   readonly data?: Readonly<Record<string, string>>
-  readonly status?: { readonly clusterId?: string; readonly nodeIds?: readonly number[]; readonly secret?: string }
+  readonly status?: StrimziResource['status'] & {
+    readonly clusterId?: string
+    readonly nodeIds?: readonly number[]
+    readonly secret?: string
+  }
 }
 
 export const toCoreObject = (kind: string, name: string): StrimziObject => ({
@@ -29,8 +40,19 @@ export const formatObjectName = ({ kind, metadata }: KubeManifest): string => `$
 export const findObject = (client: KubeClient, object: KubeManifest, signal: AbortSignal) =>
   nullIfNotFound(readKubeObject<StrimziObject>(client, object, signal))
 
+/** In the oldest version that is served: v1 hides the fields that only v1beta2 has. */
 export const listClusterObjects = (client: KubeClient, kind: StrimziKind, signal: AbortSignal, cluster?: string) =>
-  listStrimziResources(client, kind, signal, cluster) as Promise<readonly StrimziObject[]>
+  listStrimziResources(client, kind, signal, cluster, STRIMZI_API_VERSIONS.toReversed()) as Promise<
+    readonly StrimziObject[]
+  >
+
+export const listSavedObjects = ({ objects }: SavedDeployment, kind: string): readonly StrimziObject[] =>
+  objects.filter((each) => each.kind === kind).map(({ manifest }) => manifest as StrimziObject)
+
+/** By its namespace. Without the resources, by the addresses that Strimzi gives the brokers of an internal listener. */
+export const isBackupOfNamespace = (namespace: string, brokers: readonly string[], saved?: SavedDeployment): boolean =>
+  saved?.objects.some(({ kind, name }) => kind === 'Namespace' && name === namespace) === true ||
+  brokers.some((address) => address.includes(`-kafka-brokers.${namespace}.svc`))
 
 /** The key of a CA, then its certificate. */
 export const listCaSecrets = (cluster: string, ca: 'cluster' | 'clients'): readonly StrimziObject[] =>
@@ -71,8 +93,10 @@ const TRANSIENT_ANNOTATION_PATTERN = /^(?:kdr\.dev\/|strimzi\.io\/(?:force-|manu
 /** Leaves out what changes by itself, so that an idle cluster needs no new backup. The uid tells a recreated Kafka. */
 const toSavedManifest = ({ metadata, status, ...rest }: StrimziObject): StrimziObject => {
   const { name, uid, labels } = metadata
+  // A topic that kdr has made unmanaged for a restore is managed otherwise.
+  const isHeld = metadata.annotations?.[KDR_MARK_ANNOTATION] !== undefined
   const annotations = Object.entries(metadata.annotations ?? {}).filter(
-    ([key]) => !TRANSIENT_ANNOTATION_PATTERN.test(key),
+    ([key]) => !TRANSIENT_ANNOTATION_PATTERN.test(key) && !(isHeld && key === MANAGED_ANNOTATION),
   )
   const { clusterId, nodeIds, secret } = status ?? {}
   return {
@@ -134,7 +158,7 @@ export const saveStrimziDeployment = async (
   }
   const pools = await listClusterObjects(client, 'KafkaNodePool', signal, name)
   const [topics, users] = [await listOrNote('KafkaTopic'), await listOrNote('KafkaUser')]
-  const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name}`
+  const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/name=${name}-kafka`
   const claims = await listResources(client, 'persistentvolumeclaims', signal, { labelSelector })
   const logins = [
     ...listCaSecrets(name, 'cluster'),
@@ -159,8 +183,9 @@ export const saveStrimziDeployment = async (
     ...(await readOrNote(logins.filter(isHeld), NEW_LOGINS)),
     ...(await readOrNote(referenced.filter(isHeld), CREATE_BY_HAND)),
     ...claims.map(({ metadata, spec }) => ({
-      ...toCoreObject('PersistentVolumeClaim', metadata?.name ?? ''),
-      spec: omitUndefined({ volumeName: spec?.volumeName }),
+      ...toCoreObject('PersistentVolumeClaim', ''),
+      metadata: { name: metadata?.name ?? '', labels: metadata?.labels ?? {} },
+      spec: { ...spec },
     })),
   ]
   return {

@@ -6,9 +6,9 @@ import type { DeclaredTopic } from '../../../model/declarations.ts'
 import { isPauseRequested } from './pause.ts'
 import { hasStrimziCondition, type StrimziResource } from './resources.ts'
 
-const MANAGED_ANNOTATION = 'strimzi.io/managed'
+export const MANAGED_ANNOTATION = 'strimzi.io/managed'
 /** Tells kdr's `managed: "false"` from the team's own, also after a crash and without the journal. */
-const KDR_MARK_ANNOTATION = 'kdr.dev/unmanaged'
+export const KDR_MARK_ANNOTATION = 'kdr.dev/unmanaged'
 
 export const UNMANAGED_BY_KDR = { [MANAGED_ANNOTATION]: 'false', [KDR_MARK_ANNOTATION]: 'true' } as const
 

@@ -5,7 +5,8 @@ import { compact, pick } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
-import { valueOr } from '../../../model/known.ts'
+import { listDataNodes } from '../../../judgement/loss/complete-loss.ts'
+import { isKnownAs, known, valueOr } from '../../../model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
@@ -174,13 +175,25 @@ const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal
   }
 }
 
+const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
+
+/** Where no node runs and an operator may have run the cluster, its volumes may be all that is left of it. */
+const surveyForDiagnosis = async ({ observe, ports }: World, signal: AbortSignal): Promise<Survey> => {
+  const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
+  const { rebuild } = ports.platform
+  const isGone = survey.members.known && listDataNodes(survey).every(({ state }) => !isKnownAs(state, 'running'))
+  if (!isGone || rebuild?.saved === undefined) return survey
+  const volumes = await rebuild.unusedVolumes(ports.clock.deadline(VOLUMES_TIMEOUT_MS, signal)).catch(() => null)
+  return volumes === null ? survey : { ...survey, volumes: known(volumes, 'volumes of the platform') }
+}
+
 const diagnoseOnce = async (
   world: World,
   invocation: Invocation,
   runs: RunHistoryWatch,
   signal: AbortSignal,
 ): Promise<DiagnosisView> => {
-  const [surveying, reading] = [world.observe(DIAGNOSIS_ASPECTS, null, signal), runs.read()]
+  const [surveying, reading] = [surveyForDiagnosis(world, signal), runs.read()]
   const [survey, found, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
     surveying,
     surveying.then((taken) => diagnoseWithStore(world, invocation, taken, reading, signal)),

@@ -6,12 +6,13 @@ import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../.
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../../../backup/read/links.ts'
-import { loadManifestPair } from '../../../backup/read/read-archive.ts'
+import { loadManifestPair, openArchive } from '../../../backup/read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
 import { KdrError, onCode, usageError } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
+import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
 import { type Instant, type Millis, parseInstant, plural, seconds } from '../../../units.ts'
 import { classifyLooseArchives } from '../../wiring/legacy-archives.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -194,6 +195,8 @@ export interface BackupCriteria {
   readonly toTime: Instant | null
   /** The advertised addresses of this cluster's brokers. */
   readonly endpoints: readonly string[]
+  /** Whether the platform knows a backup with other addresses as its own. */
+  readonly isOwn?: SavedDeploymentAccess['isOwn']
   /**
    * The cluster that answers now, and when its first node started. If it was built after the loss, its backups have no
    * more records than it has itself.
@@ -282,11 +285,26 @@ const severalClustersError = (
   return usageError(what, hint, 'several-clusters')
 }
 
+const isOwnCluster = async (
+  { store, opener, criteria: { endpoints, isOwn }, signal }: BackupSearch,
+  { backups }: BackedUpCluster,
+  addresses: readonly string[],
+): Promise<boolean> => {
+  if (addresses.some((address) => endpoints.includes(address))) return true
+  const newest = backups.find(({ defect }) => defect?.kind !== 'damaged')
+  if (isOwn === undefined || newest === undefined) return isOwn?.(addresses, undefined) ?? false
+  const metadata = await openArchive(store, newest.name, opener, signal)
+    .then((archive) => archive.metadata(signal))
+    .catch(onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)))
+  return isOwn(addresses, metadata?.deployment)
+}
+
 /** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
 export const filterOwnBackups = async (
-  { store, criteria, signal }: BackupSearch,
+  search: BackupSearch,
   listed: readonly BackupCandidate[],
 ): Promise<readonly BackupCandidate[]> => {
+  const { store, criteria, signal } = search
   const clusters = groupByCluster(listed)
   // All backups are of the cluster that answers: it was not rebuilt. This is a rehearsal on a healthy cluster.
   if (clusters.every(({ id }) => id === criteria.answering?.id)) return listed
@@ -294,7 +312,7 @@ export const filterOwnBackups = async (
   for (const cluster of clusters) {
     const addresses = cluster.id === criteria.answering?.id ? null : await readClusterAddresses(store, cluster, signal)
     // Backups without addresses may be of this cluster, so kdr must not silently leave them out.
-    if (addresses === null || addresses.some((address) => criteria.endpoints.includes(address))) ours.push(cluster)
+    if (addresses === null || (await isOwnCluster(search, cluster, addresses))) ours.push(cluster)
   }
   const lost = findLostClusters(ours, criteria)
   if (lost === null) throw severalClustersError(clusters, store.location, criteria)

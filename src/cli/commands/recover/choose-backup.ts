@@ -3,7 +3,7 @@
 // best. It does the same if a backup proves unreadable during the restore.
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
-import { compact } from '../../../collections.ts'
+import { compact, omitUndefined } from '../../../collections.ts'
 import { type ExitName, KdrError, onCode } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -73,6 +73,7 @@ export const buildBackupCriteria = async (
     name,
     toTime,
     endpoints: await listOwnBrokerAddresses(world, signal),
+    ...omitUndefined({ isOwn: ports.platform.rebuild?.saved?.isOwn }),
     answering,
     now: ports.clock.now(),
     command,

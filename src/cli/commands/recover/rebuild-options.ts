@@ -2,6 +2,8 @@
 // name of the backup, so that a resumed run restores the same backup even if `latest` has changed.
 import { existsSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
+import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
+import { openBackupChain } from '../../../backup/read/chain.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
@@ -11,12 +13,22 @@ import type { ClusterNode } from '../../../model/node.ts'
 import type { RebuildQuery } from '../../../model/rebuild.ts'
 import type { RebuildOptions } from '../../../scenarios/scenario.ts'
 import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
-import { formatDuration, formatInstant, type Instant, type Millis, seconds } from '../../../units.ts'
+import {
+  formatDuration,
+  formatInstant,
+  type Instant,
+  type Millis,
+  minutes,
+  parseInstant,
+  seconds,
+} from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
-import { formatTable, measureColumns, wrapText } from '../../output/text.ts'
+import { formatTable, measureColumns, printWrapped, wrapText } from '../../output/text.ts'
+import { requireRecoveryPermissions } from '../../run/permissions.ts'
 import {
   chooseBackupStore,
+  chooseStoreByLocation,
   findBackupStore,
   loadDecryptionKeys,
   resolveBackupName,
@@ -33,6 +45,7 @@ import {
 
 interface RebuildFlags extends CommonOptions {
   readonly backup?: string
+  readonly dryRun?: boolean
   readonly toTime?: Instant
   readonly deployment?: readonly string[]
   readonly gone?: readonly (number | string)[]
@@ -236,6 +249,50 @@ export const isClusterDataLost = async (
     ports.platform.rebuild !== null,
   ).instead === null
 
+/**
+ * Gives the platform the resources in the backup, from the newest archive of its chain that has them. False: none has.
+ * Throws the errors of the store and the key.
+ */
+export const useSavedDeployment = async (
+  invocation: Invocation,
+  { ports }: World,
+  { backup, goneNodes }: Pick<RebuildOptions, 'backup' | 'goneNodes'>,
+): Promise<boolean> => {
+  const access = ports.platform.rebuild?.saved
+  if (access === undefined || backup === null || backup.acceptLossy) return false
+  const { signal } = invocation.interruption
+  const chosen = chooseStoreByLocation(invocation, backup.store)
+  return withStore(chosen, async (store) => {
+    const chain = await openBackupChain(store, backup.name, await loadDecryptionKeys(chosen), signal)
+    for (const { manifest, metadata } of chain.toReversed()) {
+      if (!manifest.entries.some(({ path }) => path === METADATA_ENTRY_PATHS.deployment)) continue
+      const { deployment } = await metadata(signal)
+      for (const lack of deployment?.lacks ?? [])
+        printWrapped(invocation.terminal, `note: ${manifest.name} lacks ${lack}`)
+      if (deployment === undefined || deployment.objects.length === 0) continue
+      access.use({ ...deployment, name: manifest.name, takenAt: parseInstant(manifest.backup_date), lost: goneNodes })
+      return true
+    }
+    return false
+  })
+}
+
+const PLAN_TIMEOUT_MS: Millis = minutes(1)
+
+/** Files that the operator names come first. Throws the errors of the platform's plan. */
+const chooseRebuildSource = async (
+  invocation: RebuildInvocation,
+  world: World,
+  options: Pick<RebuildOptions, 'backup' | 'goneNodes'>,
+): Promise<Pick<RebuildOptions, 'fromBackup'>> => {
+  if (invocation.options.deployment !== undefined || !(await useSavedDeployment(invocation, world, options))) return {}
+  const { platform, clock } = world.ports
+  const signal = clock.deadline(PLAN_TIMEOUT_MS, invocation.interruption.signal)
+  const plan = await platform.rebuild?.plan([], signal)
+  if (invocation.options.dryRun !== true) await requireRecoveryPermissions(world, 'saved-resources', signal)
+  return { fromBackup: plan?.keptVolumes === undefined ? 'new' : 'kept' }
+}
+
 /** Checks the deployment first, so that a wrong path fails before the survey. */
 export const buildRebuildOptions = async (invocation: RebuildInvocation, world: World): Promise<RebuildOptions> => {
   const deployment = resolveDeploymentPaths(invocation, world)
@@ -246,6 +303,7 @@ export const buildRebuildOptions = async (invocation: RebuildInvocation, world: 
   const pinned = await pinBackupIfPossible(invocation, world, lost)
   return {
     ...pinned,
+    ...(await chooseRebuildSource(invocation, world, { ...pinned, ...given })),
     deployment,
     applications,
     event: world.settings.rebuild?.event ?? null,

@@ -158,6 +158,8 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   try {
     if (past.started !== null) session.recall(past.started)
     const given = await buildResumedOptions(options, world.settings, entry)
+    if (given.rebuild?.fromBackup !== undefined)
+      await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
     const need = entry.need(given)
     return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) => {
       const result = await resumeRun(

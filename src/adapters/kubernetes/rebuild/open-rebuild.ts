@@ -1,0 +1,62 @@
+// The rebuild part of the platform port. It builds from manifests or StatefulSets, or, once a run has handed them over,
+// from Strimzi's resources in a backup.
+import type { RebuildReader, RebuildWriter, SavedDeploymentSource } from '../../../ports/platform.ts'
+import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
+import { nullIfNotFound } from '../objects.ts'
+import type { PodInspector } from '../read/inspector.ts'
+import { rebuildStrimziCluster } from '../strimzi/rebuild.ts'
+import { inspectRebuild, toStrimziPlan } from '../strimzi/rebuild-plan.ts'
+import { isBackupOfNamespace, saveStrimziDeployment } from '../strimzi/save.ts'
+import { listStrimziVolumes } from '../strimzi/volumes.ts'
+import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
+import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
+import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
+
+export interface KubeRebuild {
+  readonly reader: RebuildReader
+  readonly writer: RebuildWriter
+  /** The last part of the cluster's identity. Throws `not-found`, unless a run is about to create the namespace. */
+  readonly readNamespaceId: (signal: AbortSignal) => Promise<string | undefined>
+}
+
+export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspector): KubeRebuild => {
+  const { client, selectors } = context
+  const { core, namespace: name } = client
+  let source: SavedDeploymentSource | null = null
+  return {
+    readNamespaceId: async (signal) => {
+      const reading = client.call(signal, { verb: 'get', resource: 'namespaces', name }, (options) =>
+        core.readNamespace({ name }, options),
+      )
+      const metadata = (await (source === null ? reading : nullIfNotFound(reading)))?.metadata
+      if (source !== null && (metadata === undefined || metadata.deletionTimestamp !== undefined))
+        return toLostNamespaceId(client)
+      return metadata?.annotations?.[IDENTITY_ANNOTATION] ?? metadata?.uid
+    },
+    reader: {
+      applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
+      unusedVolumes: async (signal) =>
+        listStrimziVolumes(client, await listUnboundVolumes(client, selectors, signal), source, signal),
+      plan: async (files, signal) => {
+        if (source !== null) return toStrimziPlan(await inspectRebuild(client, source, signal), source, name)
+        const { parts: _, ...plan } = await planKubeRebuild(context, files, signal)
+        return plan
+      },
+      saved: {
+        read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal),
+        isOwn: (brokers, saved) => isBackupOfNamespace(name, brokers, saved),
+        use: (given) => {
+          source = given
+        },
+      },
+    },
+    writer: {
+      hold: (application, signal) => holdKubeApplication(client, application, signal),
+      release: (application, replicas, signal) => releaseKubeApplication(client, application, replicas, signal),
+      deploy: (files, request, signal) =>
+        source === null
+          ? deployKubeCluster(context, inspector, files, request, signal)
+          : rebuildStrimziCluster(client, source, request, signal),
+    },
+  }
+}

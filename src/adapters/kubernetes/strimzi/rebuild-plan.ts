@@ -1,0 +1,195 @@
+// Compares the objects of a backup with the namespace: what a rebuild of a cluster of Strimzi has to create, and whether
+// the cluster starts on kept volumes or on new ones. Changes nothing, and shows only the names of objects.
+import { createHash } from 'node:crypto'
+import { compact } from '../../../collections.ts'
+import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
+import type { SavedDeploymentSource } from '../../../ports/platform.ts'
+import type { KubeClient } from '../client.ts'
+import { findApiResource } from '../objects.ts'
+import { badDeploymentError } from '../rebuild/manifests.ts'
+import { isClaimLost } from '../rebuild/statefulsets.ts'
+import { listResources } from '../resources.ts'
+import { isPauseRequested, PAUSED_BY_ANNOTATION } from './pause.ts'
+import { STRIMZI_API_VERSIONS } from './resources.ts'
+import {
+  findObject,
+  formatObjectName,
+  listCaSecrets,
+  listClusterObjects,
+  listSavedObjects,
+  listUserSecrets,
+  type StrimziObject,
+  toCoreObject,
+} from './save.ts'
+import { getClaimPod, getVolumeClaim, judgeKeptVolumes, listClusterVolumes } from './volumes.ts'
+
+/**
+ * The mark on a Kafka that kdr is rebuilding, until its brokers are registered. `kept`: it starts on its old volumes.
+ * `new`: on empty ones. `certificates`: on empty ones, and kdr has begun to put the saved CAs back.
+ */
+export const REBUILD_MARK_ANNOTATION = 'kdr.dev/rebuilding'
+
+const RESOURCE_KINDS = ['Kafka', 'KafkaNodePool', 'KafkaUser', 'KafkaTopic'] as const
+
+/** `<cluster>-<pool>-<node id>` */
+export const listPoolPods = (cluster: string, pools: readonly StrimziObject[]): readonly string[] =>
+  pools.flatMap(({ metadata, status }) => (status?.nodeIds ?? []).map((id) => `${cluster}-${metadata.name}-${id}`))
+
+/** The saved version, or else the one that the installed operator serves. Throws `bad-deployment`. */
+const chooseApiVersion = async (client: KubeClient, kafka: StrimziObject, signal: AbortSignal): Promise<string> => {
+  for (const apiVersion of [kafka.apiVersion, ...STRIMZI_API_VERSIONS.map((each) => `kafka.strimzi.io/${each}`)])
+    if ((await findApiResource(client, { ...kafka, apiVersion }, signal)) !== null) return apiVersion
+  throw badDeploymentError(
+    `the backup has Kafka ${kafka.metadata.name}, but Strimzi is not installed in context ${client.context}`,
+    `install Strimzi so that it watches namespace ${client.namespace}, then run the same command again`,
+  )
+}
+
+/** A renewal keeps the key of a CA. A Kafka that was applied again has new keys, which no client knows. */
+const hasOtherCas = async (client: KubeClient, source: SavedDeploymentSource, name: string, signal: AbortSignal) => {
+  const keys = (['cluster', 'clients'] as const).map((ca) => listCaSecrets(name, ca)[0]?.metadata.name)
+  for (const saved of listSavedObjects(source, 'Secret').filter(({ metadata }) => keys.includes(metadata.name))) {
+    const live = await findObject(client, saved, signal)
+    if (live !== null && live.data?.['ca.key'] !== saved.data?.['ca.key']) return true
+  }
+  return false
+}
+
+/** Everything in a namespace that is being deleted counts as gone. Throws `bad-deployment`, and API errors. */
+export const inspectRebuild = async (client: KubeClient, source: SavedDeploymentSource, signal: AbortSignal) => {
+  const saved = listSavedObjects(source, 'Kafka')[0] as StrimziObject
+  const { name } = saved.metadata
+  const [apiVersion, namespace, volumes] = await Promise.all([
+    chooseApiVersion(client, saved, signal),
+    findObject(client, toCoreObject('Namespace', client.namespace), signal),
+    listClusterVolumes(client, source, signal),
+  ])
+  const isActive = namespace !== null && namespace.metadata.deletionTimestamp === undefined
+  const [allClaims, ...lists] = await Promise.all([
+    isActive ? listResources(client, 'persistentvolumeclaims', signal) : [],
+    ...RESOURCE_KINDS.map((kind) => (isActive ? listClusterObjects(client, kind, signal) : [])),
+  ])
+  const live = new Map(lists.flat().map((each) => [formatObjectName(each), each]))
+  const kafka = live.get(formatObjectName(saved))
+  const mark = kafka?.metadata.annotations?.[REBUILD_MARK_ANNOTATION]
+  const savedPools = listSavedObjects(source, 'KafkaNodePool')
+  const pools = savedPools.flatMap((pool) => live.get(formatObjectName(pool)) ?? [])
+  const claims = allClaims.filter(({ metadata }) => getClaimPod(metadata?.name ?? '')?.startsWith(`${name}-`))
+  const isInUse = (volume: (typeof volumes)[number]) =>
+    kafka !== undefined && mark !== 'kept' && claims.some(({ spec }) => spec?.volumeName === volume.metadata?.name)
+  const kept = volumes.filter((volume) => !isInUse(volume))
+  const resources = RESOURCE_KINDS.flatMap((kind) => listSavedObjects(source, kind))
+    .filter((each) => !live.has(formatObjectName(each)))
+    // Pools that were applied again may have other names.
+    .filter(({ kind }) => kind !== 'KafkaNodePool' || kafka?.status?.clusterId === undefined)
+    .map((each) => ({ ...each, apiVersion }))
+  // An existing user keeps its Secret: the User Operator creates a missing one within seconds.
+  const userSecrets = listSavedObjects(source, 'KafkaUser')
+    .filter((user) => live.has(formatObjectName(user)))
+    .flatMap(listUserSecrets)
+    .map(formatObjectName)
+  const wanted = [...listSavedObjects(source, 'ConfigMap'), ...listSavedObjects(source, 'Secret')].filter(
+    (each) => !userSecrets.includes(formatObjectName(each)),
+  )
+  const found = isActive ? await Promise.all(wanted.map((each) => findObject(client, each, signal))) : []
+  const pods = listPoolPods(name, pools)
+  const savedClaims = listSavedObjects(source, 'PersistentVolumeClaim')
+  const isPaused = kafka !== undefined && isPauseRequested(kafka)
+  const clusterId = kafka?.status?.clusterId
+  return {
+    name,
+    saved,
+    savedPools,
+    kafka,
+    mark,
+    isPaused,
+    pools,
+    namespace,
+    kept,
+    keptVolumes:
+      kept.length === 0
+        ? null
+        : judgeKeptVolumes({
+            kept,
+            wanted: savedClaims.map(({ metadata }) => metadata.name),
+            claims,
+            isForeign:
+              kafka !== undefined && (clusterId === undefined ? !isPaused : clusterId !== saved.status?.clusterId),
+            cluster: name,
+            namespace: client.namespace,
+          }),
+    lostClaims: claims.filter(isClaimLost),
+    /** The operator creates claims too, but not while it waits for pods that lack them. */
+    missingClaims: savedClaims.filter(
+      ({ metadata }) =>
+        claims.every((claim) => claim.metadata?.name !== metadata.name) &&
+        (kept.length > 0 || (kafka !== undefined && pods.includes(getClaimPod(metadata.name) ?? ''))),
+    ),
+    /** In the order to create them: a KafkaUser without its Secret would get a new one. */
+    missing: [...wanted.filter((_, at) => (found[at] ?? null) === null), ...resources],
+    replacesCas:
+      mark === 'certificates' ||
+      (kept.length === 0 &&
+        kafka !== undefined &&
+        kafka.metadata.uid !== saved.metadata.uid &&
+        (await hasOtherCas(client, source, name, signal))),
+  }
+}
+
+export type StrimziRebuildState = Awaited<ReturnType<typeof inspectRebuild>>
+
+const toChange = (change: DeploymentChange['change'], what: string): DeploymentChange => ({
+  what,
+  change,
+  diff: [],
+})
+
+const listChanges = (state: StrimziRebuildState, namespaceName: string): readonly DeploymentChange[] => {
+  const { name, saved, kafka, mark, isPaused, namespace, kept, lostClaims, missingClaims, missing } = state
+  const isTerminating = namespace?.metadata.deletionTimestamp !== undefined
+  const findVolume = (claim: string) => kept.find((volume) => getVolumeClaim(volume) === claim)?.metadata?.name
+  const topics = missing.filter(({ kind }) => kind === 'KafkaTopic')
+  const changes = compact([
+    isTerminating &&
+      toChange('change', `the KafkaTopics that keep namespace ${namespaceName} Terminating: remove their finalizers`),
+    (namespace === null || isTerminating) && toChange('create', `namespace ${namespaceName}`),
+    ...lostClaims.map(({ metadata }) => toChange('create', `volume claim ${metadata?.name}, whose volume is gone`)),
+    ...missingClaims.map(({ metadata }) =>
+      toChange('create', `volume claim ${metadata.name} on ${findVolume(metadata.name) ?? 'a new volume'}`),
+    ),
+    state.replacesCas &&
+      toChange('change', `the Secrets of the CAs and users of Kafka ${name} to the saved ones, and restart its pods`),
+    ...missing.filter(({ kind }) => kind !== 'KafkaTopic').map((each) => toChange('create', formatObjectName(each))),
+    ...topics.map((each) => toChange('create', `${formatObjectName(each)}, unmanaged at first`)),
+    kafka?.status?.clusterId === undefined &&
+      (kafka === undefined || isPaused) &&
+      toChange('change', `Kafka ${name} under a pause: cluster id ${saved.status?.clusterId}, and its old node ids`),
+  ])
+  const isOwnPause = kafka?.metadata.annotations?.[PAUSED_BY_ANNOTATION] !== undefined
+  return compact([
+    ...changes,
+    isPaused && (isOwnPause || changes.length > 0) && toChange('change', `Kafka ${name}: end its pause`),
+    mark !== undefined &&
+      toChange('change', `the record of the rebuild on Kafka ${name}: it is finished once every broker is registered`),
+  ])
+}
+
+export const toStrimziPlan = (
+  state: StrimziRebuildState,
+  source: SavedDeploymentSource,
+  namespace: string,
+): DeploymentPlan => {
+  const { keptVolumes, mark } = state
+  const skipped = source.lacks.map((lack) => `what the backup lacks: ${lack}`)
+  return {
+    source: `the resources in ${source.name}`,
+    // The same before, during and after the rebuild. It differs if volumes turn up after the approval.
+    digest: createHash('sha256')
+      .update(JSON.stringify([source.name, keptVolumes?.names.toSorted()]))
+      .digest('hex'),
+    changes: listChanges(state, namespace),
+    createsTopics: true,
+    ...(skipped.length > 0 && { skipped }),
+    ...(keptVolumes === null ? mark !== undefined && { begun: true } : { keptVolumes }),
+  }
+}

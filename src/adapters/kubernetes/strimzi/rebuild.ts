@@ -1,0 +1,281 @@
+// Builds a cluster of Strimzi again from the objects of a backup. Killed at any moment and called again, it goes on.
+// 1. Create the namespace. One that is being deleted waits for the finalizers of its KafkaTopics: remove them.
+// 2. Bind each kept volume to its claim, or replace the claims whose volume is gone.
+// 3. Create the missing objects, with the Kafka paused. If the Kafka was applied again, put the saved CAs back.
+// 4. Under the pause, set the cluster id and the node ids. Else the operator would choose new ones.
+// 5. End the pause, and wait for the brokers and the users.
+import { omitUndefined } from '../../../collections.ts'
+import { KdrError, onCode } from '../../../errors.ts'
+import type { DeployRequest, SavedDeploymentSource } from '../../../ports/platform.ts'
+import { poll } from '../../../ports/retry.ts'
+import { type Millis, minutes, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
+import type { KubeClient } from '../client.ts'
+import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
+import {
+  createKubeObject,
+  deleteKubeObject,
+  type KubeJsonObject,
+  type KubeManifest,
+  nullIfNotFound,
+  patchKubeObject,
+} from '../objects.ts'
+import { deleteLostClaim } from '../rebuild/statefulsets.ts'
+import { listResources } from '../resources.ts'
+import {
+  annotateStrimziResource,
+  isPauseInEffect,
+  PAUSE_ANNOTATION,
+  PAUSED_BY_ANNOTATION,
+  pauseKafka,
+  readKafkaResource,
+  unpauseKafka,
+} from './pause.ts'
+import {
+  inspectRebuild,
+  listPoolPods,
+  REBUILD_MARK_ANNOTATION,
+  type StrimziRebuildState,
+  toStrimziPlan,
+} from './rebuild-plan.ts'
+import { hasStrimziCondition, listStrimziResources, STRIMZI_CLUSTER_LABEL } from './resources.ts'
+import {
+  findObject,
+  listCaSecrets,
+  listClusterObjects,
+  listSavedObjects,
+  listUserSecrets,
+  type StrimziObject,
+  toCoreObject,
+} from './save.ts'
+import { MANAGED_ANNOTATION, UNMANAGED_BY_KDR } from './topics.ts'
+import { getVolumeClaim, retainVolume } from './volumes.ts'
+
+interface StrimziRebuild extends Pick<DeployRequest, 'report'> {
+  readonly client: KubeClient
+  readonly source: SavedDeploymentSource
+  readonly state: StrimziRebuildState
+  readonly signal: AbortSignal
+}
+
+/** `findPending` says what is still missing; null: nothing. Without `timeout`, the step's deadline ends the wait. */
+const waitFor = ({ report, signal }: StrimziRebuild, findPending: () => Promise<string | null>, timeout?: Millis) =>
+  poll(systemClock, findPending, {
+    until: (pending) => pending === null,
+    onWait: (pending) => report?.(pending ?? ''),
+    every: seconds(1),
+    signal,
+    ...omitUndefined({ timeout }),
+  })
+
+const mergeInto = ({ client, signal }: StrimziRebuild, object: KubeManifest, body: object, subresource?: 'status') =>
+  patchKubeObject(client, object, { type: 'merge-patch+json', body, ...omitUndefined({ subresource }) }, signal, {})
+
+/** Leaves an object as it is that exists by now. */
+const createSaved = async (
+  { client, signal }: StrimziRebuild,
+  { status: _, metadata: { name, labels, annotations }, ...rest }: StrimziObject,
+  more: Readonly<Record<string, string>> = {},
+): Promise<void> => {
+  const metadata = { name, ...omitUndefined({ labels }), annotations: { ...annotations, ...more } }
+  await createKubeObject(client, { ...rest, metadata }, signal).catch(onCode(null, 'conflict'))
+}
+
+const TOPIC_FINALIZER = 'strimzi.io/topic-operator'
+
+const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
+  const { client, source, signal } = rebuild
+  const namespace = toCoreObject('Namespace', client.namespace)
+  await waitFor(rebuild, async () => {
+    if ((await findObject(client, namespace, signal))?.metadata.deletionTimestamp === undefined) return null
+    for (const topic of await listClusterObjects(client, 'KafkaTopic', signal)) {
+      const { finalizers = [] } = topic.metadata
+      const metadata = { finalizers: finalizers.filter((each) => each !== TOPIC_FINALIZER) }
+      if (finalizers.includes(TOPIC_FINALIZER)) await nullIfNotFound(mergeInto(rebuild, topic, { metadata }))
+    }
+    return `namespace ${client.namespace} is Terminating: kubectl describe namespace shows what is left`
+  })
+  const [saved = namespace] = listSavedObjects(source, 'Namespace')
+  const { uid: _, ...metadata } = saved.metadata
+  const annotations = { ...metadata.annotations, [IDENTITY_ANNOTATION]: toLostNamespaceId(client) }
+  // No Lease can exist before the namespace. Of two runs, only one can create it, and the other ends here.
+  await createKubeObject(
+    client,
+    { ...namespace, metadata: { ...metadata, ...namespace.metadata, annotations } },
+    signal,
+  )
+}
+
+/** kdr creates the claims of kept volumes itself: a claim of the operator gets a new volume if the old one does not fit. */
+const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
+  const { client, state, signal } = rebuild
+  const create = (claim: StrimziObject, volumeName?: string) =>
+    createSaved(rebuild, { ...claim, spec: { ...claim.spec, volumeName } })
+  for (const lost of state.lostClaims) {
+    const { name = '', uid, labels = {} } = lost.metadata ?? {}
+    const claim = { ...toCoreObject('PersistentVolumeClaim', name), metadata: { name, labels } }
+    await deleteLostClaim(client, lost, signal)
+    await waitFor(rebuild, async () =>
+      (await listResources(client, 'persistentvolumeclaims', signal)).some(({ metadata }) => metadata?.uid === uid)
+        ? `volume claim ${name} is being deleted`
+        : null,
+    )
+    await create({ ...claim, spec: lost.spec as KubeJsonObject })
+  }
+  for (const claim of state.missingClaims) {
+    const volume = state.kept.find((each) => getVolumeClaim(each) === claim.metadata.name)
+    if (volume !== undefined) await retainVolume(client, volume, true, signal)
+    await create(claim, volume?.metadata?.name)
+  }
+  await waitFor(rebuild, async () => {
+    const claims = await listResources(client, 'persistentvolumeclaims', signal)
+    const unbound = state.kept.find((volume) =>
+      claims.every(({ spec, status }) => spec?.volumeName !== volume.metadata?.name || status?.phase !== 'Bound'),
+    )
+    return unbound === undefined ? null : `volume ${unbound.metadata?.name} is not bound to ${getVolumeClaim(unbound)}`
+  })
+}
+
+const waitForPause = (rebuild: StrimziRebuild): Promise<unknown> => {
+  const { client, state, signal } = rebuild
+  return waitFor(rebuild, async () =>
+    isPauseInEffect(await readKafkaResource(client, state.name, signal))
+      ? null
+      : `Strimzi has not paused Kafka ${state.name} yet. If this lasts, restart its Cluster Operator, ` +
+        `and check that it watches namespace ${client.namespace} and has its RoleBindings there`,
+  )
+}
+
+/** What the operator creates beside the nodes, after the name of the cluster. It creates them again. */
+const DEPLOYMENT_SUFFIXES = ['entity-operator', 'kafka-exporter', 'cruise-control']
+const CERTIFICATE_SUFFIXES = [
+  'kafka-brokers',
+  'cluster-operator-certs',
+  'entity-topic-operator-certs',
+  'entity-user-operator-certs',
+  'kafka-exporter-certs',
+  'cruise-control-certs',
+]
+
+/**
+ * For a paused Kafka. Stops its pods, puts the saved Secrets back, and deletes the certificates that the other CA has
+ * signed. The claims stay. A copy of each replaced Secret stays too, as `NAME-before-kdr`.
+ */
+const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
+  const { client, source, state, signal } = rebuild
+  const { name } = state
+  const remove = (object: KubeManifest) => nullIfNotFound(deleteKubeObject(client, object, signal))
+  for (const suffix of DEPLOYMENT_SUFFIXES)
+    await remove({ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: `${name}-${suffix}` } })
+  for (const podSet of await listClusterObjects(client, 'StrimziPodSet', signal, name)) await remove(podSet)
+  await waitFor(rebuild, async () => {
+    const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/kind=Kafka`
+    const [pod] = await listResources(client, 'pods', signal, { labelSelector })
+    return pod === undefined ? null : `pod ${pod.metadata?.name} is stopping`
+  })
+  const users = listSavedObjects(source, 'KafkaUser').flatMap(listUserSecrets)
+  const names = [...listCaSecrets(name, 'cluster'), ...listCaSecrets(name, 'clients'), ...users].map(
+    ({ metadata }) => metadata.name,
+  )
+  for (const saved of listSavedObjects(source, 'Secret').filter(({ metadata }) => names.includes(metadata.name))) {
+    const live = await findObject(client, saved, signal)
+    if (live !== null) {
+      await createSaved(rebuild, { ...live, metadata: { name: `${live.metadata.name}-before-kdr` } })
+      await remove(live)
+    }
+    await createSaved(rebuild, saved)
+  }
+  const pods = listPoolPods(name, await listClusterObjects(client, 'KafkaNodePool', signal, name))
+  for (const secret of [...pods, ...CERTIFICATE_SUFFIXES.map((suffix) => `${name}-${suffix}`)])
+    await remove(toCoreObject('Secret', secret))
+}
+
+/** For a paused Kafka that has no cluster id yet. The Kafka's id comes last: it shows that this is done. */
+const restoreIds = async (rebuild: StrimziRebuild): Promise<void> => {
+  const { client, state, signal } = rebuild
+  const clusterId = state.saved.status?.clusterId
+  for (const pool of await listClusterObjects(client, 'KafkaNodePool', signal, state.name)) {
+    const nodeIds = state.savedPools.find(({ metadata }) => metadata.name === pool.metadata.name)?.status?.nodeIds
+    await mergeInto(rebuild, pool, { status: { clusterId, nodeIds, roles: pool.spec?.['roles'] } }, 'status')
+  }
+  await mergeInto(rebuild, await readKafkaResource(client, state.name, signal), { status: { clusterId } }, 'status')
+}
+
+/** The brokers serve by then. A resource that stays not ready, such as Cruise Control, must not hold up the restore. */
+const OPERATORS_TIMEOUT_MS = minutes(5)
+
+/** Until the User Operator has had its turn, the users lack their ACLs and SCRAM logins. */
+const findPendingUser = async ({ client, state, signal }: StrimziRebuild): Promise<string | null> => {
+  const operators = state.saved.spec?.['entityOperator'] as { readonly userOperator?: unknown } | undefined
+  const users = operators?.userOperator ? await listStrimziResources(client, 'KafkaUser', signal, state.name) : []
+  const user = users.find(({ status }) => (status?.conditions ?? []).length === 0)
+  return user === undefined ? null : `the User Operator has not set up KafkaUser ${user.metadata.name} yet`
+}
+
+const waitForCluster = async (rebuild: StrimziRebuild, registered: DeployRequest['registered']): Promise<void> => {
+  const { client, state, signal } = rebuild
+  const read = () => readKafkaResource(client, state.name, signal)
+  await waitFor(rebuild, async () => {
+    if ((await registered?.()) ?? true) return null
+    const problem = (await read()).status?.conditions?.find(({ type }) => type === 'NotReady')?.message
+    return `Strimzi is starting the nodes of Kafka ${state.name}${problem === undefined ? '' : `: ${problem}`}`
+  })
+  await waitFor(
+    rebuild,
+    async () =>
+      hasStrimziCondition(await read(), 'Ready') ? findPendingUser(rebuild) : `Kafka ${state.name} is not Ready yet`,
+    OPERATORS_TIMEOUT_MS,
+  )
+}
+
+/** Throws `deployment-changed`, `old-data`, both exit refused, and API errors. */
+export const rebuildStrimziCluster = async (
+  client: KubeClient,
+  source: SavedDeploymentSource,
+  { digest, registered, report, run = 'rebuild' }: DeployRequest,
+  signal: AbortSignal,
+): Promise<void> => {
+  const state = await inspectRebuild(client, source, signal)
+  const { name, kafka, namespace, kept, keptVolumes, replacesCas } = state
+  const rebuild = { client, source, state, signal, ...omitUndefined({ report }) }
+  if (toStrimziPlan(state, source, client.namespace).digest !== digest)
+    throw new KdrError(`the volumes of Kafka ${name} have changed since kdr showed what it would create`, {
+      code: 'deployment-changed',
+      exit: 'refused',
+      hint: 'Run the same command again',
+    })
+  if (keptVolumes?.problem)
+    throw new KdrError(keptVolumes.problem.why, { code: 'old-data', exit: 'refused', hint: keptVolumes.problem.hint })
+  const mark = keptVolumes === null ? 'new' : 'kept'
+  const setMark = async (value: string | null) =>
+    annotateStrimziResource(
+      client,
+      await readKafkaResource(client, name, signal),
+      { [REBUILD_MARK_ANNOTATION]: value },
+      signal,
+    )
+  for (const volume of kept) await retainVolume(client, volume, false, signal)
+  if (namespace === null || namespace.metadata.deletionTimestamp !== undefined) await createNamespace(rebuild)
+  if (kafka !== undefined) await setMark(replacesCas ? 'certificates' : mark)
+  await createClaims(rebuild)
+  if (replacesCas) {
+    await pauseKafka(client, name, run, signal)
+    await waitForPause(rebuild)
+    await restoreCertificates(rebuild)
+    await setMark(mark)
+  }
+  const paused = { [PAUSE_ANNOTATION]: 'true', [PAUSED_BY_ANNOTATION]: run, [REBUILD_MARK_ANNOTATION]: mark }
+  for (const object of state.missing) {
+    const isManaged = object.kind === 'KafkaTopic' && object.metadata.annotations?.[MANAGED_ANNOTATION] !== 'false'
+    const unmanaged = isManaged ? UNMANAGED_BY_KDR : {}
+    await createSaved(rebuild, object, object.kind === 'Kafka' ? paused : unmanaged)
+  }
+  if (kafka === undefined || (state.isPaused && kafka.status?.clusterId === undefined)) {
+    // The operator writes the status when it sees the pause, and would overwrite an id that came before.
+    await waitForPause(rebuild)
+    await restoreIds(rebuild)
+  }
+  await unpauseKafka(client, name, signal)
+  await waitForCluster(rebuild, registered)
+  await setMark(null)
+}

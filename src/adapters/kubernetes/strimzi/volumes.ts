@@ -1,0 +1,148 @@
+// The volumes that have outlived a cluster of Strimzi: which they are, whether they are all of its volumes, and how they
+// get their volume claims again. Nothing here deletes or formats a volume.
+import type { V1PersistentVolume, V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import { groupBy } from '../../../collections.ts'
+import { known } from '../../../model/known.ts'
+import type { KeptVolumes, UnusedVolume } from '../../../model/rebuild.ts'
+import type { SavedDeploymentSource } from '../../../ports/platform.ts'
+import type { KubeClient } from '../client.ts'
+import { findApiResource, patchKubeObject } from '../objects.ts'
+import { listResources } from '../resources.ts'
+import { STRIMZI_CLUSTER_LABEL } from './resources.ts'
+import { listClusterObjects, listSavedObjects, toCoreObject } from './save.ts'
+
+/** `data-<volume id>-<cluster>-<pool>-<node id>`; only JBOD has a volume id. The group is the name of the pod. */
+const CLAIM_PATTERN = /^data-(?:\d+-)?(.+-.+-\d+)$/
+
+export const getClaimPod = (claim: string): string | undefined => CLAIM_PATTERN.exec(claim)?.[1]
+export const getVolumeClaim = ({ spec }: V1PersistentVolume): string => spec?.claimRef?.name ?? ''
+const getVolumeName = ({ metadata }: V1PersistentVolume): string => metadata?.name ?? ''
+
+/** No new claim can take such a volume. */
+const isReleased = ({ status }: V1PersistentVolume): boolean => ['Released', 'Failed'].includes(status?.phase ?? '')
+
+/**
+ * The volumes of the namespace that may have the cluster's records. Left out are released volumes that the operator has
+ * called lost, and those that the cluster had already replaced at the time of the backup.
+ */
+export const listClusterVolumes = async (client: KubeClient, source: SavedDeploymentSource, signal: AbortSignal) => {
+  const prefix = `${listSavedObjects(source, 'Kafka')[0]?.metadata.name}-`
+  const used = listSavedObjects(source, 'PersistentVolumeClaim').map(({ spec }) => spec?.['volumeName'])
+  const isOutdated = (volume: V1PersistentVolume) =>
+    !used.includes(getVolumeName(volume)) &&
+    new Date(volume.metadata?.creationTimestamp ?? 0).getTime() < source.takenAt
+  return (await listResources(client, 'persistentvolumes', signal)).filter(
+    (volume) =>
+      volume.spec?.claimRef?.namespace === client.namespace &&
+      getClaimPod(getVolumeClaim(volume))?.startsWith(prefix) === true &&
+      !(isReleased(volume) && (isOutdated(volume) || source.lost.includes(getVolumeName(volume)))),
+  )
+}
+
+interface KeptVolumeFacts {
+  readonly kept: readonly V1PersistentVolume[]
+  /** The names of the claims at the time of the backup. */
+  readonly wanted: readonly string[]
+  readonly claims: readonly V1PersistentVolumeClaim[]
+  /** The Kafka resource exists, and would start its nodes with another cluster id. */
+  readonly isForeign: boolean
+  readonly cluster: string
+  readonly namespace: string
+}
+
+/**
+ * A node that starts on an empty volume may become a leader, and the others then truncate their logs. So kdr starts the
+ * cluster only if every claim has exactly one kept volume.
+ */
+export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
+  const { kept, wanted, claims, isForeign, cluster, namespace } = facts
+  const names = kept.map((volume) => `${getVolumeName(volume)} (${getVolumeClaim(volume)})`)
+  const refuse = (why: string, hint: string) => ({ names, problem: { why, hint } })
+  const formatGone = (volumes: readonly V1PersistentVolume[]) => `--gone ${volumes.map(getVolumeName).join(',')}`
+  const bound = kept.filter((volume) => !isReleased(volume)).map(getVolumeName)
+  const restore =
+    'to restore the backup and lose the records after it, ' +
+    (bound.length === 0 ? `add ${formatGone(kept)}` : `release ${bound.join(', ')} and add ${formatGone(kept)}`)
+  const byClaim = groupBy(kept, getVolumeClaim)
+  const missing = wanted.filter((claim) => !byClaim.has(claim))
+  if (missing.length > 0)
+    return refuse(
+      `no volume is kept for ${missing.join(', ')}, and a node on an empty volume can make the others delete records`,
+      `if the cluster runs: kdr diagnose. Else bring the missing volumes back; or, ${restore}`,
+    )
+  const extra = kept.filter((volume) => !wanted.includes(getVolumeClaim(volume)))
+  if (extra.length > 0)
+    return refuse(
+      `the backup knows no node for ${extra.map(getVolumeClaim).join(', ')}`,
+      `name a newer backup with --backup; if these volumes have no data of this cluster: ${formatGone(extra)}`,
+    )
+  const [claim, several] = [...byClaim].find(([, volumes]) => volumes.length > 1) ?? []
+  if (several !== undefined)
+    return refuse(
+      `${several.map(getVolumeName).join(' and ')} both belonged to ${claim}`,
+      'kubectl get pv shows their age; name the volume that the node no longer used: --gone VOLUME',
+    )
+  const taken = claims.filter(({ metadata, spec }) =>
+    byClaim.get(metadata?.name ?? '')?.some((volume) => getVolumeName(volume) !== (spec?.volumeName ?? '')),
+  )
+  if (taken.length === 0 && !isForeign) return { names, problem: null }
+  const remove = `kubectl -n ${namespace} delete kafkanodepool,pvc`
+  return refuse(
+    `Kafka ${cluster} was created again, and does not use these volumes`,
+    `if it has no records that you need, delete it, then run the same command again: ` +
+      `kubectl -n ${namespace} delete kafka ${cluster}; ${remove} -l ${STRIMZI_CLUSTER_LABEL}=${cluster}`,
+  )
+}
+
+/**
+ * Adds the claims of a deleted Kafka resource to `unbound`, and marks the volumes that a rebuild would bind again.
+ * `source`: with it, only volumes of that cluster count.
+ */
+export const listStrimziVolumes = async (
+  client: KubeClient,
+  unbound: readonly (UnusedVolume & { readonly claim: string })[],
+  source: SavedDeploymentSource | null,
+  signal: AbortSignal,
+): Promise<readonly UnusedVolume[]> => {
+  const claims = await listResources(client, 'persistentvolumeclaims', signal)
+  const labelled = claims.filter(({ metadata }) => metadata?.labels?.['strimzi.io/kind'] === 'Kafka')
+  const kafkas = labelled.length === 0 ? [] : await listClusterObjects(client, 'Kafka', signal)
+  const orphans = labelled
+    .filter(({ status }) => status?.phase === 'Bound')
+    .filter(({ metadata }) =>
+      kafkas.every((kafka) => kafka.metadata.name !== metadata?.labels?.[STRIMZI_CLUSTER_LABEL]),
+    )
+    .map(
+      ({ metadata, spec }): UnusedVolume => ({
+        name: spec?.volumeName ?? '',
+        what: `bound to volume claim ${metadata?.name}, whose Kafka resource is gone`,
+        state: known('intact', 'PersistentVolumeClaims'),
+        giveBack: 'create its Kafka resource again',
+        outlivedCluster: true,
+      }),
+    )
+  const own = source && (await listClusterVolumes(client, source, signal)).map(getVolumeName)
+  const isLeft = (claim: string) =>
+    getClaimPod(claim) !== undefined && claims.every(({ metadata }) => metadata?.name !== claim)
+  const podSet = { apiVersion: 'core.strimzi.io/v1beta2', kind: 'StrimziPodSet', metadata: { name: '' } }
+  const hasStrimzi =
+    unbound.some(({ claim }) => isLeft(claim)) &&
+    ((await findApiResource(client, podSet, signal)) ??
+      (await findApiResource(client, { ...podSet, apiVersion: 'core.strimzi.io/v1' }, signal))) !== null
+  // A known state shows that a StatefulSet has this claim.
+  const marked = unbound.map(({ claim, ...volume }) =>
+    hasStrimzi && isLeft(claim) && !volume.state.known ? { ...volume, outlivedCluster: true as const } : volume,
+  )
+  return [...orphans, ...marked].filter(({ name }) => own?.includes(name) ?? true)
+}
+
+/** Kubernetes must not delete the volume when its claim goes. With `unbind`, a new claim of the same name can take it. */
+export const retainVolume = (client: KubeClient, volume: V1PersistentVolume, unbind: boolean, signal: AbortSignal) => {
+  const claimRef = unbind ? { claimRef: { uid: null, resourceVersion: null } } : {}
+  const body = {
+    metadata: { uid: volume.metadata?.uid },
+    spec: { persistentVolumeReclaimPolicy: 'Retain', ...claimRef },
+  }
+  const object = toCoreObject('PersistentVolume', getVolumeName(volume))
+  return patchKubeObject(client, object, { type: 'merge-patch+json', body }, signal, {})
+}

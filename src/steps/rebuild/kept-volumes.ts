@@ -1,0 +1,77 @@
+// The steps for a cluster that is gone while its volumes are kept, as after a deleted namespace. The backup gives only
+// the cluster's resources. Nothing is restored: the nodes start on their own data.
+import type { ArchiveManifest } from '../../backup/format/manifest.ts'
+import { loadManifestPair } from '../../backup/read/read-archive.ts'
+import { unique } from '../../collections.ts'
+import { type Guard, inspect, type Step } from '../../engine/step.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { known, unknown } from '../../model/known.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import type { LossMeter } from '../checks/loss-meter.ts'
+import type { RecoveryStoreOpener } from '../data/context.ts'
+import { findTargetExtent } from '../restore/context.ts'
+import { buildDeployStep } from './deploy.ts'
+
+export const checkKeptVolumes = (): Step =>
+  inspect<{ readonly volumes: readonly string[] }>({
+    id: 'check-kept-volumes',
+    title: 'Check that every volume of the cluster is kept',
+    why: 'A node that starts on an empty volume can become a leader, and the other replicas then delete their records.',
+    aspects: ['deployment'],
+    budget: { expected: seconds(5), deadline: minutes(2) },
+    resolve: async (world) => {
+      const { deployment } = await world.survey()
+      if (!deployment.known)
+        return { unknown: `the volumes could not be read: ${deployment.why}`, hint: deployment.hint ?? 'kdr doctor' }
+      const { keptVolumes } = deployment.value
+      if (keptVolumes === undefined) return { blocked: 'no unused volume is left', hint: 'kdr diagnose' }
+      const { names, problem } = keptVolumes
+      if (problem === null) return { target: { volumes: names } }
+      return { blocked: `volumes are kept: ${joinTruncated(names)}; but ${problem.why}`, hint: problem.hint }
+    },
+    summary: ({ volumes }) =>
+      `${plural(volumes.length, 'volume')} kept, so kdr restores nothing: ${volumes.join(', ')}`,
+  })
+
+const allVolumesKeptGuard: Guard<unknown> = {
+  name: 'OLD-DATA',
+  check: ({ deployment }) => {
+    if (!deployment.known)
+      return buildUnknownRefusal('OLD-DATA', `the volumes could not be read: ${deployment.why}`, [])
+    const { names = [], problem } = deployment.value.keptVolumes ?? {}
+    if (problem === null) return null
+    return buildRefusal('OLD-DATA', problem?.why ?? 'the kept volumes are gone', names, problem?.hint ?? 'kdr diagnose')
+  },
+}
+
+export const startOnKeptVolumes = (): Step =>
+  buildDeployStep([], [], {
+    id: 'start-on-kept-volumes',
+    title: 'Build the cluster again on its kept volumes',
+    why: 'Every node gets its old volume and its old id, and the cluster its old id. No volume is formatted.',
+    guards: [allVolumesKeptGuard],
+  })
+
+/**
+ * Every node has started on its own volume, so no record is lost unless a volume was emptied or a topic deleted. A topic
+ * operator may delete topics while the namespace goes. The backup shows that: no partition may end before it did then.
+ */
+export const createKeptVolumesLossMeter = (openStore: RecoveryStoreOpener, backup: string): LossMeter => {
+  let saved: ArchiveManifest['partitions'] | null = null
+  return {
+    read: async ({ clock }) => {
+      const { store } = await openStore()
+      saved = (await loadManifestPair(store, backup, clock.deadline(minutes(10)))).manifest.partitions
+    },
+    judge: (now) => {
+      if (saved === null || !now.contents.known) return unknown('the log end offsets could not be read', 'ListOffsets')
+      const short = saved.filter(
+        ({ topic, partition, end }) =>
+          !topic.startsWith('__') && (findTargetExtent(now, { target: topic, partition })?.end ?? 0n) < BigInt(end),
+      )
+      if (short.length === 0) return known(0, `every volume is kept, and no partition ends before it did in ${backup}`)
+      const topics = joinTruncated(unique(short.map(({ topic }) => topic)))
+      return unknown(`${backup} has more records of ${topics}; kdr recover topic NAME restores a topic`, 'backup')
+    },
+  }
+}

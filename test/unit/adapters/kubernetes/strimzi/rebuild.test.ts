@@ -1,0 +1,272 @@
+// What a backup holds of a cluster of Strimzi, and how kdr builds the cluster from it again.
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { openKubernetesLock } from '../../../../../src/adapters/kubernetes/lease.ts'
+import { openKubernetes } from '../../../../../src/adapters/kubernetes/open-kubernetes.ts'
+import { type SavedDeployment, summarizeDeployment } from '../../../../../src/model/rebuild.ts'
+import type { RebuildReader, SavedDeploymentAccess } from '../../../../../src/ports/platform.ts'
+import { type StoredKubeObject, startObjectServer } from '../../../../helpers/object-server.ts'
+
+const { signal } = new AbortController()
+const OF_CLUSTER = { 'strimzi.io/cluster': 'main' }
+const OF_NODES = { ...OF_CLUSTER, 'strimzi.io/kind': 'Kafka', 'strimzi.io/name': 'main-kafka' }
+const CLAIMS = ['data-0-main-mixed-4', 'data-0-main-mixed-7']
+const BACKUP_TIME = Date.parse('2026-06-01T00:00:00Z')
+
+/** The cluster id and the node ids with which the operator has started nodes. */
+let started: string[]
+
+const reconcile = (objects: Map<string, StoredKubeObject>): void => {
+  const all = (kind: string) => [...objects.values()].filter((each) => each['kind'] === kind)
+  const isHeld = all('KafkaTopic').some(({ metadata }) => metadata.finalizers?.length > 0)
+  if (all('Namespace')[0]?.['metadata'].deletionTimestamp && !isHeld) removeAllBut('PersistentVolume')
+  for (const claim of all('PersistentVolumeClaim')) {
+    const volume = objects.get(`PersistentVolume ${claim['spec'].volumeName}`)
+    if (volume !== undefined && volume['spec'].claimRef.uid === undefined)
+      claim['status'] = volume['status'] = { phase: 'Bound' }
+  }
+  if (all('StrimziPodSet').length === 0) objects.delete('Pod main-mixed-4')
+  for (const kafka of all('Kafka')) {
+    const isPaused = kafka['metadata'].annotations?.['strimzi.io/pause-reconciliation'] === 'true'
+    const clusterId = kafka['status']?.clusterId ?? (isPaused ? undefined : 'random')
+    kafka['status'] = { clusterId, conditions: [{ type: isPaused ? 'ReconciliationPaused' : 'Ready', status: 'True' }] }
+    if (isPaused) continue
+    if (kafka['metadata'].uid !== 'old-main' && all('PersistentVolumeClaim').length === 0)
+      for (const claim of CLAIMS) put('PersistentVolumeClaim', claim, { spec: {} })
+    started.push(`${clusterId} ${all('KafkaNodePool')[0]?.['status']?.nodeIds}`)
+  }
+}
+
+let server: Awaited<ReturnType<typeof startObjectServer>>
+let platform: ReturnType<typeof openKubernetes>
+let reader: RebuildReader
+let access: SavedDeploymentAccess
+
+const put = (kind: string, name: string, { metadata, ...rest }: StoredKubeObject = {}) => {
+  const apiVersion = /^(?:Kafka|Strimzi)/.test(kind) ? 'kafka.strimzi.io/v1beta2' : 'v1'
+  server.objects.set(`${kind} ${name}`, {
+    apiVersion,
+    kind,
+    metadata: { name, uid: `old-${name}`, ...metadata },
+    ...rest,
+  })
+}
+const get = (key: string): StoredKubeObject => server.objects.get(key) ?? {}
+const removeAllBut = (...kinds: readonly string[]) => {
+  for (const [key, { kind }] of server.objects) if (!kinds.includes(kind)) server.objects.delete(key)
+}
+const putVolume = (name: string, claim: string, phase: string, creationTimestamp = '2026-01-01T00:00:00Z') =>
+  put('PersistentVolume', name, {
+    metadata: { creationTimestamp },
+    spec: { persistentVolumeReclaimPolicy: 'Delete', claimRef: { namespace: 'kafka', name: claim, uid: 'gone' } },
+    status: { phase },
+  })
+const releaseVolumes = () => {
+  for (const [at, claim] of CLAIMS.entries()) putVolume(`pv-${at}`, claim, 'Released')
+}
+const putSecrets = (value: string) => {
+  for (const name of ['cluster-ca', 'cluster-ca-cert', 'clients-ca', 'clients-ca-cert', 'mixed-4'])
+    put('Secret', `main-${name}`, { data: { 'ca.key': value } })
+  for (const name of ['app', 'listener-certificate', 'unrelated']) put('Secret', name, { data: { key: value } })
+}
+const settings = () => ({
+  kubeconfig: server.kubeconfig,
+  context: null,
+  env: {},
+  cluster: 'c',
+  namespace: 'kafka',
+  selectors: {},
+})
+
+beforeEach(async () => {
+  started = []
+  server = await startObjectServer(reconcile)
+  platform = openKubernetes(settings())
+  reader = platform.rebuild as RebuildReader
+  access = reader.saved as SavedDeploymentAccess
+  const labelled = { metadata: { labels: OF_CLUSTER } }
+  put('Namespace', 'kafka', { metadata: { labels: { team: 'data' } } })
+  put('Kafka', 'main', {
+    spec: {
+      kafka: {
+        listeners: [{ configuration: { brokerCertChainAndKey: { secretName: 'listener-certificate' } } }],
+        metricsConfig: { valueFrom: { configMapKeyRef: { name: 'metrics', key: 'rules' } } },
+      },
+    },
+    status: { clusterId: 'old-id' },
+  })
+  put('KafkaNodePool', 'mixed', { ...labelled, spec: { roles: ['broker'] }, status: { nodeIds: [4, 7] } })
+  put('KafkaUser', 'app', { ...labelled, spec: { authentication: { type: 'tls' } } })
+  put('KafkaTopic', 'orders', { metadata: { labels: OF_CLUSTER, finalizers: ['strimzi.io/topic-operator'] }, spec: {} })
+  put('KafkaTopic', 'of-another-cluster', { spec: {} })
+  put('ConfigMap', 'metrics', { data: { rules: '' } })
+  put('StrimziPodSet', 'main-mixed', labelled)
+  put('Pod', 'main-mixed-4', { metadata: { labels: OF_NODES } })
+  putSecrets('old-secret')
+  for (const [at, claim] of CLAIMS.entries()) {
+    putVolume(`pv-${at}`, claim, 'Bound')
+    const bound = { spec: { volumeName: `pv-${at}` }, status: { phase: 'Bound' } }
+    put('PersistentVolumeClaim', claim, { metadata: { labels: OF_NODES }, ...bound })
+  }
+})
+afterEach(async () => {
+  await platform.close()
+  await server.close()
+})
+
+const save = async (encrypted = true) =>
+  (await access.read({ getId: async () => 'old-id', encrypted }, signal)) as SavedDeployment
+const plan = (saved: SavedDeployment, lost: readonly string[] = []) => {
+  access.use({ ...saved, name: 'backup', takenAt: BACKUP_TIME, lost })
+  return reader.plan([], signal)
+}
+const rebuild = async (saved: SavedDeployment) => {
+  const { digest } = await plan(saved)
+  await platform.builder?.deploy([], { digest }, signal)
+  expect((await plan(saved)).changes).toEqual([])
+  expect(new Set(started)).toEqual(new Set(['old-id 4,7']))
+}
+
+describe('a backup', () => {
+  it('holds the resources and what they refer to, and reads no other Secret', async () => {
+    put('Kafka', 'second', { status: { clusterId: 'another-id' } })
+    const kinds = { Namespace: 1, Kafka: 1, KafkaNodePool: 1, KafkaTopic: 1, KafkaUser: 1, ConfigMap: 1 }
+    expect(summarizeDeployment(await save())).toEqual({
+      objects: { ...kinds, Secret: 6, PersistentVolumeClaim: 2 },
+      lacks: [],
+    })
+    expect(server.requests.filter((each) => /^GET Secret(?: unrelated)?$/.test(each))).toEqual([])
+  })
+
+  it('reads no Secret without encryption, and says what that means', async () => {
+    const { lacks } = await save(false)
+    expect(server.requests.join()).not.toContain('Secret')
+    expect(lacks).toEqual([
+      expect.stringContaining('clients will need new certificates'),
+      expect.stringContaining('Secret listener-certificate'),
+    ])
+  })
+
+  it('names what kdr may not read', async () => {
+    server.forbidden.add('Secret').add('KafkaTopic')
+    expect((await save()).lacks.join('\n')).toMatch(
+      /KafkaTopic resources.*forbidden\nSecret main-cluster-ca, .*new certificates.*forbidden/,
+    )
+  })
+
+  it("asks for none of Strimzi's kinds where no pod is Strimzi's", async () => {
+    server.objects.delete('Pod main-mixed-4')
+    expect([await save(), server.requests]).toEqual([null, ['GET Pod']])
+  })
+})
+
+describe('after a complete loss', () => {
+  it('creates the namespace and everything in it, under one identity and one lock', async () => {
+    const saved = await save()
+    removeAllBut()
+    await expect(platform.identity(signal)).rejects.toMatchObject({ code: 'not-found' })
+    expect(JSON.stringify(await plan(saved))).not.toContain('old-secret')
+    const target = await platform.identity(signal)
+    const lock = openKubernetesLock(settings(), { user: 'u', host: 'h', pid: 1, processStartOf: () => '1' })
+    const held = await lock.acquire(target, 'run', null)
+    await rebuild(saved)
+    expect(await platform.identity(signal)).toEqual(target)
+    await expect.poll(async () => (await lock.inspect(target))?.holder.run, { timeout: 20_000 }).toBe('run')
+    await held.release()
+    expect(get('Namespace kafka')['metadata'].labels).toEqual({ team: 'data' })
+    expect(get('Kafka main')['metadata'].annotations).toEqual({})
+    expect(get('KafkaTopic orders')['metadata'].annotations).toMatchObject({ 'strimzi.io/managed': 'false' })
+    const created = server.requests.filter((each) => each.startsWith('POST'))
+    expect(created.indexOf('POST Secret app')).toBeLessThan(created.indexOf('POST KafkaUser app'))
+    expect(get('Secret main-clients-ca')['data']).toEqual({ 'ca.key': 'old-secret' })
+  })
+
+  it('replaces only the lost claims of a Kafka that still exists', async () => {
+    const saved = await save()
+    for (const at of [0, 1]) server.objects.delete(`PersistentVolume pv-${at}`)
+    get(`PersistentVolumeClaim ${CLAIMS[0]}`)['status'].phase = 'Lost'
+    server.objects.delete(`PersistentVolumeClaim ${CLAIMS[1]}`)
+    await rebuild(saved)
+    expect(server.requests.filter((each) => each.startsWith('POST'))).toEqual(
+      CLAIMS.map((each) => `POST PersistentVolumeClaim ${each}`),
+    )
+    for (const claim of CLAIMS) expect(get(`PersistentVolumeClaim ${claim}`)['spec']).toEqual({})
+  })
+
+  it('puts the saved CAs back into a Kafka that was applied again, but not over CAs that it has replaced itself', async () => {
+    const saved = await save()
+    putSecrets('new-secret')
+    expect((await plan(saved)).changes).toEqual([])
+    get('Kafka main')['metadata'].uid = 'applied-again'
+    await rebuild(saved)
+    const values = ['main-cluster-ca', 'app', 'app-before-kdr', 'listener-certificate', 'main-mixed-4'].map((name) =>
+      Object.values(get(`Secret ${name}`)['data'] ?? {}).join(),
+    )
+    expect(values).toEqual(['old-secret', 'old-secret', 'new-secret', 'new-secret', ''])
+    expect(server.requests).not.toContainEqual(expect.stringMatching(/^DELETE Persistent/))
+  })
+})
+
+describe('with kept volumes', () => {
+  const expectOldVolumes = () => {
+    expect(CLAIMS.map((claim) => get(`PersistentVolumeClaim ${claim}`)['spec'].volumeName)).toEqual(['pv-0', 'pv-1'])
+    expect(get('PersistentVolume pv-0')['spec'].persistentVolumeReclaimPolicy).toBe('Retain')
+    expect(server.requests).not.toContainEqual(expect.stringMatching(/^DELETE/))
+  }
+
+  it('ends a namespace that is stuck, and starts on the volumes that the cluster used last', async () => {
+    const saved = await save()
+    removeAllBut('Namespace', 'KafkaTopic')
+    get('Namespace kafka')['metadata'].deletionTimestamp = '2026-06-02T00:00:00Z'
+    releaseVolumes()
+    expect(await reader.unusedVolumes(signal)).toMatchObject([{ outlivedCluster: true }, { outlivedCluster: true }])
+    putVolume('pv-replaced-long-ago', CLAIMS[0] as string, 'Released')
+    await rebuild(saved)
+    expectOldVolumes()
+  })
+
+  it('starts on the claims of a deleted Kafka', async () => {
+    const saved = await save()
+    removeAllBut('Namespace', 'PersistentVolume', 'PersistentVolumeClaim')
+    expect(await reader.unusedVolumes(signal)).toMatchObject([{ state: { value: 'intact' } }, { name: 'pv-1' }])
+    await rebuild(saved)
+    expectOldVolumes()
+  })
+
+  it('goes on after a stop at any wait', async () => {
+    const saved = await save()
+    removeAllBut()
+    releaseVolumes()
+    const { digest } = await plan(saved)
+    const registered = () => Promise.reject(new Error('stopped'))
+    await expect(platform.builder?.deploy([], { digest, registered }, signal)).rejects.toThrow('stopped')
+    expect(await plan(saved)).toMatchObject({ digest, keptVolumes: { problem: null } })
+    await rebuild(saved)
+    expectOldVolumes()
+  })
+
+  const LATER = '2026-07-01T00:00:00Z'
+  it.each([
+    ['no volume is kept for data-0-main-mixed-7', () => server.objects.delete('PersistentVolume pv-1')],
+    ['pv-0 and pv-2 both belonged to', () => putVolume('pv-2', CLAIMS[0] as string, 'Released', LATER)],
+    ['the backup knows no node for', () => putVolume('pv-2', 'data-0-main-mixed-8', 'Released', LATER)],
+    ['was created again', () => put('Kafka', 'main', { status: { clusterId: 'new-id' } })],
+  ])('changes nothing if %s', async (why, damage) => {
+    const saved = await save()
+    removeAllBut('Namespace')
+    releaseVolumes()
+    damage()
+    const { digest } = await plan(saved)
+    await expect(platform.builder?.deploy([], { digest }, signal)).rejects.toThrow(why)
+    expect(server.requests.filter((each) => !each.startsWith('GET'))).toEqual([])
+  })
+
+  it('builds on new volumes only if the operator calls the kept ones lost', async () => {
+    const saved = await save()
+    removeAllBut()
+    releaseVolumes()
+    const { digest, keptVolumes } = await plan(saved, ['pv-0', 'pv-1'])
+    expect(keptVolumes).toBeUndefined()
+    await plan(saved)
+    await expect(platform.builder?.deploy([], { digest }, signal)).rejects.toMatchObject({ code: 'deployment-changed' })
+  })
+})

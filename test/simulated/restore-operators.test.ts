@@ -151,7 +151,6 @@ describe('declared topics', () => {
   it('are restored while the operator is stopped, but not called complete', async () => {
     const { target, operators } = openTarget()
     operators.declare('orders', 3, FOREVER).state = 'stopped'
-    Object.assign(operators.topics[0] ?? {}, { condition: null })
     const { report } = await restore(target, plain)
     expect(report?.status).toBe('incomplete')
     expect(report?.notRestored[0]?.why).toContain('the Topic Operator does not run')

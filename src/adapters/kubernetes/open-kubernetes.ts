@@ -111,12 +111,14 @@ const createKubeReader = (
   inspector: PodInspector,
   listener: KubeListenerSource,
   rebuild: KubeRebuild,
+  onRoster: (roster: readonly ExpectedPod[]) => void,
 ): Omit<PlatformReader, 'dial' | 'close'> => {
   const { namespace } = client
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
     const listed = await readPodNodes(client, inspector, selectors, signal)
+    onRoster(listed.roster)
     const members = await listener.arrange(listed, signal)
     const entries = new Map(listed.roster.map((entry) => [entry.name, entry]))
     lastNodes = new Map(members.map((node) => [node.name, toKubectlNode(node, entries.get(node.name))]))
@@ -293,11 +295,12 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
   const dialer = openKubeDialer(client)
   const listener = openListenerSource(client, settings.connection ?? { bootstrap: [], tls: null, sasl: null })
   const rebuild = openKubeRebuild({ client, selectors: parseRoleSelectors(settings.selectors) }, inspector)
-  const reader = createKubeReader(client, settings, inspector, listener, rebuild)
+  const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
+  const reader = createKubeReader(client, settings, inspector, listener, rebuild, declared.onRoster)
   return {
     ...reader,
     ...createKubeWriter(client, settings, inspector),
-    ...openStrimziDeclarations(client, parseRoleSelectors(settings.selectors), settings),
+    ...declared.ports,
     builder: rebuild.writer,
     disks: openPodDiskReader(client, reader.members),
     precautions: async (signal) =>

@@ -252,7 +252,11 @@ export const manageKeptTopics = (): readonly Step[] => [
 export const listUnobservedTopics = ({ plan }: RestoreContext, now: Survey): readonly string[] =>
   plan.value().topics.flatMap(({ target }) => {
     const declared = findDeclaredTopic(now, target)
-    return declared?.isManaged === true && !declared.isObserved ? [target] : []
+    if (declared?.isManaged !== true) return []
+    // An operator that was down all the time still shows its condition from before the restore.
+    const hasUndeclared = () =>
+      [...(findTopicOverrides(now, target)?.keys() ?? [])].some((key) => !(key in declared.configs))
+    return !declared.isObserved || (getDeclaredTopics(now)?.state !== 'running' && hasUndeclared()) ? [target] : []
   })
 
 /** How the topic differs from the backup after the operator's turn. */

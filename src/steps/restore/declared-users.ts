@@ -107,7 +107,7 @@ export const waitForOperators = (restore: RestoreContext): Step =>
     id: 'wait-for-operators',
     title: 'Wait for the next turn of the operators',
     why: 'An operator undoes what its declarations lack. Only a verification after its turn shows what stays.',
-    aspects: ['declarations'],
+    aspects: ['contents', 'declarations'],
     budget: { expected: seconds(10), deadline: minutes(10) },
     minTimeout: ({ topics, users }) => Math.max(topics, users) + minutes(1),
     resolve: async (world) => {

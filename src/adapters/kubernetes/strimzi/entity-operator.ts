@@ -1,16 +1,16 @@
 // The declarations of the platform port under Strimzi: finds the Topic and User Operators of the brokers' Kafka, and
-// reads and changes their resources. Where no broker pod has Strimzi's labels, it lists none of Strimzi's kinds.
+// reads and changes their resources. Where no broker pod has Strimzi's labels, it makes no request.
 import type { V1EnvVar } from '@kubernetes/client-node'
 import { compact, unique } from '../../../collections.ts'
-import { KdrError } from '../../../errors.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
 import type { DeclaredTopics } from '../../../model/declarations.ts'
 import { mapConcurrently } from '../../../ports/async.ts'
 import type { DeclarationReader, PlatformWriter } from '../../../ports/platform.ts'
 import { minutes, seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { createKubectlFormatter, type KubectlTarget } from '../kubectl-commands.ts'
+import { createKubectlFormatter } from '../kubectl-commands.ts'
 import { nullIfNotFound, patchKubeObject } from '../objects.ts'
-import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
+import type { ExpectedPod } from '../read/roster.ts'
 import { listResources } from '../resources.ts'
 import { listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
 import { ANNOTATE_ARGUMENTS, type KafkaTopicResource, planManagedPatch, toDeclaredTopics } from './topics.ts'
@@ -55,15 +55,18 @@ const getIgnoredUsers = ({ spec, status }: KafkaWithEntityOperator): RegExp | nu
   }
 }
 
-/** null: Strimzi does not run the brokers. Throws `several-clusters`. */
-const findBrokersKafka = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal) => {
-  const pods = await listResources(client, 'pods', signal, { labelSelector: 'strimzi.io/kind=Kafka' })
-  const brokers = pods.filter((pod) => getRolesOfPod(pod, selectors).includes('broker'))
-  const [name, ...others] = unique(compact(brokers.map(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL])))
+const throwWithRoleHint = (error: unknown): never => {
+  if (!(error instanceof KdrError && hasCode(error, 'forbidden'))) throw error
+  const hint = 'a restore under Strimzi needs the Role of deploy/rbac-strimzi-restore.yaml'
+  throw new KdrError(error.message, { code: error.code, hint, cause: error })
+}
+
+/** null: Strimzi does not run the brokers. Throws `several-kafkas`. */
+const findBrokersKafka = async (client: KubeClient, [name, ...others]: readonly string[], signal: AbortSignal) => {
   if (name === undefined) return null
   if (others.length > 0)
     throw new KdrError(`the broker pods belong to several Kafka resources: ${[name, ...others].join(', ')}`, {
-      code: 'several-clusters',
+      code: 'several-kafkas',
       hint: `choose one in the configuration: selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${name} }`,
     })
   const all: readonly KafkaWithEntityOperator[] = await listStrimziResources(client, 'Kafka', signal)
@@ -77,21 +80,32 @@ const readOperatorState = async (client: KubeClient, cluster: string, signal: Ab
   return deployment === undefined || (deployment.status?.readyReplicas ?? 0) > 0 ? 'running' : 'starting'
 }
 
+/** `readRoster` leads to `onRoster`, as every survey does. */
 export const openStrimziDeclarations = (
   client: KubeClient,
-  selectors: RoleSelectors,
-  target: Omit<KubectlTarget, 'getLastNodes'>,
-): { readonly declarations: DeclarationReader } & Required<Pick<PlatformWriter, 'setTopicsManaged'>> => {
+  target: Parameters<typeof createKubectlFormatter>[0],
+  readRoster: (signal: AbortSignal) => Promise<unknown>,
+) => {
+  /** The Kafkas that the broker pods are labelled with. They stay known while no pod exists. */
+  let clusters: readonly string[] | null = null
+  const onRoster = (roster: readonly ExpectedPod[]): void => {
+    const pods = compact(roster.map(({ roles, pod }) => roles.includes('broker') && pod))
+    if (pods.length > 0 || clusters === null)
+      clusters = unique(compact(pods.map(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL])))
+  }
   /** An operator that is deployed on its own is not in the Kafka resource. The status of its resources shows it. */
   const listWatched = async <Resource extends StrimziResource>(
     kind: 'KafkaTopic' | 'KafkaUser',
     signal: AbortSignal,
   ) => {
-    const kafka = await findBrokersKafka(client, selectors, signal)
+    if (clusters === null) await readRoster(signal)
+    const kafka = await findBrokersKafka(client, clusters ?? [], signal).catch(throwWithRoleHint)
     if (kafka === null) return null
     const spec = kafka.spec?.entityOperator?.[kind === 'KafkaTopic' ? 'topicOperator' : 'userOperator']
     const namespace = spec?.watchedNamespace ?? client.namespace
-    const all = await listStrimziResources({ ...client, namespace }, kind, signal, kafka.metadata.name)
+    const all = await listStrimziResources({ ...client, namespace }, kind, signal, kafka.metadata.name).catch(
+      throwWithRoleHint,
+    )
     const isDeployed = spec !== undefined || all.some(({ status }) => status !== undefined)
     const kubectl = createKubectlFormatter({ ...target, namespace })
     return { kafka, spec, namespace, kubectl, isDeployed, resources: all as readonly Resource[] }
@@ -106,7 +120,8 @@ export const openStrimziDeclarations = (
       kind: 'KafkaTopic',
       state: isDeployed ? await readOperatorState(client, kafka.metadata.name, signal) : 'stopped',
       interval: getInterval(spec),
-      topics: toDeclaredTopics(resources),
+      // Without an operator a KafkaTopic has no effect, but kdr still takes its own marks back.
+      topics: new Map([...toDeclaredTopics(resources)].filter(([, { isManaged }]) => isDeployed || !isManaged)),
       commands: { manage: [annotate, ANNOTATE_ARGUMENTS.manage], unmanage: [annotate, ANNOTATE_ARGUMENTS.unmanage] },
     }
   }
@@ -130,17 +145,15 @@ export const openStrimziDeclarations = (
       applyCommand: kubectl('apply -f'),
     }
   }
-  return {
-    declarations: { topics, forecastAccess },
-    setTopicsManaged: async (names, managed, signal) => {
-      const selected = new Set(names)
-      const all = (await listWatched<KafkaTopicResource>('KafkaTopic', signal))?.resources ?? []
-      await mapConcurrently(all, PARALLEL_PATCHES, async (resource) => {
-        const annotations = selected.has(resource.metadata.name) ? planManagedPatch(resource, managed) : null
-        if (annotations === null) return
-        const patch = { type: 'merge-patch+json', body: { metadata: { annotations } } } as const
-        await nullIfNotFound(patchKubeObject(client, resource, patch, signal, {}))
-      })
-    },
+  const setTopicsManaged: NonNullable<PlatformWriter['setTopicsManaged']> = async (names, managed, signal) => {
+    const selected = new Set(names)
+    const all = (await listWatched<KafkaTopicResource>('KafkaTopic', signal))?.resources ?? []
+    await mapConcurrently(all, PARALLEL_PATCHES, async (resource) => {
+      const annotations = selected.has(resource.metadata.name) ? planManagedPatch(resource, managed) : null
+      if (annotations === null) return
+      const patch = { type: 'merge-patch+json', body: { metadata: { annotations } } } as const
+      await nullIfNotFound(patchKubeObject(client, resource, patch, signal, {})).catch(throwWithRoleHint)
+    })
   }
+  return { onRoster, ports: { declarations: { topics, forecastAccess }, setTopicsManaged } }
 }

@@ -70,6 +70,7 @@ export interface BackupSettings {
   }
   /** Public keys of age for the encryption; empty if kdr does not encrypt with keys. */
   readonly recipients: readonly string[]
+  readonly hasPassphrase: boolean
   readonly keep: { readonly days: number | null; readonly full: number | null }
   readonly protect: NonNullable<BackupSection['protect']>
   readonly shareRuns: boolean
@@ -109,6 +110,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
       objectLock,
     },
     recipients: encryption.recipients ?? [],
+    hasPassphrase: encryption.passphrase !== undefined,
     keep: { days: keep.days ?? null, full: keep.full ?? null },
     protect,
     shareRuns,

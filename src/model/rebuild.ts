@@ -71,6 +71,8 @@ export interface DeploymentPlan {
    * was none.
    */
   readonly begun?: true
+  /** The ids that the brokers will have; omitted: not known. */
+  readonly brokerIds?: readonly number[]
   /** An operator creates declared topics, so a new cluster may have empty topics. */
   readonly createsTopics?: true
   /** Omitted: every node starts on a new, empty disk. */

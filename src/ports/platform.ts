@@ -79,7 +79,7 @@ export interface PlatformPermission {
 /**
  * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do;
  * `recreate`: also recreate a workload; `restore`: also put a copy on the disk of a stopped node; `roll`: also restart
- * and scale services. `everything`: all of them. `saved-resources`, alone: to create the objects of a backup.
+ * and scale services. `everything`: all of them. `saved-resources`: to rebuild from the objects in a backup.
  * `workers`, alone: to run kdr itself in the cluster. `login`, alone:
  * to read the listener and its Secrets.
  */
@@ -422,6 +422,11 @@ export interface SavedDeploymentAccess {
     cluster: { readonly getId: () => Promise<string | null>; readonly encrypted: boolean },
     signal: AbortSignal,
   ): Promise<SavedDeployment | null>
+  /** What `read` asks of the platform today. Empty if no operator runs the cluster. */
+  listReads(
+    encrypted: boolean,
+    signal: AbortSignal,
+  ): Promise<readonly Pick<PlatformPermission, 'verb' | 'resource' | 'name'>[]>
   /** Whether a backup is of this cluster, although no node is left whose addresses could show that. */
   isOwn(brokers: readonly string[], saved: SavedDeployment | undefined): boolean
   /**

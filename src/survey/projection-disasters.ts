@@ -148,9 +148,12 @@ const buildRebuiltBroker = (id: number, node: string | null): SurveyedBroker => 
   logDirs: unknown('not built yet', PROJECTED_SOURCE),
 })
 
-const listRebuiltBrokers = (nodes: readonly ClusterNode[]): readonly SurveyedBroker[] =>
+const listRebuiltBrokers = (
+  nodes: readonly ClusterNode[],
+  ids: readonly number[] = DEFAULT_BROKER_IDS,
+): readonly SurveyedBroker[] =>
   nodes.length === 0
-    ? DEFAULT_BROKER_IDS.map((id) => buildRebuiltBroker(id, null))
+    ? ids.map((id) => buildRebuiltBroker(id, null))
     : nodes.map(({ id, name }, at) => buildRebuiltBroker(valueOr(id, at + 1), name))
 
 export const projectRebuiltCluster = (now: Survey): Survey => {
@@ -160,7 +163,7 @@ export const projectRebuiltCluster = (now: Survey): Survey => {
   const brokerNodes = filterNodesByRole(now.members, 'broker')
   const voting = quorumNodes.reduce((survey, { name }) => projectQuorumNodeUp(survey, name), now)
   const started = brokerNodes.reduce((survey, { name }) => projectNode(survey, name, RUNNING_NODE), voting)
-  const brokers = listRebuiltBrokers(brokerNodes)
+  const brokers = listRebuiltBrokers(brokerNodes, valueOr(now.deployment, null)?.brokerIds)
   const defaults = unknown('no broker answers yet', PROJECTED_SOURCE)
   const none = asProjected(new Set<string>())
   return {

@@ -90,6 +90,7 @@ export const composeRebuild = (
         lossy: null,
       }),
     },
+    openStore: async () => ({ store, keyring: null, saveOptions: () => Promise.reject(new Error('not needed')) }),
     passwordOf: (user) => (user === 'alice' ? known('s3cret', 'test') : unknown(`no password for ${user}`, 'test')),
   })
   const scenario = { ...completeLossRunbook, steps }

@@ -66,12 +66,24 @@ const REBUILD_VERBS: readonly RequiredKubeVerbs[] = [
 
 /** To build a cluster of Strimzi from a backup: deploy/rbac-strimzi-rebuild.yaml grants this list. */
 const SAVED_RESOURCES_VERBS: readonly RequiredKubeVerbs[] = [
-  ['kafkas.kafka.strimzi.io', ['create', 'patch']],
-  ['kafkanodepools.kafka.strimzi.io', ['create']],
-  ['kafkatopics.kafka.strimzi.io', ['create', 'patch']],
-  ['kafkausers.kafka.strimzi.io', ['create']],
+  ['pods', ['delete']],
+  ['pods/exec', ['get', 'create']],
+  ['leases.coordination.k8s.io', ['get', 'create', 'update']],
+  ['deployments.apps', ['get', 'patch', 'delete']],
+  ['statefulsets.apps', ['get', 'patch']],
+  ['horizontalpodautoscalers.autoscaling', ['list']],
+  ['namespaces', ['create'], 'cluster'],
+  ['configmaps', ['get', 'create']],
+  ['secrets', ['get', 'create', 'delete']],
+  ['persistentvolumes', ['patch'], 'cluster'],
+  ['persistentvolumeclaims', ['create', 'delete']],
+  ['kafkas.kafka.strimzi.io', ['list', 'create', 'patch']],
+  ['kafkatopics.kafka.strimzi.io', ['list', 'create', 'patch']],
+  ['kafkanodepools.kafka.strimzi.io', ['list', 'create']],
+  ['kafkausers.kafka.strimzi.io', ['list', 'create']],
   ['kafkas.kafka.strimzi.io/status', ['patch']],
   ['kafkanodepools.kafka.strimzi.io/status', ['patch']],
+  ['strimzipodsets.core.strimzi.io', ['list', 'delete']],
 ]
 
 /** To run kdr itself in the cluster: deploy/rbac-workers.yaml grants this list. */
@@ -90,7 +102,7 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
   restore: [...READ_VERBS, ...RECOVER_VERBS, ...RESTORE_VERBS],
   roll: [...READ_VERBS, ...RECOVER_VERBS, ...ROLL_VERBS],
   everything: [...READ_VERBS, ...RECOVER_VERBS, ...RECREATE_VERBS, ...ROLL_VERBS, ...REBUILD_VERBS],
-  'saved-resources': SAVED_RESOURCES_VERBS,
+  'saved-resources': [...READ_VERBS, ...SAVED_RESOURCES_VERBS],
   workers: WORKER_VERBS,
   // The listener says what kdr reads for it: deploy/rbac-secrets.yaml.
   login: [],

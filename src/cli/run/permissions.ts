@@ -43,12 +43,15 @@ const requirePermissionAnswer = (name: string, missing: readonly PlatformPermiss
   })
 }
 
-const missingPermissionsError = (cluster: string, missing: readonly PlatformPermission[]): KdrError => {
+const DOCTOR_ROLE_HINT = 'kdr doctor prints the missing Role'
+const REBUILD_ROLE_HINT = 'deploy/rbac-strimzi-rebuild.yaml has the ClusterRole'
+
+const missingPermissionsError = (cluster: string, missing: readonly PlatformPermission[], role: string): KdrError => {
   const lacks = missing.every(({ allowed }) => isKnownFalse(allowed)) ? 'does not have' : 'may not have'
   return new KdrError(`a recovery of ${cluster} needs permissions that kdr ${lacks}: ${formatPermissions(missing)}`, {
     code: 'permission-missing',
     exit: 'refused',
-    hint: 'kdr doctor prints the missing Role; diagnose, show and recover --dry-run work without it',
+    hint: `${role}; diagnose, show and recover --dry-run work without it`,
   })
 }
 
@@ -61,7 +64,7 @@ export const requireRecoveryPermissions = async (
   const missing = filterNamespaced(listMissingPermissions(await ports.platform.permissions(need, signal)))
   if (missing.length === 0) return
   requirePermissionAnswer(name, missing)
-  throw missingPermissionsError(name, missing)
+  throw missingPermissionsError(name, missing, need === 'saved-resources' ? REBUILD_ROLE_HINT : DOCTOR_ROLE_HINT)
 }
 
 /**

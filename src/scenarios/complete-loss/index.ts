@@ -95,7 +95,7 @@ export const completeLossScenario: Scenario = {
   ],
   diagnosis: [keptVolumesRule, allDisksLostRule],
   example: (now) => projectEverythingLost(now),
-  need: () => 'everything',
+  need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),
   rebuilds: true,
   aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment', 'declarations'],
   about: ({ rebuild }) => ({

@@ -6,7 +6,7 @@ import { nullIfNotFound } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { rebuildStrimziCluster } from '../strimzi/rebuild.ts'
 import { inspectRebuild, toStrimziPlan } from '../strimzi/rebuild-plan.ts'
-import { isBackupOfNamespace, saveStrimziDeployment } from '../strimzi/save.ts'
+import { isBackupOfNamespace, listBackupReads, saveStrimziDeployment } from '../strimzi/save.ts'
 import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
@@ -44,6 +44,7 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
       },
       saved: {
         read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal),
+        listReads: (encrypted, signal) => listBackupReads(client, encrypted, signal),
         isOwn: (brokers, saved) => isBackupOfNamespace(name, brokers, saved),
         use: (given) => {
           source = given

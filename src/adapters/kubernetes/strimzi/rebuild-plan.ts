@@ -188,6 +188,9 @@ export const toStrimziPlan = (
       .update(JSON.stringify([source.name, keptVolumes?.names.toSorted()]))
       .digest('hex'),
     changes: listChanges(state, namespace),
+    brokerIds: state.savedPools
+      .filter(({ spec }) => [spec?.['roles']].flat().includes('broker'))
+      .flatMap(({ status }) => status?.nodeIds ?? []),
     createsTopics: true,
     ...(skipped.length > 0 && { skipped }),
     ...(keptVolumes === null ? mark !== undefined && { begun: true } : { keptVolumes }),

@@ -4,6 +4,7 @@
 // 3. Create the missing objects, with the Kafka paused. If the Kafka was applied again, put the saved CAs back.
 // 4. Under the pause, set the cluster id and the node ids. Else the operator would choose new ones.
 // 5. End the pause, and wait for the brokers and the users.
+import type { V1PersistentVolume } from '@kubernetes/client-node'
 import { omitUndefined } from '../../../collections.ts'
 import { KdrError, onCode } from '../../../errors.ts'
 import type { DeployRequest, SavedDeploymentSource } from '../../../ports/platform.ts'
@@ -109,8 +110,10 @@ const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
 /** kdr creates the claims of kept volumes itself: a claim of the operator gets a new volume if the old one does not fit. */
 const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, state, signal } = rebuild
-  const create = (claim: StrimziObject, volumeName?: string) =>
-    createSaved(rebuild, { ...claim, spec: { ...claim.spec, volumeName } })
+  const create = (claim: StrimziObject, volume?: V1PersistentVolume) => {
+    const ofVolume = volume && { storageClassName: volume.spec?.storageClassName ?? '' }
+    return createSaved(rebuild, { ...claim, spec: { ...claim.spec, ...ofVolume, volumeName: volume?.metadata?.name } })
+  }
   for (const lost of state.lostClaims) {
     const { name = '', uid, labels = {} } = lost.metadata ?? {}
     const claim = { ...toCoreObject('PersistentVolumeClaim', name), metadata: { name, labels } }
@@ -125,7 +128,7 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
   for (const claim of state.missingClaims) {
     const volume = state.kept.find((each) => getVolumeClaim(each) === claim.metadata.name)
     if (volume !== undefined) await retainVolume(client, volume, true, signal)
-    await create(claim, volume?.metadata?.name)
+    await create(claim, volume)
   }
   await waitFor(rebuild, async () => {
     const claims = await listResources(client, 'persistentvolumeclaims', signal)

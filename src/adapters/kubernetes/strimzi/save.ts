@@ -118,6 +118,31 @@ const findOwnKafka = async (client: KubeClient, clusterId: string | null, signal
   })
 }
 
+/** The objects that a backup reads by name, as far as `isHeld`. */
+const listNamedObjects = (resources: readonly StrimziObject[], encrypted: boolean) => ({
+  logins: resources.flatMap((each) =>
+    each.kind === 'Kafka'
+      ? [...listCaSecrets(each.metadata.name, 'cluster'), ...listCaSecrets(each.metadata.name, 'clients')]
+      : listUserSecrets(each),
+  ),
+  referenced: uniqueObjects(resources.flatMap(({ spec }) => listReferences(spec))),
+  isHeld: ({ kind }: StrimziObject) => kind === 'ConfigMap' || (kind === 'Secret' && encrypted),
+})
+
+/** For the Role of the pods that make backups. */
+export const listBackupReads = async (client: KubeClient, encrypted: boolean, signal: AbortSignal) => {
+  const kinds = ['Kafka', 'KafkaNodePool', 'KafkaUser'] as const
+  const resources = (await Promise.all(kinds.map((kind) => listClusterObjects(client, kind, signal)))).flat()
+  if (resources.length === 0) return []
+  const { logins, referenced, isHeld } = listNamedObjects(resources, encrypted)
+  return [
+    ...[...kinds, 'KafkaTopic'].map((kind) => ({ verb: 'list', resource: `${kind.toLowerCase()}s.kafka.strimzi.io` })),
+    ...[...logins, ...referenced]
+      .filter(isHeld)
+      .map(({ kind, metadata: { name } }) => ({ verb: 'get', resource: `${kind.toLowerCase()}s`, name })),
+  ]
+}
+
 const MAX_PARALLEL_READS = 8
 const MAX_NAMES_SHOWN = 5
 
@@ -160,13 +185,7 @@ export const saveStrimziDeployment = async (
   const [topics, users] = [await listOrNote('KafkaTopic'), await listOrNote('KafkaUser')]
   const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/name=${name}-kafka`
   const claims = await listResources(client, 'persistentvolumeclaims', signal, { labelSelector })
-  const logins = [
-    ...listCaSecrets(name, 'cluster'),
-    ...listCaSecrets(name, 'clients'),
-    ...users.flatMap(listUserSecrets),
-  ]
-  const referenced = uniqueObjects([kafka, ...pools, ...users].flatMap(({ spec }) => listReferences(spec)))
-  const isHeld = ({ kind }: StrimziObject) => kind === 'ConfigMap' || (kind === 'Secret' && encrypted)
+  const { logins, referenced, isHeld } = listNamedObjects([kafka, ...pools, ...users], encrypted)
   const unheld = referenced.filter((each) => !isHeld(each))
   lacks.push(
     ...compact([

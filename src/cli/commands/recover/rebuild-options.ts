@@ -25,7 +25,6 @@ import {
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable, measureColumns, printWrapped, wrapText } from '../../output/text.ts'
-import { requireRecoveryPermissions } from '../../run/permissions.ts'
 import {
   chooseBackupStore,
   chooseStoreByLocation,
@@ -45,7 +44,6 @@ import {
 
 interface RebuildFlags extends CommonOptions {
   readonly backup?: string
-  readonly dryRun?: boolean
   readonly toTime?: Instant
   readonly deployment?: readonly string[]
   readonly gone?: readonly (number | string)[]
@@ -289,7 +287,6 @@ const chooseRebuildSource = async (
   const { platform, clock } = world.ports
   const signal = clock.deadline(PLAN_TIMEOUT_MS, invocation.interruption.signal)
   const plan = await platform.rebuild?.plan([], signal)
-  if (invocation.options.dryRun !== true) await requireRecoveryPermissions(world, 'saved-resources', signal)
   return { fromBackup: plan?.keptVolumes === undefined ? 'new' : 'kept' }
 }
 

@@ -45,5 +45,11 @@ const asked = (need: Parameters<typeof listRequiredRbacVerbs>[0]): readonly stri
 describe('the shipped roles', () => {
   it('rbac-read-only.yaml', () => expect(granted('rbac-read-only.yaml')).toEqual(asked('look')))
   it('rbac-recovery.yaml', () => expect(granted('rbac-recovery.yaml')).toEqual(asked('everything')))
+  it('rbac-strimzi-rebuild.yaml, for every namespace', () =>
+    expect(granted('rbac-strimzi-rebuild.yaml')).toEqual(
+      asked('saved-resources')
+        .map((each) => each.replace(/^Role/, 'ClusterRole'))
+        .sort(),
+    ))
   it('rbac-workers.yaml', () => expect(granted('rbac-workers.yaml')).toEqual(asked('workers')))
 })

@@ -2,8 +2,10 @@
 // information.
 import { describe, expect, it } from 'vitest'
 import { classifyCompleteLoss } from '../../../../src/judgement/loss/complete-loss.ts'
+import { valueOr } from '../../../../src/model/known.ts'
 import type { UnusedVolume } from '../../../../src/model/rebuild.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import {
   asKnown,
   changeNode,
@@ -88,6 +90,21 @@ describe('complete loss', () => {
       state: 'lost',
     })
     expect(classifyCompleteLoss(loose(asKnown('blank')), NOBODY)).toMatchObject({ state: 'lost' })
+  })
+
+  it('says how a volume that has outlived its cluster gets a cluster again', () => {
+    const [volume] = valueOr(loose(UNKNOWN_VALUE).volumes, [])
+    const volumes = asKnown([{ ...(volume as UnusedVolume), outlivedCluster: true as const }])
+    const gone = { ...lostCluster(), members: asKnown([]), brokers: asKnown([]), volumes }
+    expect(classifyCompleteLoss(gone, NOBODY)).toMatchObject({
+      state: 'unseen',
+      instead: expect.stringMatching(/^add --store/),
+    })
+    expect(diagnoseCluster(gone)).toMatchObject({
+      verdict: 'complete-loss',
+      because: expect.stringContaining('pv-7'),
+      next: expect.arrayContaining(['recover', 'complete-loss']),
+    })
   })
 
   it('is never proven by values that could not be read', () => {

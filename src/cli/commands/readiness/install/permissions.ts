@@ -4,6 +4,7 @@ import { buildRoleRules } from '../../../../judgement/kubernetes.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KubernetesManifest } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
+import { findBackupStore } from '../../../wiring/backup-store.ts'
 import type { ChosenCluster } from '../../../wiring/cluster-names.ts'
 import { withWorld } from '../../../wiring/world.ts'
 
@@ -42,17 +43,23 @@ const buildBoundRole = (
   },
 ]
 
-/** The Role with which pods read the listener and its Secrets; empty if they read none. Only the cluster has the names. */
+/** The Role with which pods read the listener, its Secrets, and what a backup holds. Only the cluster has the names. */
 export const buildLoginRbac = async (
   invocation: Invocation,
   { settings: { kafkaUser } }: ChosenCluster,
   account: { readonly name: string; readonly namespace: string },
 ): Promise<readonly KubernetesManifest[]> => {
-  const reads = await withWorld(
-    invocation,
-    'read',
-    async ({ ports }) => ports.platform.listener?.current()?.reads,
-  ).catch(unlessAborted(invocation.interruption.signal, () => undefined))
+  const { signal } = invocation.interruption
+  const reads = await withWorld(invocation, 'read', async ({ ports: { platform, clock }, surveyTimeout }) => {
+    const login = platform.listener?.current()?.reads ?? []
+    if (login.length === 0) return login
+    const store = findBackupStore(invocation)
+    const encrypted = store !== null && (store.settings.recipients.length > 0 || store.settings.hasPassphrase)
+    const saved = await platform.rebuild?.saved
+      ?.listReads(encrypted, clock.deadline(surveyTimeout, signal))
+      .catch(unlessAborted(signal, () => []))
+    return [...login, ...(saved ?? [])]
+  }).catch(unlessAborted(signal, () => undefined))
   if (kafkaUser !== undefined && !reads?.some(({ resource }) => resource === 'secrets'))
     printWrapped(
       invocation.terminal,

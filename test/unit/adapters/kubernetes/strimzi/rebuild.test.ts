@@ -146,6 +146,16 @@ describe('a backup', () => {
     ])
   })
 
+  it.each([true, false])(
+    'asks for a Role with exactly the objects that it reads by name (encrypted: %s)',
+    async (encrypted) => {
+      const named = (await access.listReads(encrypted, signal)).flatMap(({ name }) => name ?? [])
+      await save(encrypted)
+      const read = server.requests.flatMap((each) => /^GET (?:Secret|ConfigMap) (.+)/.exec(each)?.[1] ?? [])
+      expect(named.toSorted()).toEqual(read.toSorted())
+    },
+  )
+
   it('names what kdr may not read', async () => {
     server.forbidden.add('Secret').add('KafkaTopic')
     expect((await save()).lacks.join('\n')).toMatch(

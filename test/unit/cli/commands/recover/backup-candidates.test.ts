@@ -1,5 +1,6 @@
 // In a store that several clusters share, kdr chooses and suggests only backups of the lost cluster.
 import { describe, expect, it } from 'vitest'
+import { isBackupOfNamespace } from '../../../../../src/adapters/kubernetes/strimzi/save.ts'
 import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
 import type { BackupCriteria } from '../../../../../src/cli/commands/recover/backup-candidates.ts'
 import { chooseRebuildBackup } from '../../../../../src/cli/commands/recover/choose-backup.ts'
@@ -57,6 +58,15 @@ describe('with backups of several clusters, kdr', () => {
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
     const { selected, all } = await choose(store)
     expect([selected?.name, all.length]).toEqual([SECOND, 3])
+  })
+
+  it("finds those of Strimzi's namespace although no pod is left", async () => {
+    const store = createMemoryStore()
+    await other(store, FULL, '2026-11-23T03:15:00Z', 'main-mixed-0.main-kafka-brokers.kafka.svc:9093')
+    const inNamespace = (namespace: string) =>
+      choose(store, { isOwn: (brokers, saved) => isBackupOfNamespace(namespace, brokers, saved) })
+    expect((await inNamespace('kafka')).selected?.name).toBe(FULL)
+    await expect(inNamespace('kaf')).rejects.toMatchObject({ code: 'several-clusters' })
   })
 
   it('suggests none of another cluster if a damaged backup has no cluster id', async () => {

@@ -1,0 +1,78 @@
+// A cluster that an operator builds: it starts on kept volumes without a restore, and may come back with empty topics.
+import { expect, it } from 'vitest'
+import { startRun } from '../../src/engine/runner.ts'
+import type { DeploymentPlan } from '../../src/model/rebuild.ts'
+import type { RebuildReader } from '../../src/ports/platform.ts'
+import { seconds } from '../../src/units.ts'
+import { type CompleteLossSetup, composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
+import { dumpAllPartitions, produceSampleRecords, signal } from './restore-setup.ts'
+
+const CLUSTER = { mode: 'kraft', applications: [] } as const
+const KEPT = { fromBackup: 'kept', applications: [] } as const
+
+/** Adds what only a platform with an operator says. */
+const amendPlan = ({ simulation }: CompleteLossSetup, more: Partial<DeploymentPlan>): void => {
+  const reader = simulation.ports.platform.rebuild as RebuildReader
+  const { plan } = reader
+  reader.plan = async (...given) => ({ ...(await plan(...given)), ...more })
+}
+
+const stopEveryNode = async ({ simulation }: CompleteLossSetup): Promise<void> => {
+  for (const { name, uid } of (await simulation.ports.platform.members(signal)).toReversed())
+    await simulation.write.platform.stop({ name, uid: uid.known ? uid.value : null }, { grace: seconds(30) }, signal)
+}
+
+const listEffects = ({ simulation }: CompleteLossSetup) => simulation.world.effects.map(({ what }) => what)
+
+it('starts on kept volumes, and keeps the records that are newer than the backup', async () => {
+  const setup = await openBackedUpCluster(CLUSTER)
+  const before = await dumpAllPartitions(setup.simulation)
+  expect(before).not.toEqual(setup.before)
+  await stopEveryNode(setup)
+  amendPlan(setup, { keptVolumes: { names: ['pv-1'], problem: null } })
+  const result = await startRun(composeRebuild(setup, KEPT).deps)
+  expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0, lossAccepted: [] })
+  expect(await dumpAllPartitions(setup.simulation)).toEqual(before)
+})
+
+it('does not claim that nothing is lost if the kept volumes lack a topic of the backup', async () => {
+  const setup = await openBackedUpCluster(CLUSTER)
+  await setup.simulation.write.restore.deleteTopics(['orders'], signal)
+  await stopEveryNode(setup)
+  amendPlan(setup, { keptVolumes: { names: ['pv-1'], problem: null } })
+  const result = await startRun(composeRebuild(setup, KEPT).deps)
+  expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('more records of orders') })
+})
+
+it('starts nothing if a volume is missing', async () => {
+  const setup = await openBackedUpCluster(CLUSTER)
+  await stopEveryNode(setup)
+  const before = listEffects(setup)
+  amendPlan(setup, { keptVolumes: { names: ['pv-1'], problem: { why: 'one is missing', hint: 'bring it back' } } })
+  expect(await startRun(composeRebuild(setup, KEPT).deps)).toMatchObject({ outcome: 'refused', hint: 'bring it back' })
+  expect(listEffects(setup)).toEqual(before)
+})
+
+it.each([
+  ['recovered', true, 0],
+  ['refused', true, 1],
+  ['refused', false, 0],
+])(
+  'is %s with a topic that exists (an operator creates topics: %s; records: %i)',
+  async (outcome, declared, records) => {
+    const setup = await openLostCluster(CLUSTER)
+    const { simulation } = setup
+    const plan = await (simulation.ports.platform.rebuild as RebuildReader).plan([], signal)
+    await simulation.write.platform.builder?.deploy([], plan, signal)
+    await simulation.clock.sleep(seconds(90))
+    await simulation.write.restore.createTopics(
+      [{ name: 'orders', partitions: 3, replicationFactor: 3, configs: {} }],
+      signal,
+    )
+    await simulation.clock.sleep(seconds(5))
+    if (records > 0) await produceSampleRecords(simulation, 'orders', 0, 0, records, 1)
+    if (declared) amendPlan(setup, { createsTopics: true })
+    const result = await startRun(composeRebuild(setup, { applications: [] }).deps)
+    expect(result.outcome, result.why).toBe(outcome)
+  },
+)

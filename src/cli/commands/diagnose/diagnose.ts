@@ -134,6 +134,10 @@ const diagnoseWithStore = async (
   signal: AbortSignal,
 ): Promise<Diagnosis> => {
   const diagnosis = diagnoseCluster(survey)
+  const problem = world.ports.platform.listener?.current()?.problem
+  // Without a login, the first undecided rule says nothing about the cause.
+  if (diagnosis.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known)
+    return { ...diagnosis, brokers: [], because: problem.message, instead: problem.hint ?? diagnosis.instead }
   if (diagnosis.verdict !== 'healthy') return diagnosis
   try {
     const chosen = findBackupStore(invocation)

@@ -96,9 +96,9 @@ export const buildPrintLoginCommand = (login: ToolLogin, kubectl: (command: stri
 
 /**
  * The script that runs a tool in a pod, with the client.properties from its standard input. Some tools take only a
- * regular file. With `hasInput`, what follows the empty line is left for the tool.
+ * regular file, and some images have no mktemp. With `hasInput`, what follows the empty line is left for the tool.
  */
 export const buildLoginScript = (tool: string, option: string, hasInput: boolean): string => {
   const copy = hasInput ? 'while read -r l && [ -n "$l" ]; do printf "%s\\n" "$l"; done' : 'cat'
-  return `f=$(mktemp); trap "rm $f" EXIT; ${copy} >$f; ${tool} ${option} $f "$@"`
+  return `umask 77; f=\${TMPDIR:-/tmp}/kdr-$$; trap "rm $f" EXIT; ${copy} >$f; ${tool} ${option} $f "$@"`
 }

@@ -27,6 +27,6 @@ export const checkDeclaredLogin = async (
     return [{ ...check.fail(formatMissingPermissions(missing), fix), required: problem !== null }]
   }
   if (problem !== null) return [check.fail(problem.message, problem.hint)]
-  const secrets = reads.flatMap(({ resource, name }) => (resource === 'secrets' ? (name ?? []) : []))
-  return [check.pass(toEvidence(all.length, 'permission'), `kdr reads these Secrets: ${secrets.join(', ') || 'none'}`)]
+  const secrets = reads.flatMap(({ resource, name }) => (resource === 'secrets' ? `Secret ${name}` : []))
+  return [check.pass(toEvidence(all.length, 'permission'), `kdr reads ${secrets.join(' and ') || 'no Secret'}`)]
 }

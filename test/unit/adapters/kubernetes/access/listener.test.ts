@@ -191,6 +191,11 @@ describe('under Strimzi', () => {
     )
   })
 
+  it('lets doctor name the Secrets that kdr reads, in words that redaction leaves whole', async () => {
+    const [finding] = await checkDeclaredLogin((await open({ kafkaUser: 'kdr' })).platform, soon())
+    expect(createRedactor([])(finding?.detail ?? '')).toBe('kdr reads Secret kdr and Secret shop-cluster-ca-cert')
+  })
+
   it('refuses two Kafkas, unless a selector chooses one', async () => {
     objects['pods'] = [strimziPod('shop', 'broker'), strimziPod('logs', 'broker'), strimziPod('logs', 'controller')]
     await expect(open()).rejects.toThrow('several Kafkas: logs, shop')

@@ -92,6 +92,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   const { journal, deps } = context
   journal.show({ type: 'step.started', step: step.id, key, title: step.title, why: step.why, effect: step.effect })
   context.lateDecisionsRead.clear()
+  if (isWriteStep(step) && step.undo !== undefined) context.undoSteps.set(step.undo.id, step.undo)
   let nextAttempt = () => startOrResumeStep(context, step, key)
   for (;;) {
     throwIfInterrupted(context)

@@ -1,5 +1,6 @@
 // Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending. `startRun` and
 // `resumeRun` differ only in their initial state.
+
 import { createHash } from 'node:crypto'
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
@@ -35,6 +36,7 @@ import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
+import { undoTemporaryChanges } from './undo.ts'
 
 // Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
 // does not repeat marks that were already reported.
@@ -295,6 +297,7 @@ const executeRun = async (
     await own.runLeftovers()
     noteOpenIntents(context)
   }).finally(stopRtoWatch)
+  if (ending.exit !== 'ok' && ending.exit !== 'breached') await undoTemporaryChanges(context)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
   const { outcome, examined, exit, why, hint, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ended

@@ -164,6 +164,8 @@ export interface WriteStep<T> extends StepDefinition<T> {
   readonly guardTimeout?: Millis
   /** The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. */
   readonly recheckOnResume?: true
+  /** Takes the effect back if the run ends early. It runs without a question, so the preview must announce it. */
+  readonly undo?: Step
   /** The recovery works without this step: if the operator declines it, the run continues. */
   readonly optional?: true
   /**
@@ -214,6 +216,8 @@ export interface ForEachPart {
   ) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
   /** Every part that an item can have, for a made-up item. They never run: they give the ids for a team's own steps. */
   readonly sample: () => readonly RunbookPart[]
+  /** Most clusters never have an item: their printed page leaves it out. */
+  readonly isRare?: true
 }
 
 export const SAMPLE_NAME = 'NAME'

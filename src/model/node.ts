@@ -1,5 +1,6 @@
 // The nodes that a platform runs (brokers, controllers, ZooKeeper servers and services): the state that only the
 // platform knows, their configuration, and their place in a StatefulSet.
+
 import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
 import { isKnownAs, type Known, known, unknown, valueOr } from './known.ts'
@@ -113,6 +114,33 @@ export interface ManagingTool {
   readonly freeTopics?: string
 }
 
+export interface OperatorPause {
+  /** The run of kdr that has set it; null: a person or another tool has. */
+  readonly run: string | null
+  /** The operator has confirmed it. Until then a reconciliation that began before it may undo any change. */
+  readonly isConfirmed: boolean
+}
+
+/**
+ * An operator that creates each pod itself, and that kdr works with. kdr restarts a node by deleting its pod. To hold a
+ * node down, it pauses the operator and takes the node out of its workload.
+ */
+export interface NodeOperator {
+  /** Strimzi. */
+  readonly name: string
+  /** What a pause applies to: `Kafka my-cluster`. */
+  readonly resource: string
+  readonly pause: OperatorPause | null
+  /** Unknown if kdr does not find the operator: it is often in another namespace. */
+  readonly isRunning: Known<boolean>
+  /**
+   * The node was taken out of its workload. `alone`: kdr did that, and can start just this node. `together`: only the
+   * end of the pause starts it, with all other held nodes. null: it is not held down.
+   */
+  readonly heldDown: 'alone' | 'together' | null
+  readonly commands: Readonly<Record<'pause' | 'unpause' | 'restart', string>>
+}
+
 /** A relevant log line, recognised by `parseLogSignals` of the survey. */
 export interface LogSignal {
   readonly kind:
@@ -149,7 +177,7 @@ export interface ReplicaLogEvent {
 
 /**
  * Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable,
- * PersistentVolumeClaim, ScaledDown, NodeLost, NoNetwork, …
+ * PersistentVolumeClaim, ScaledDown, VolumeLost, NodeLost, NoNetwork, …
  */
 interface WaitingReason {
   readonly reason: string
@@ -205,6 +233,10 @@ export interface ClusterNode {
   readonly zookeeperConnect?: string
   /** Another tool that manages the node; null: none. */
   readonly owner: Known<ManagingTool | null>
+  /** Set if that tool is an operator that kdr can work with. */
+  readonly operator?: NodeOperator
+  /** Of a controller that kdr cannot ask: the time since it last wrote to its metadata log. */
+  readonly metadataLogIdle?: Millis
   readonly signals: Known<readonly LogSignal[]>
   /** Of a broker that serves. Omitted: its log was not read. */
   readonly replicaEvents?: readonly ReplicaLogEvent[]
@@ -224,6 +256,12 @@ export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boole
   isKnownAs(state, 'stopped') && isKnownAs(uid, null) && volumes.length > 0 && volumes.every(isUninspectedVolume)
 
 const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.known && backing?.phase === 'Bound'
+
+/** Volume claims whose volume is proven lost, and that kdr replaces when it starts the node. */
+export const listLostClaims = ({ operator, volumes }: Pick<ClusterNode, 'operator' | 'volumes'>): readonly string[] =>
+  volumes.flatMap(({ state, backing }) =>
+    operator && backing && isKnownAs(state, 'gone') && backing.phase !== 'Released' ? [backing.claim] : [],
+  )
 
 // How a platform runs a node, as far as this decides what a disaster costs, and how to change that.
 
@@ -403,9 +441,11 @@ const isSameStatefulSet = (a: ClusterNode, b: ClusterNode): boolean =>
 
 /**
  * Nodes that start together with this scaled-down one: those between it and the pods that its StatefulSet already
- * creates.
+ * creates, or all that a pause of their operator holds down.
  */
 export const listNodesStartedWith = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] => {
+  if (node.operator?.heldDown === 'together')
+    return all.filter((other) => other.name !== node.name && other.operator?.heldDown != null)
   const statefulSet = getNodeStatefulSet(node)
   if (statefulSet === null || node.revives !== 'never') return []
   const { first, replicas } = extendOrdinalRange(statefulSet, node)

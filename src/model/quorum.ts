@@ -166,3 +166,12 @@ export const countConfiguredVoters = (
       : [...setting.value.matchAll(ZOOKEEPER_SERVER_PATTERN)].filter(([, observer]) => observer === undefined)
   return votes.length === 0 ? null : votes.length
 }
+
+/** The leader of a KRaft quorum writes to its log twice a second (metadata.max.idle.interval.ms). */
+const MAX_METADATA_LOG_IDLE_MS = 45_000
+
+/** The only controller, if it runs and writes nothing. One of several may only be waiting for the others. */
+export const findIdleSoleController = (controllers: readonly ClusterNode[]): ClusterNode | undefined =>
+  controllers.length === 1
+    ? controllers.find(({ metadataLogIdle = 0 }) => metadataLogIdle > MAX_METADATA_LOG_IDLE_MS)
+    : undefined

@@ -43,6 +43,8 @@ export interface PlatformCommands {
   restart(node: string, grace: Millis): string
   /** The command that reconnects the node to its network, on platforms where it can lose that (Docker). */
   reconnect(node: string): string
+  /** Omitted if the platform has no volume claims. */
+  readonly deleteClaim?: (claim: string) => string
   /** The command that formats a controller's empty disk for this cluster; null: its start does that. */
   format(node: string, clusterId: string): string | null
   /**
@@ -80,8 +82,8 @@ export interface PlatformPermission {
  * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do;
  * `recreate`: also recreate a workload; `restore`: also put a copy on the disk of a stopped node; `roll`: also restart
  * and scale services. `everything`: all of them. `saved-resources`: to rebuild from the objects in a backup.
- * `workers`, alone: to run kdr itself in the cluster. `login`, alone:
- * to read the listener and its Secrets.
+ * `operator`, alone: to work with the cluster's operator. `workers`, alone: to run kdr itself in the cluster.
+ * `login`, alone: to read the listener and its Secrets.
  */
 export type PermissionScope =
   | 'look'
@@ -92,6 +94,7 @@ export type PermissionScope =
   | 'everything'
   | 'saved-resources'
   | 'workers'
+  | 'operator'
   | 'login'
 
 /** One thing that a recovery will need of a host or node, as the platform has tried it. */
@@ -237,6 +240,23 @@ export interface WorkloadWriter {
   ): Promise<void>
 }
 
+/** For the operator of a node: see `ClusterNode.operator`. Calls throw `workload-changed` if it no longer has one. */
+export interface OperatorWriter {
+  /** Asks for a pause in the name of a run. A pause that is there already keeps its owner. */
+  pause(node: string, run: string, signal: AbortSignal): Promise<void>
+  /** The operator then starts all nodes that are held down. */
+  unpause(node: string, signal: AbortSignal): Promise<void>
+  /** Restarts the operator itself, or starts it. Resolves when it runs again. */
+  restart(node: string, signal: AbortSignal): Promise<void>
+  /**
+   * Takes the node out of its workload until `PlatformWriter.start`, so that its pod ends and stays away. Needs a pause.
+   * Before that it passes the entry of the node to `saveManifest`.
+   */
+  hold(node: string, saveManifest: (manifest: string) => void, signal: AbortSignal): Promise<void>
+  /** Gives these volume claims new, empty volumes. A claim that has its volume stays as it is. */
+  replaceVolumes(node: string, claims: readonly string[], signal: AbortSignal): Promise<void>
+}
+
 export interface PlatformWriter {
   /**
    * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform
@@ -288,6 +308,8 @@ export interface PlatformWriter {
   readonly mountMetadataLog?: (node: NodeRef, signal: AbortSignal) => Promise<MetadataLogCopy>
   /** null: the platform has none. */
   readonly workloads: WorkloadWriter | null
+  /** Omitted if no node can have an operator. */
+  readonly operator?: OperatorWriter
   /** null: kdr cannot rebuild clusters here. */
   readonly builder: RebuildWriter | null
   /** Omitted if kdr cannot free or add disk space here. */

@@ -1,12 +1,22 @@
 // What steps on all kinds of nodes share: how they read a node from a survey, project it, and stop, start or reconnect
 // it.
+import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type Step, type StepPreview, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
-import { known, valueOr } from '../model/known.ts'
-import type { ClusterNode, NodeVolume, NodeWorkload } from '../model/node.ts'
+import { joinTruncated, listNames } from '../judgement/findings.ts'
+import { describePause, listHeldNodes } from '../judgement/operator.ts'
+import { isKnownFalse, known, valueOr } from '../model/known.ts'
+import {
+  type ClusterNode,
+  listLostClaims,
+  listNodesStartedWith,
+  type NodeVolume,
+  type NodeWorkload,
+} from '../model/node.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
-import type { PlatformWriter } from '../ports/platform.ts'
-import { projectNode } from '../survey/projection.ts'
+import type { OperatorWriter, PlatformWriter } from '../ports/platform.ts'
+import type { WriteWorld } from '../ports/world.ts'
+import { projectNode, projectOperator } from '../survey/projection.ts'
 
 /** null: the node or its state could not be read. */
 export const getNodeState = (node: ClusterNode | undefined) => (node === undefined ? null : valueOr(node.state, null))
@@ -23,14 +33,29 @@ export const observeNode = (now: Survey, name: string) => {
 export const unknownNodeState = (name: string) => ({ unknown: `kdr cannot tell whether ${name} runs` })
 
 /** The platform is about to start the node itself. A start by kdr could only disturb that. */
-export const isAutoRestarting = ({ revives, state, waiting }: ClusterNode): boolean => {
-  if (revives === 'never' || !state.known || !waiting.known) return false
+export const isAutoRestarting = (node: ClusterNode): boolean => {
+  const { revives, state, waiting, operator } = node
+  if (revives === 'never' || !state.known || !waiting.known || listLostClaims(node).length > 0) return false
+  if (waiting.value?.reason === 'NotCreated' && operator !== undefined && isKnownFalse(operator.isRunning)) return false
   const heldBack = waiting.value !== null && ['CrashLoopBackOff', 'ScaledDown'].includes(waiting.value.reason)
   return state.value === 'pending' || (revives === 'always' && state.value === 'stopped' && !heldBack)
 }
 
 export const getNodeStatefulSet = (node: ClusterNode | undefined): NodeWorkload | null =>
   node?.workload.known === true && node.workload.value?.kind === 'StatefulSet' ? node.workload.value : null
+
+/** kdr can keep the node stopped although its platform starts every stopped node: by a scale-down, or by a pause. */
+export const canHoldDown = (node: ClusterNode): boolean =>
+  getNodeStatefulSet(node) !== null || node.operator !== undefined
+
+export const getOperatorWriter = ({ change: { platform } }: WriteWorld): OperatorWriter => {
+  if (platform.operator === undefined) throw new Error('this platform has no operators')
+  return platform.operator
+}
+
+/** For a node with an operator, after `pauseOperatorToHold`. */
+export const holdNodeDown = (world: WriteWorld, name: string, signal: AbortSignal): Promise<void> =>
+  getOperatorWriter(world).hold(name, (manifest) => world.saveEvidence(`held-${name}.json`, manifest), signal)
 
 export const withNodeStopped = (now: Survey, name: string, state: 'stopped' | 'pending' = 'stopped'): Survey =>
   projectNode(now, name, { state: known(state, 'projected'), uid: known(null, 'projected') })
@@ -92,19 +117,71 @@ export const buildStopStep = <T extends NodeTarget>(
     done: spec.done ?? checkIncarnationEnded,
   })
 
+/** What the start of a node with an operator takes. */
+export interface OperatedStart {
+  readonly lostClaims: readonly string[]
+  /** The pause that has to end, and what that starts; null: none has to. */
+  readonly unpause: string | null
+}
+
+/** null: the node has no operator. */
+export const planOperatedStart = (now: Survey, name: string): OperatedStart | null => {
+  const node = findNodeByName(now, name)
+  if (node?.operator === undefined) return null
+  const started = joinTruncated(listNames([node, ...listNodesStartedWith(node, valueOr(now.members, []))]))
+  const unpause = `${describePause(node.operator)}. kdr ends that pause: the operator then starts ${started}`
+  return { lostClaims: listLostClaims(node), unpause: node.operator.heldDown === 'together' ? unpause : null }
+}
+
+const describeOperatedStart = (operated: OperatedStart | null = null): readonly string[] =>
+  compact([
+    ...(operated?.lostClaims ?? []).map((claim) => `kdr replaces volume claim ${claim}, whose volume is lost`),
+    operated?.unpause,
+  ])
+
+/** The node is no longer held down. If a pause ends for that, the other held nodes are starting too. */
+const projectReleased = (now: Survey, member: string, endsPause: boolean): Survey => {
+  if (!endsPause) return projectOperator(now, { heldDown: null }, member)
+  const starting = listHeldNodes(now).reduce(
+    (after, { name }) =>
+      projectNode(withNodeStopped(after, name, 'pending'), name, {
+        revives: 'always',
+        waiting: known(null, 'projected'),
+      }),
+    now,
+  )
+  return projectOperator(starting, { heldDown: null, pause: null })
+}
+
 /** Starts a node that does not run. */
-export const buildStartStep = <T extends { readonly member: string }>(
+export const buildStartStep = <T extends { readonly member: string; readonly operated?: OperatedStart | null }>(
   spec: NodeStepSpec<T, never> & { readonly onStart: (target: T) => void },
 ): Step =>
   act<T>({
     ...spec,
     effect: 'restart',
     recheckOnResume: true,
-    preview: (target, commands) => ({ ...spec.describe(target), commands: [commands.start(target.member)] }),
-    act: async (world, target, signal) => {
-      spec.onStart(target)
-      await world.change.platform.start({ name: target.member, uid: null }, signal)
+    raiseEffect: (target) => {
+      if (target.operated?.lostClaims.length) return 'delete'
+      return target.operated?.unpause ? 'change' : (spec.raiseEffect?.(target) ?? 'restart')
     },
+    challenge: ({ member }) => member,
+    preview: (target, commands) => {
+      const { sentence, changes } = spec.describe(target)
+      const deletions = (target.operated?.lostClaims ?? []).flatMap((claim) => commands.deleteClaim?.(claim) ?? [])
+      return {
+        sentence,
+        changes: [...describeOperatedStart(target.operated), ...changes],
+        commands: [...deletions, commands.start(target.member)],
+      }
+    },
+    act: async (world, target, signal) => {
+      const { member: name, operated } = target
+      spec.onStart(target)
+      if (operated?.lostClaims.length) await getOperatorWriter(world).replaceVolumes(name, operated.lostClaims, signal)
+      await world.change.platform.start({ name, uid: null }, signal)
+    },
+    expect: (now, target) => spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target),
   })
 
 /** Docker containers can lose their network. `done` is asked once the node has it again. */

@@ -14,6 +14,7 @@ import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } 
 import {
   countConfiguredVoters,
   countMajority,
+  findIdleSoleController,
   isVoterActive,
   type KraftView,
   type QuorumVoter,
@@ -58,6 +59,8 @@ const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly Clust
   const names = notRunning.map((node) => node.name).join(', ')
   if (controllers.length > 0 && total - down < countMajority(total))
     return known(false, `${nodes.by}: ${names} not running`)
+  const idle = state.known ? undefined : findIdleSoleController(controllers)
+  if (idle !== undefined) return known(false, `${nodes.by}: ${idle.name} neither answers nor writes metadata`)
   if (!state.known) return state
   const { voters, leaderId } = state.value
   if (leaderId < 0) return unknown('no controller leads', state.by)

@@ -1,7 +1,9 @@
 // Predicts the survey after a step has worked, for `expect`: a dry run continues with it. Every value written here has
 // the source "projected", so that it is never mistaken for an observed one.
+
 import type { AccessAndGroups, OffsetExtent, TopicContents } from '../model/contents.ts'
 import { isKnownAs, type Known, known, unknown, valueOr } from '../model/known.ts'
+import type { NodeOperator } from '../model/node.ts'
 import { type ClusterNode, filterNodesByRole, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
 import {
   formatPartition,
@@ -47,6 +49,16 @@ const projectEachNode = (survey: Survey, change: (node: ClusterNode) => ClusterN
 
 export const projectNode = (survey: Survey, name: string, change: Partial<ClusterNode>): Survey =>
   projectEachNode(survey, (node) => (node.name === name ? { ...node, ...markProjected(change) } : node))
+
+/** For one node, or for all that have an operator. */
+export const projectOperator = (survey: Survey, change: Partial<NodeOperator>, name?: string): Survey =>
+  valueOr(survey.members, []).some(({ operator }) => operator !== undefined)
+    ? projectEachNode(survey, (node) =>
+        node.operator && (name ?? node.name) === node.name
+          ? { ...node, operator: { ...node.operator, ...change } }
+          : node,
+      )
+    : survey
 
 export const projectBroker = (survey: Survey, id: number, change: Partial<SurveyedBroker>): Survey =>
   projectPart(survey, 'brokers', (brokers) =>

@@ -25,6 +25,8 @@ export interface KubectlNode {
     readonly replicas: number
     readonly first: number | null
   } | null
+  /** Set when its operator holds the node down: the command that brings it back. */
+  readonly start?: string
 }
 
 export interface KubectlTarget {
@@ -75,7 +77,8 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
     logs: (node) => format(`logs ${node}${containerFlag(kubectl.getLastNodes().get(node))} --tail=200`),
     stop: remove,
     start: (node) => {
-      const scale = kubectl.getLastNodes().get(node)?.scale
+      const { scale, start } = kubectl.getLastNodes().get(node) ?? {}
+      if (start !== undefined) return start
       if (!scale) return format(`delete pod ${node}  # its controller creates it again`)
       const { kind, name, replicas, first } = scale
       if (first === null) return format(`scale ${kind} ${name} --replicas=${replicas}`)
@@ -84,6 +87,7 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
       )
     },
     restart: remove,
+    deleteClaim: (claim) => format(`delete pvc ${claim}  # its operator creates it again`),
     reconnect: (node) => `# pod ${node} cannot lose its network by itself`,
     // The images' own entrypoints format an empty disk.
     format: () => null,

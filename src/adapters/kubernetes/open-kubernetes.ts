@@ -2,6 +2,7 @@
 
 import { KdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
+import type { NodeOperator } from '../../model/node.ts'
 import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
@@ -50,6 +51,8 @@ import {
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { type KubeRebuild, openKubeRebuild } from './rebuild/open-rebuild.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
+import { probeHang } from './strimzi/hang-probe.ts'
+import { createStrimziWriter, prepareStrimziStart } from './strimzi/operator-writer.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
 // The read half: nothing here changes the cluster.
@@ -67,6 +70,9 @@ const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedPod): 
   }
 }
 
+const formatHeldStart = ({ heldDown, commands }: NodeOperator): string =>
+  `${commands.unpause}  # starts all held nodes${heldDown === 'alone' ? '; kdr puts only this one back' : ''}`
+
 const toKubectlNode = (node: ClusterNode, entry: ExpectedPod | undefined): KubectlNode => ({
   container: entry?.container?.name ?? null,
   image: entry?.container?.image ?? '',
@@ -74,7 +80,8 @@ const toKubectlNode = (node: ClusterNode, entry: ExpectedPod | undefined): Kubec
   isBroker: node.roles.includes('broker'),
   running: node.state.known && node.state.value === 'running',
   address: node.addresses[0] ?? null,
-  scale: entry?.absent?.reason === 'ScaledDown' ? computeScaleUp(entry) : null,
+  scale: entry?.absent?.reason === 'ScaledDown' && entry.strimzi === undefined ? computeScaleUp(entry) : null,
+  ...(node.operator?.heldDown != null && { start: formatHeldStart(node.operator) }),
 })
 
 const noSuchNodeError = (cluster: string, name: string, members: Iterable<string>): KdrError =>
@@ -95,7 +102,7 @@ const readRosterEntry = async (
   const roster = new Map(listExpectedPods(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]))
   const entry = roster.get(name)
   if (entry === undefined) throw noSuchNodeError(cluster, name, roster.keys())
-  return { entry, claims: getClaimsFingerprint(entry, snapshot) }
+  return { entry, snapshot, claims: getClaimsFingerprint(entry, snapshot) }
 }
 
 const logGoneError = (name: string): KdrError =>
@@ -117,7 +124,7 @@ const createKubeReader = (
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
-    const listed = await readPodNodes(client, inspector, selectors, signal)
+    const listed = await readPodNodes(client, inspector, selectors, signal, settings)
     onRoster(listed.roster)
     const members = await listener.arrange(listed, signal)
     const entries = new Map(listed.roster.map((entry) => [entry.name, entry]))
@@ -172,13 +179,19 @@ const createKubeReader = (
       return readPodMetadataLog(openPodShell(client, entry, signal), entry, previous, signal)
     },
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
-    permissions: (need, signal) => checkKubePermissions(client, need, signal, listener.current()),
+    permissions: async (need, signal) =>
+      need === 'operator' && (await takeKubeSnapshot(client, signal).catch(() => null))?.strimzi === undefined
+        ? []
+        : checkKubePermissions(client, need, signal, listener.current()),
     rebuild: rebuild.reader,
   }
 }
 
 // The write half. Before every write, kdr reads the object again. The write names the version that kdr read, so the API
 // server refuses it if the object has changed since.
+
+/** A frozen process cannot act on SIGTERM. */
+const FROZEN_STOP_OPTIONS = { grace: 5000, skipMinGrace: true } as const
 
 /** Throws `bad-selector`; on calls `no-such-member`, and `forbidden` where a permission is missing. */
 const createKubeWriter = (
@@ -211,8 +224,21 @@ const createKubeWriter = (
     return execInPod(client, ref.name, container.name, argv, signal)
   }
   return {
-    stop: async (ref, options, signal) => stopNodePod(client, ref, await find(ref.name, signal), options, signal),
-    start: (ref, signal) => startNodePod(client, () => find(ref.name, signal), ref, signal),
+    stop: async (ref, options, signal) => {
+      const entry = await find(ref.name, signal)
+      const isFrozen =
+        entry.strimzi !== undefined && ref.uid !== null && (await probeHang(client, entry, signal)).isFrozen
+      return stopNodePod(client, ref, entry, isFrozen ? FROZEN_STOP_OPTIONS : options, signal)
+    },
+    start: (ref, signal) => {
+      const findToStart = async () => {
+        const fresh = await findWithClaims(ref.name, signal)
+        await prepareStrimziStart(client, fresh, signal)
+        return fresh.entry
+      }
+      return startNodePod(client, findToStart, ref, signal)
+    },
+    operator: createStrimziWriter(client, findWithClaims),
     reconnect: async ({ name }) => {
       throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, {
         code: 'not-on-this-platform',

@@ -95,6 +95,14 @@ const WORKER_VERBS: readonly RequiredKubeVerbs[] = [
   ['persistentvolumeclaims', ['list']],
 ]
 
+/** To act under Strimzi: deploy/rbac-strimzi.yaml. Without them kdr leaves its pods alone, so no run asks for them. */
+const STRIMZI_VERBS: readonly RequiredKubeVerbs[] = [
+  ['kafkas.kafka.strimzi.io', ['list', 'patch']],
+  ['kafkas.kafka.strimzi.io/status', ['patch']],
+  ['kafkanodepools.kafka.strimzi.io', ['list', 'patch']],
+  ['strimzipodsets.core.strimzi.io', ['list', 'patch']],
+]
+
 const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs[]>> = {
   look: READ_VERBS,
   recover: [...READ_VERBS, ...RECOVER_VERBS],
@@ -104,6 +112,7 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
   everything: [...READ_VERBS, ...RECOVER_VERBS, ...RECREATE_VERBS, ...ROLL_VERBS, ...REBUILD_VERBS],
   'saved-resources': [...READ_VERBS, ...SAVED_RESOURCES_VERBS],
   workers: WORKER_VERBS,
+  operator: STRIMZI_VERBS,
   // The listener says what kdr reads for it: deploy/rbac-secrets.yaml.
   login: [],
 }

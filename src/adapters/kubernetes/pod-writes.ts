@@ -118,22 +118,27 @@ const podUnstableError = (name: string): KdrError =>
 
 /**
  * Deletes the pod with a grace of at least 120 s, and never less than the pod's own; with `skipMinGrace`,
- * exactly the given grace. A pod that does not run is deleted only if its StatefulSet is scaled to 0: under OrderedReady,
- * two pods that are not ready block that scale-down. Resolves when that pod is gone; the next one may run by then. Throws
- * `member-changed`, `no-controller`, `replica-set`, `not-stopped`, `outcome-unknown`.
+ * exactly the given grace. A pod that does not run is deleted only with `evenIfEnded`, or if its workload no longer has
+ * it: under OrderedReady, two pods that are not ready block a scale-down. Resolves when that pod is gone; the next one
+ * may run by then. Throws `member-changed`, `no-controller`, `replica-set`, `not-stopped`, `outcome-unknown`.
  */
 export const stopNodePod = async (
   client: KubeClient,
   ref: NodeRef,
-  { roles, statefulSet }: Pick<ExpectedPod, 'roles' | 'statefulSet'>,
-  { grace, skipMinGrace }: { readonly grace: Millis; readonly skipMinGrace?: true },
+  { roles, statefulSet, strimzi }: Pick<ExpectedPod, 'roles' | 'statefulSet' | 'strimzi'>,
+  {
+    grace,
+    skipMinGrace,
+    evenIfEnded,
+  }: { readonly grace: Millis; readonly skipMinGrace?: true; readonly evenIfEnded?: true },
   signal: AbortSignal,
 ): Promise<void> => {
   for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
     const pod = await readPod(client, ref.name, signal)
     const now = getPodIncarnation(pod)
     if (now !== ref.uid) throw podChangedError(ref, now)
-    if (pod === null || (now === null && statefulSet?.spec?.replicas !== 0)) return
+    const isUnwanted = evenIfEnded || statefulSet?.spec?.replicas === 0 || strimzi?.listing === 'saved'
+    if (pod === null || (now === null && !isUnwanted)) return
     const refused = checkPodReplaceable(pod, roles)
     if (refused !== null) throw refused
     const graceSeconds = skipMinGrace === true ? Math.ceil(grace / 1000) : computeGraceSeconds(pod, grace)

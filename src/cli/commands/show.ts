@@ -196,6 +196,7 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
     case 'forEach': {
       const example = getExampleSteps(view, part)
       const unseen = example.length === 0 ? listOwnTitles(part.sample()) : []
+      if (part.isRare && example.length + unseen.length === 0) return []
       return [
         '',
         `### ${part.title.charAt(0).toUpperCase()}${part.title.slice(1)}`,

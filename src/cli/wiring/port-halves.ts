@@ -100,6 +100,7 @@ export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
     'installMetadataLog',
     'mountMetadataLog',
     'workloads',
+    'operator',
     'builder',
     'diskSpace',
     'setTopicsManaged',

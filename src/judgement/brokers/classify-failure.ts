@@ -70,6 +70,17 @@ const describeKubernetesNode = ({ node, nodeTrouble }: ClusterNode): string => {
   return name === null ? '' : ` (node ${compact([name, trouble]).join(': ')})`
 }
 
+const REPLACE_VOLUME_NOTE = 'kdr gives the broker an empty volume, if other brokers have its replicas in sync'
+
+/** A Lost claim has no data, and keeps its pod from starting. */
+const adviseOnVolume = ({ name, volumes }: ClusterNode): string => {
+  const lost = volumes.flatMap(({ backing }) => (backing?.phase === 'Lost' ? [backing.claim] : []))
+  return lost.length === 0
+    ? 'repair the volume or its claim; do not delete the claim, it is the data'
+    : 'if its disk still exists, create the volume again. Otherwise check that other brokers have all its replicas ' +
+        `in sync, then delete volume claim ${lost.join(', ')} and pod ${name}: the broker starts on an empty volume`
+}
+
 /** What the platform says that it waits for. */
 const classifyByWaitingReason: FailureRule = ({ node }) => {
   if (!node.waiting.known || node.waiting.value === null) return null
@@ -77,6 +88,7 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
   const { by } = node.waiting
   const text = `${reason}: ${message}`
   if (reason === 'NoNetwork') return buildFailure('network', 'yes', message, null, by)
+  if (reason === 'VolumeLost') return buildFailure('blank-disk', 'yes', message, REPLACE_VOLUME_NOTE, by)
   if (reason === 'ScaledDown')
     return buildFailure('scaled-down', 'yes', message, 'find out why it was scaled down: it may happen again', by)
   if (reason === 'NotCreated' && POD_REFUSED_PATTERN.test(message))
@@ -109,14 +121,7 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
       'repair the image name, tag or pull secret; a restart pulls the same image',
       by,
     )
-  if (VOLUME_ERROR_PATTERN.test(text))
-    return buildFailure(
-      'volume',
-      'no',
-      text,
-      'repair the volume or its claim; do not delete the claim, it is the data',
-      by,
-    )
+  if (VOLUME_ERROR_PATTERN.test(text)) return buildFailure('volume', 'no', text, adviseOnVolume(node), by)
   return UNSCHEDULABLE_PATTERN.test(text)
     ? buildFailure('scheduling', 'no', `${text}${describeKubernetesNode(node)}`, UNSCHEDULABLE_ADVICE, by)
     : null

@@ -1,10 +1,12 @@
 // The rule for a cluster whose brokers are all up but whose clients cannot work: an advertised address that does not
-// answer, a failed log directory, partitions that refuse writes or lag, or hanging transactions.
+// answer, a failed log directory, partitions that refuse writes or lag, or hanging transactions. Also an operator that
+// does not run, or that kdr has left paused.
+
 import { compact, unique } from '../../collections.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { valueOr } from '../../model/known.ts'
+import { isKnownFalse, valueOr } from '../../model/known.ts'
 import {
   formatPartition,
   getEffectiveMinIsr,
@@ -17,6 +19,7 @@ import { plural } from '../../units.ts'
 import { listFailedLogDirs } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
 import { brokerStopGuards } from '../guards/start-stop.ts'
+import { describePause, findOperator, findOperatorProblem, listHeldNodes, listUncreatedNodes } from '../operator.ts'
 import { describeFindings, explainLaggingReplicas, isHopeless } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
 import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
@@ -254,12 +257,32 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)
 }
 
+/** A pause that a person has set is no problem: the diagnosis only names it. */
+const checkOperator = (survey: Survey): RuleResult => {
+  const operator = findOperator(survey)
+  if (operator === null) return RULE_NOT_APPLICABLE
+  const { pause, isRunning, commands } = operator
+  const match = (because: string, advice: string) => ({
+    ...ruleMatches(AT_RISK, because, survey.members.by),
+    advice,
+    doNot: [],
+  })
+  // The recovery of a node that is held down also ends the pause, and checks the start.
+  if (pause?.run != null && listHeldNodes(survey).length === 0)
+    return match(describePause(operator), `unless that run still works, end its pause: ${commands.unpause}`)
+  const problem = isKnownFalse(isRunning) ? findOperatorProblem(survey, 'pods') : null
+  return problem === null || listUncreatedNodes(survey).length > 0
+    ? RULE_NOT_APPLICABLE
+    : match(problem, `start the operator: ${commands.restart}`)
+}
+
 const RISK_CHECKS = [
   checkAdvertisedAddresses,
   checkFailedLogDirs,
   checkTooFewReplicas,
   checkUnderReplicated,
   checkHangingTransactions,
+  checkOperator,
 ]
 
 /** A known problem takes precedence over missing information. */

@@ -1,10 +1,12 @@
 // Diagnoses a cluster from one survey. The first rule that holds decides. A rule that cannot be decided ends the match
 // with `unknown` and names what could not be read. `healthy` needs every rule to be known false.
+
 import { compact } from '../../collections.ts'
 import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
-import { type Diagnosis, type DiagnosisClue, isQuorumHidden, type Survey } from '../../model/survey.ts'
+import { type Diagnosis, type DiagnosisClue, findBrokerNode, isQuorumHidden, type Survey } from '../../model/survey.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
+import { describeOperator } from '../operator.ts'
 import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
@@ -86,8 +88,7 @@ export const listNotChecked = (survey: Survey): readonly string[] =>
     ]),
   )
 
-/** Pure; errors: none. Source of the table: kafka-operations.md §1. */
-export const createDiagnoser =
+const createRuleMatcher =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
     const facts = buildDiagnosisFacts(survey, context)
@@ -119,4 +120,17 @@ export const createDiagnoser =
         )
     }
     return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated))
+  }
+
+/** Pure; errors: none. Source of the table: kafka-operations.md §1. */
+export const createDiagnoser =
+  (table: DiagnosisTable) =>
+  (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
+    const diagnosis = createRuleMatcher(table)(survey, context)
+    const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
+    const notes = describeOperator(survey, compact(down.map((id) => findBrokerNode(survey, id))))
+    return {
+      ...diagnosis,
+      because: [diagnosis.because, ...notes.filter((note) => note !== diagnosis.because)].join('; '),
+    }
   }

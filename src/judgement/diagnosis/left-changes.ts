@@ -1,9 +1,11 @@
 // Changes that kdr makes only for the time of a run, and that are still there. They are read from the marks on the
 // platform's objects, so kdr also finds those of a run whose journal is on another machine.
+
 import { formatManageCommand, listUnmanagedTopics } from '../../model/declarations.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
+import { describePause, findOperator, listHeldNodes } from '../operator.ts'
 
 export interface LeftChange {
   readonly what: string
@@ -11,7 +13,7 @@ export interface LeftChange {
   readonly command: string
 }
 
-export const listLeftChanges = ({ declarations }: Survey): readonly LeftChange[] => {
+const listUnmanagedByKdr = ({ declarations }: Survey): readonly LeftChange[] => {
   const declared = declarations === undefined ? null : valueOr(declarations, null)
   const topics = declared === null ? [] : listUnmanagedTopics(declared)
   if (declared === null || topics.length === 0) return []
@@ -20,3 +22,16 @@ export const listLeftChanges = ({ declarations }: Survey): readonly LeftChange[]
     `this lets ${declared.operator} set the declared retention, which may delete restored records:`
   return [{ what, command: formatManageCommand(declared, 'manage', topics) }]
 }
+
+/** Not while it holds nodes down: their recovery ends it, and first checks that they may start. */
+const listPauseByKdr = (survey: Survey): readonly LeftChange[] => {
+  const operator = findOperator(survey)
+  if (operator?.pause?.run == null || listHeldNodes(survey).length > 0) return []
+  const what = `${describePause(operator)}. Once that run has ended, this ends the pause:`
+  return [{ what, command: operator.commands.unpause }]
+}
+
+export const listLeftChanges = (survey: Survey): readonly LeftChange[] => [
+  ...listPauseByKdr(survey),
+  ...listUnmanagedByKdr(survey),
+]

@@ -1,13 +1,16 @@
 // Guards for the platform: tools that manage a node, and disruption budgets. Both can be forced by name, because they
 // protect order and not records.
+
 import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { GuardId } from '../../model/guards.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
+import { isOutOfService } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, listNames } from '../findings.ts'
+import { isSilentController } from '../quorum/status.ts'
 import { isWaitingFor } from '../survey-views.ts'
 
 /** A broker by its id, or any node by its name. */
@@ -33,7 +36,8 @@ export const buildForcibleUnknown = (guard: GuardId, because: string, protects: 
 const checkPlatformKnown = (guard: GuardId, { members: nodes }: Survey): GuardRefusal | null =>
   nodes.known ? null : buildForcibleUnknown(guard, `the platform could not be read: ${nodes.why}`, [])
 
-const checkUnmanaged = ({ name, owner }: ClusterNode): GuardRefusal | null => {
+const checkUnmanaged = ({ name, owner, operator }: ClusterNode): GuardRefusal | null => {
+  if (operator !== undefined) return null
   if (!owner.known)
     return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
   if (owner.value === null) return null
@@ -55,8 +59,8 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
 }
 
 /**
- * OWNER: operators such as Strimzi and Confluent for Kubernetes have their own way to do this, and kdr does not compete
- * with them. Argo CD, Flux and Helm restore declared values (replicas, templates), but a restart does not change those.
+ * OWNER: operators have their own way to do this. kdr goes Strimzi's way if it can read its resources, and competes with
+ * no other. Argo CD, Flux and Helm restore declared values (replicas, templates), but a restart does not change those.
  */
 export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
   name: 'OWNER',
@@ -69,6 +73,9 @@ const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRe
   const { disruption, state } = node
   // A stopped node cannot be disrupted.
   if (isKnownAs(state, 'stopped')) return null
+  // Nor can one that hangs, although the probes of its operator count it as healthy.
+  const isHung = isKnownAs(state, 'paused') || ('broker' in target && isOutOfService(now, target.broker))
+  if (node.operator !== undefined && (isHung || isSilentController(now, node))) return null
   if (!disruption.known)
     return buildForcibleUnknown('PDB', `the disruption budgets of ${node.name} could not be read: ${disruption.why}`, [
       node.name,
@@ -96,6 +103,10 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
       `${name} belongs to ${workload.value.kind} ${workload.value.name}: ` +
       'the new pod would start next to the old one, on the same disk'
     return buildRefusal('RETURN', because, [name], 'scale it to 0, wait until the pod is deleted, then scale it to 1')
+  }
+  if (node.operator !== undefined && isKnownFalse(node.operator.isRunning)) {
+    const because = `${name} would not be created again: the operator of ${node.operator.name} does not run`
+    return buildForcibleRefusal('RETURN', because, [name], `start it first: ${node.operator.commands.restart}`)
   }
   if (nodeTrouble.known && nodeTrouble.value !== null) {
     const where = valueOr(kubernetesNode, null) ?? 'its Kubernetes node'

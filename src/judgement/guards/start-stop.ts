@@ -3,7 +3,13 @@
 // G3 (freshness) belongs to the engine: it runs these guards again on a fresh survey right before it acts.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  filterNodesByRole,
+  findCommonSetting,
+  listNodesStartedWith,
+  parsePodOrdinal,
+} from '../../model/node.ts'
 import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
@@ -167,8 +173,20 @@ export const checkBrokerStartOnNode = (now: Survey, name: string): GuardRefusal 
 }
 
 /** Before a node of the quorum starts: a combined node must also be fit as a broker. */
-const checkCombinedNodeStart = (now: Survey, { member: node }: QuorumGuardTarget): GuardRefusal | null =>
-  findNodeByName(now, node)?.roles.includes('broker') === true ? checkBrokerStartOnNode(now, node) : null
+const checkCombinedNodeStart = (now: Survey, { member }: QuorumGuardTarget): GuardRefusal | null => {
+  const coStarted = findNodeByName(now, member)?.operator === undefined ? [] : listCoStartedPods(now, member)
+  for (const name of [member, ...coStarted]) {
+    const { roles = [] } = findNodeByName(now, name) ?? {}
+    const refusal = roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
+    // Without a quorum the ISRs are not known, and no quorum comes back without this start.
+    const isUnavoidable = !roles.includes('controller') && name !== member && refusal?.guard === 'UNCLEAN'
+    if (refusal !== null && !(isUnavoidable && refusal.lacksData === true && isUncleanOffInConfig(now))) return refusal
+  }
+  return null
+}
+
+const isUncleanOffInConfig = ({ members }: Survey): boolean =>
+  isKnownAs(findCommonSetting(members, 'broker', 'unclean.leader.election.enable', 'false'), 'false')
 
 /** Scaling a StatefulSet up may also start other brokers: G2 applies to them too. */
 const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
@@ -209,9 +227,10 @@ export interface QuorumGuardTarget {
   readonly clusterId: string | null
 }
 
-/** A scaled-down StatefulSet starts a pod only together with all lower ordinals. */
+/** A scaled-down StatefulSet starts a pod only together with all lower ordinals, and a pause ends for all nodes. */
 export const listCoStartedPods = (now: Survey, name: string): readonly string[] => {
   const own = findNodeByName(now, name)
+  if (own?.operator !== undefined) return listNames(listNodesStartedWith(own, valueOr(now.members, [])))
   if (!own?.workload.known || own.workload.value === null || !isWaitingFor(own, 'ScaledDown')) return []
   const statefulSet = own.workload.value.name
   return valueOr(now.members, [])

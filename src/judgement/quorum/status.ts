@@ -8,6 +8,7 @@ import { toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeState } from '../../model/node.ts'
 import {
+  findIdleSoleController,
   isEnsembleInSync,
   isVoterActive,
   type KraftView,
@@ -177,6 +178,12 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
     `${now.coordination.by}, ${now.members.by}`,
   )
 }
+
+/** The only controller runs, but neither answers nor writes. */
+export const isSilentController = ({ members, coordination }: Survey, { name }: ClusterNode): boolean =>
+  coordination.known &&
+  isKnownFalse(coordination.value.quorum) &&
+  findIdleSoleController(filterNodesByRole(members, 'controller'))?.name === name
 
 /** The node is back: it serves, or it waits for other nodes that are not up yet. */
 export const isQuorumNodeBack = (quorum: QuorumStatus, name: string): boolean => {

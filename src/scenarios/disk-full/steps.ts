@@ -1,5 +1,6 @@
 // kdr first frees disk space in safe ways. Then the broker starts and is verified as in single-broker. A serving broker
 // is restarted only if its disk needs that.
+
 import { type Decision, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
@@ -11,6 +12,7 @@ import { deleteBrokerLeftovers, stopBrokerForCleanup } from '../../steps/disks/d
 import { growBrokerVolume, moveLargestReplicas } from '../../steps/disks/grow-or-move.ts'
 import { checkSpaceToStart, measureBrokerDisk } from '../../steps/disks/measure.ts'
 import { repairAndStartBroker } from '../../steps/disks/repair-and-start.ts'
+import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
@@ -62,11 +64,13 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
       phase(
         'restore',
         'Bring the broker back',
+        ensureOperatorCreatesPods('operator', from.disks),
         stopFailedBroker({ ...from, from: restarted }),
         waitForRegistrationExpiry(from),
         inspectBrokerDisks(from),
         ...compareReplicasAndElect(from),
         ...repairAndStartBroker(from, (step) => failWhenDiskFull(step, failed)),
+        giveOperatorBack(from.disks),
       ),
       phase('spread', 'Keep the disk from filling up again', ...moveLargestReplicas({ ...from, diskUsed })),
       phase(

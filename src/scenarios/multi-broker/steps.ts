@@ -1,6 +1,7 @@
 // Runbook page 2: several brokers are lost. This list follows Kafka's rules where the runbook does not: survivors stay
 // up, and the dead brokers start in the order that their partitions need. Only replicas of the last known ISR are
 // elected, unless all of them provably lost their disks and the operator types the loss.
+
 import { choose, phase, type RunbookPart } from '../../engine/step.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -15,6 +16,7 @@ import {
   describeUnboundedLoss,
 } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
+import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import {
   checkHangingTransactions,
   electPreferredIfAnyLost,
@@ -86,6 +88,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       allowParallelPodStart(order, disks),
       switched.step,
       disableUncleanElection(),
+      ensureOperatorCreatesPods('operator', disks),
       starts.step,
       revived.each,
       ...waitForLiveReplicas(outage, 'await-replicas', priorProblems),
@@ -132,6 +135,7 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       'Restore normal operation',
       removeReplicationThrottle(moves),
       restoreOrderedPodStart(order, disks),
+      giveOperatorBack(disks),
       electPreferredIfAnyLost(judged, electionInputs),
       checkHangingTransactions(),
       reportRemainingOverrides(overrides),

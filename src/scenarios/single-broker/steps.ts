@@ -1,6 +1,7 @@
 // Runbook page 1: one broker is down, the others serve. This list follows Kafka's rules where the runbook does not:
 // classify the failure before a restart, restart one broker at a time, wait for the old registration and the ISR, and
 // prove the result with records.
+
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
 import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
@@ -8,6 +9,7 @@ import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { reconnectBroker } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
 import { repairAndStartBroker, repairFailedLogDirs } from '../../steps/disks/repair-and-start.ts'
+import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, prepareBrokerRecovery } from '../phases.ts'
@@ -21,6 +23,7 @@ export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly Runbo
       phase(
         'restore',
         'Bring the broker back',
+        ensureOperatorCreatesPods('operator', from.disks),
         reconnectBroker(from),
         repairFailedLogDirs(from),
         stopFailedBroker(from),
@@ -28,6 +31,7 @@ export const buildSingleBrokerSteps = (options: RecoveryOptions): readonly Runbo
         inspectBrokerDisks(from),
         ...compareReplicasAndElect(from),
         ...repairAndStartBroker(from),
+        giveOperatorBack(from.disks),
         ...waitForIsr(from),
       ),
       verify,

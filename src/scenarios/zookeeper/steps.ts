@@ -1,6 +1,7 @@
 // Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other
 // than in the runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes
 // with data start before empty ones, and empty ones start one at a time.
+
 import { choose, forEach, phase, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -8,6 +9,7 @@ import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
+import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import {
   checkQuorumClusterId,
@@ -243,6 +245,8 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     phase(
       'restore',
       'Bring the quorum back; the brokers stay up',
+      // A rebuild holds the controllers down first.
+      ensureOperatorCreatesPods('operator', disks, () => quorum.valueOrNull()?.case !== 'kraft-lost'),
       repairing,
       repairExitedNodes(from),
       ...replaceVotersOfLostDisks(from),
@@ -263,6 +267,7 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
         priorProblems.step,
         again.step,
         revived.each,
+        giveOperatorBack(disks),
       ),
       phase(
         'verify',

@@ -166,13 +166,13 @@ const describeNodeOwner = ({ name, pause }: { readonly name: string; readonly pa
 
 /** Settings and programs that would delete data or undo the recovery. */
 const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
-  const warnings = valueOr(members, []).flatMap(({ workload, owner }) =>
+  const warnings = valueOr(members, []).flatMap(({ workload, owner, operator }) =>
     compact([
       workload.known &&
         workload.value?.deletesClaims.whenScaled === true &&
         `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: ` +
           'set persistentVolumeClaimRetentionPolicy.whenScaled to Retain',
-      owner.known && owner.value !== null && describeNodeOwner(owner.value),
+      operator === undefined && owner.known && owner.value !== null && describeNodeOwner(owner.value),
     ]),
   )
   return unique(warnings)

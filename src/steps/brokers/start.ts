@@ -7,7 +7,7 @@ import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgem
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBroker, projectBrokerLeading } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -17,7 +17,9 @@ import {
   getNodeState,
   isAutoRestarting,
   type NodeTarget,
+  type OperatedStart,
   observeNode,
+  planOperatedStart,
   unknownNodeState,
   withNodeRunning,
 } from '../nodes.ts'
@@ -59,6 +61,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
     // The detail also says what the platform waits for, for example a lower ordinal.
     const waits = node.waiting.known && node.waiting.value !== null ? ` (${node.waiting.value.message})` : ''
     const detail = `${name} is ${node.state.value}${waits}${line === undefined ? '' : `: ${line}`}`
+    if (listLostClaims(node).length > 0) return { state: 'not-started', detail }
     // A new pod counts restarts from 0; the same pod continues its count.
     const count = valueOr(node.restarts, 0)
     const newExits = count < restarts ? count : count - restarts
@@ -191,6 +194,7 @@ interface StartBrokerTarget extends NodeTarget {
   readonly broker: number
   readonly disk: 'intact' | 'blank' | 'unknown'
   readonly question: RepairQuestion | null
+  readonly operated: OperatedStart | null
 }
 
 /** `blank`: the broker will copy everything. `intact` needs proof for every volume. */
@@ -246,7 +250,14 @@ export const startFailedBroker = ({
         await disks.refresh(world, now, listCoStartedBrokers(now, broker))
         return (
           checkForeignFolders(now, disks.facts(), broker) ?? {
-            target: { broker, member: name, uid: null, disk: classifyStartDisk(node), question },
+            target: {
+              broker,
+              member: name,
+              uid: null,
+              disk: classifyStartDisk(node),
+              question,
+              operated: planOperatedStart(now, name),
+            },
           }
         )
       }

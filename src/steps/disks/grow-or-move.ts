@@ -43,6 +43,8 @@ import {
 
 interface GrowVolumeTarget extends Pick<FailedBroker, 'broker' | 'member'> {
   readonly claims: readonly { readonly seen: VolumeClaimSize; readonly to: number }[]
+  /** The operator that grows the volumes of like nodes too; null: there is none. */
+  readonly operator: string | null
 }
 
 /** Half as large again: a full disk is then two thirds full. */
@@ -80,10 +82,14 @@ const describeStaleTemplate = (set: string): string =>
   `the template of StatefulSet ${set} keeps the old size: ` +
   'recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)'
 
+const describePoolGrowth = (operator: string): string =>
+  `kdr first raises the size in the node pool, so ${operator} grows this volume of every node in the pool. ` +
+  'Put the new size into your manifests too'
+
 /** An operator that restarts nodes also sets the size of their volumes, and would set the old one again. */
 const describeSizeOwner = (now: Survey, node: string): string | null => {
-  const owner = findNodeByName(now, node)?.owner
-  return owner?.known === true && owner.value?.minds === 'restart'
+  const { owner, operator } = findNodeByName(now, node) ?? {}
+  return operator === undefined && owner?.known === true && owner.value?.minds === 'restart'
     ? `${owner.value.name} sets the size of its volumes: raise it there`
     : null
 }
@@ -117,16 +123,20 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
         if (done.length > 0) return { nothing: `${joinTruncated(done)} has been grown already` }
         const fixed = describeFixedSizeClaims(claims) ?? describeSizeOwner(now, member)
         if (fixed !== null) return { nothing: `kdr cannot grow this disk: ${fixed}` }
-        return { target: { broker, member, claims: claims.map((seen) => ({ seen, to: computeGrownSize(seen) })) } }
+        const operator = findNodeByName(now, member)?.operator?.name ?? null
+        return {
+          target: { broker, member, operator, claims: claims.map((seen) => ({ seen, to: computeGrownSize(seen) })) },
+        }
       } catch (error) {
         const hint = error instanceof KdrError && error.hint !== undefined ? ` (${error.hint})` : ''
         return { nothing: `whether this disk can be grown was not seen: ${errorMessage(error)}${hint}` }
       }
     },
-    preview: ({ claims }) => ({
+    preview: ({ claims, operator }) => ({
       sentence: `grow ${claims.map(describeGrowth).join(', ')}`,
       changes: [
         'the larger volume costs more, and stays as large',
+        ...(operator === null ? [] : [describePoolGrowth(operator)]),
         ...unique(claims.flatMap(({ seen }) => seen.set ?? [])).map(describeStaleTemplate),
       ],
       commands: claims.map(({ seen, to }) => {

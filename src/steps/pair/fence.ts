@@ -218,7 +218,8 @@ const listBrokers = ({ members }: Survey): readonly ClusterNode[] =>
 const canHold = (node: ClusterNode): boolean => {
   const set = getNodeStatefulSet(node)
   if (set === null) return node.revives !== 'always'
-  return !set.deletesClaims.whenScaled && node.owner.known && (node.owner.value?.pause ?? null) === null
+  const tool = valueOr(node.owner, null)
+  return !set.deletesClaims.whenScaled && node.owner.known && tool?.minds !== 'restart' && tool?.pause == null
 }
 
 /** For the source. It stops no quorum node, and it deletes nothing: the disks have the stranded records. */

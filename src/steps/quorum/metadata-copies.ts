@@ -27,7 +27,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
-import { getNodeState, getNodeStatefulSet } from '../nodes.ts'
+import { canHoldDown, getNodeState } from '../nodes.ts'
 
 const READ_TIMEOUT_MS = minutes(10)
 /** Each copy is in memory while kdr checks it, and may have hundreds of megabytes. */
@@ -46,7 +46,7 @@ const hasNoDisk = ({ volumes }: ClusterNode): boolean =>
 
 /** Only a pod of kdr can read its volume claims. */
 export const needsMount = (node: ClusterNode): boolean =>
-  getNodeStatefulSet(node) !== null && getNodeState(node) === 'stopped' && !hasNoDisk(node)
+  canHoldDown(node) && getNodeState(node) === 'stopped' && !hasNoDisk(node)
 
 const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal: AbortSignal) => Promise<T>) =>
   callWithin(world.clock, READ_TIMEOUT_MS, read).then(
@@ -176,7 +176,7 @@ const findUnstoppableController = (controllers: readonly ClusterNode[]): StepRes
       blocked: `kdr cannot reach ${joinTruncatedNames(unseen)}, which could come back as a second quorum`,
       hint: 'bring its machine back. If that is lost, set up a new one with an empty disk; then run this again',
     }
-  const revived = controllers.filter((node) => node.revives === 'always' && getNodeStatefulSet(node) === null)
+  const revived = controllers.filter((node) => node.revives === 'always' && !canHoldDown(node))
   return revived.length === 0
     ? null
     : {

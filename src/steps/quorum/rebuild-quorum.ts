@@ -4,6 +4,7 @@
 // 3. Choose the best copy again, keep it as evidence, and put it on every controller with a later epoch.
 // 4. Start the controllers together. Brokers that still run follow the new leader as after any election.
 // A run that ends half-way leaves copies with that later epoch, and the next one chooses one of those.
+
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
@@ -27,7 +28,16 @@ import {
   projectQuorumNodeUp,
 } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { getNodeStatefulSet, isAutoRestarting, observeNode, withNodeStopped, withVolumesChanged } from '../nodes.ts'
+import {
+  getNodeStatefulSet,
+  holdNodeDown,
+  isAutoRestarting,
+  observeNode,
+  planOperatedStart,
+  withNodeStopped,
+  withVolumesChanged,
+} from '../nodes.ts'
+import { ensureOperatorCreatesPods, pauseOperatorToHold } from '../operator.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs } from './failed-quorum.ts'
 import {
   type CopyComparison,
@@ -116,10 +126,12 @@ const stopNodes = async (world: WriteWorld, { members }: StopTarget, signal: Abo
   for (const set of findScaledSets(first, members)) await platform.workloads?.scale(set, 0, signal)
   for (const names of [followers, ...Array.from({ length: MAX_STOP_ROUNDS }, () => members)]) {
     const now = await world.survey(['members'])
-    const stop = (name: string) =>
-      platform
+    const stop = async (name: string) => {
+      if (findNodeByName(now, name)?.operator?.heldDown === null) await holdNodeDown(world, name, signal)
+      await platform
         .stop({ name, uid: observeNode(now, name)?.uid ?? null }, SHORT_GRACE_STOP_OPTIONS, signal)
         .catch(onCode(undefined, 'member-changed'))
+    }
     await Promise.all(listToStop(now, names).map(stop))
   }
 }
@@ -327,7 +339,7 @@ const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgre
 
 const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
   let brokers: readonly number[] = []
-  return act<NodesTarget>({
+  return act<NodesTarget & { readonly unpause: readonly string[] }>({
     id: 'start-controllers',
     title: 'Start the controllers and wait until they have a leader',
     why: 'They all have the same log, so any of them may lead.',
@@ -336,6 +348,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(30), deadline: minutes(10) },
     guards: [noToolManagesStatefulSetGuard(), rebuiltDisksGuard()],
+    raiseEffect: ({ unpause }) => (unpause.length > 0 ? 'change' : 'restart'),
     resolve: async (world) => {
       const now = await world.survey()
       const stopped = listKraftNodes(now).filter((node) => isController(node) && isKnownAs(node.state, 'stopped'))
@@ -348,11 +361,12 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
           hint: 'start a new run: kdr recover quorum',
         }
       brokers = listBrokersOnNodes(now, members)
-      return { target: { members } }
+      const unpause = compact(members.map((name) => planOperatedStart(now, name)?.unpause)).slice(0, 1)
+      return { target: { members, unpause } }
     },
-    preview: ({ members }, commands) => ({
+    preview: ({ members, unpause }, commands) => ({
       sentence: `start ${joinTruncated(members)}`,
-      changes: ['the controllers elect a leader, and running brokers follow it'],
+      changes: [...unpause, 'the controllers elect a leader, and running brokers follow it'],
       commands: members.map((name) => commands.start(name)),
     }),
     act: async (world, { members }, signal) => {
@@ -374,9 +388,11 @@ export const rebuildKraftQuorum = (inputs: QuorumStepInputs) => {
   const parts = [
     compared.step,
     suggestBackup(),
+    pauseOperatorToHold((now) => (isQuorumBack(now) ? [] : listToStop(now, compared.value().members)), inputs.disks),
     stopForRebuild(compared),
     mountMetadataCopies(reader),
     install,
+    ensureOperatorCreatesPods('operator-again', inputs.disks),
     startRebuiltControllers(inputs),
   ]
   return { parts, doubt }

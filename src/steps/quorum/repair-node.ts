@@ -13,7 +13,12 @@ import {
   quorumStopGuards,
 } from '../../judgement/guards/start-stop.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
-import { formatQuorumName, getQuorumStatus, isQuorumNodeBack } from '../../judgement/quorum/status.ts'
+import {
+  formatQuorumName,
+  getQuorumStatus,
+  isQuorumNodeBack,
+  isSilentController,
+} from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
@@ -30,8 +35,11 @@ import {
   getNodeState,
   isAutoRestarting,
   type NodeTarget,
+  type OperatedStart,
   observeNode,
+  planOperatedStart,
   unknownNodeState,
+  withNodeStopped,
 } from '../nodes.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
@@ -43,6 +51,7 @@ interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly disk: 'intact' | 'unknown' | 'blank'
   /** Other nodes that the platform necessarily starts before this one. */
   readonly besides: readonly string[]
+  readonly operated: OperatedStart | null
 }
 
 export const findQuorumNode = (now: Survey, name: string) =>
@@ -54,7 +63,14 @@ export const toQuorumNodeTarget = (
   uid: string | null,
 ): QuorumNodeTarget => {
   const disk = findQuorumNode(now, member)?.disk ?? 'unknown'
-  return { member, clusterId: from.value().clusterId, uid, disk, besides: listCoStartedPods(now, member) }
+  return {
+    member,
+    clusterId: from.value().clusterId,
+    uid,
+    disk,
+    besides: listCoStartedPods(now, member),
+    operated: planOperatedStart(now, member),
+  }
 }
 
 /**
@@ -220,20 +236,25 @@ export const startQuorumNode = (
             hint: 'start a new run, which compares every copy of the metadata log: kdr recover quorum',
           }
       }
-      if ('target' in resolution && inputs.from.value().broken.some(({ combined }) => combined)) {
+      if (
+        'target' in resolution &&
+        (resolution.target.operated?.unpause || inputs.from.value().broken.some(({ combined }) => combined))
+      ) {
         const now = await world.survey()
         brokers = listBrokersOnNodes(now, [inputs.member, ...resolution.target.besides])
         await inputs.disks.refresh(world, now, brokers)
       }
       return resolution
     },
-    describe: ({ member, disk, besides }) => ({
+    describe: ({ member, disk, besides, operated }) => ({
       sentence: `start ${member} on ${DISK_LABELS[disk]}`,
       changes: compact([
         disk === 'blank'
           ? `${member} has no data and copies everything from the other nodes`
           : `${member} keeps its data and joins the other nodes`,
-        besides.length > 0 && `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
+        besides.length > 0 &&
+          operated === null &&
+          `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
       ]),
     }),
     onStart: () => {
@@ -309,7 +330,7 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
 
 /** The node runs but takes no part in the quorum: it is frozen, or the quorum has left it behind. */
 const isStuck = (now: Survey, node: ClusterNode): boolean => {
-  if (getNodeState(node) === 'paused') return true
+  if (getNodeState(node) === 'paused' || isSilentController(now, node)) return true
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.held !== true || getNodeState(node) !== 'running') return false
   const startedAt = valueOr(node.startedAt, null)
@@ -339,10 +360,15 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
           ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
           : { nothing: `${inputs.member} is ${observed.state}` }
       }),
-    describe: ({ member }) => ({
+    describe: ({ member, operated }) => ({
       sentence: `stop ${member}, which takes no part in the quorum`,
-      changes: [`${member} stays stopped until kdr starts it`],
+      changes: [
+        operated
+          ? `its operator starts ${member} again on the same disk`
+          : `${member} stays stopped until kdr starts it`,
+      ],
     }),
+    expect: (now, { member, operated }) => (operated ? withNodeStopped(now, member, 'pending') : now),
     done: (now, { member, uid }) => {
       const observed = observeNode(now, member)
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }

@@ -1,7 +1,8 @@
 // Volume claims: their size, and growing them. Whether a claim can grow depends on its StorageClass, and on who sets
 // its size.
+
 import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
-import { KdrError } from '../../../errors.ts'
+import { KdrError, onCode } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { VolumeClaimSize } from '../../../ports/platform.ts'
@@ -13,6 +14,7 @@ import { readKubeObject } from '../objects.ts'
 import { isStatefulSetClaim } from '../read/roster.ts'
 import { listObjectEvents } from '../read/snapshot.ts'
 import { listResourcePage } from '../resources.ts'
+import { findClaimPool, raisePoolSize } from '../strimzi/pod-set-writes.ts'
 
 const QUANTITY_UNITS: Readonly<Record<string, number>> = {
   '': 1,
@@ -76,14 +78,15 @@ export const getClaimSize = (
   }
 }
 
-/** Strimzi grows its claims itself, by the size in its own resource. */
+/** For a claim of Strimzi whose node pool kdr cannot read. Its operator would set the old size again. */
 const checkStrimziManaged = ({ metadata }: V1PersistentVolumeClaim, namespace: string): string | null => {
   const { 'strimzi.io/cluster': cluster, 'strimzi.io/pool-name': pool } = metadata?.labels ?? {}
   if (cluster === undefined) return null
   const resource = pool === undefined ? `kafka ${shellQuote(cluster)}` : `kafkanodepool ${shellQuote(pool)}`
   return (
     'Strimzi sets its size and grows it: ' +
-    `raise storage.size with kubectl -n ${shellQuote(namespace)} edit ${resource}`
+    `raise storage.size with kubectl -n ${shellQuote(namespace)} edit ${resource}, ` +
+    'then restart the pod of its Cluster Operator, which is stuck while a broker is down'
   )
 }
 
@@ -121,7 +124,9 @@ export const readClaimSize = async (
   signal: AbortSignal,
 ): Promise<VolumeClaimSize> => {
   const claim = await readVolumeClaim(client, name, signal)
-  const fixed = checkStrimziManaged(claim, client.namespace) ?? (await checkClassExpansion(client, claim, signal))
+  const pool = await findClaimPool(client, claim, signal).catch(onCode(null, 'forbidden'))
+  const managed = pool === null ? checkStrimziManaged(claim, client.namespace) : null
+  const fixed = managed ?? (await checkClassExpansion(client, claim, signal))
   return { ...getClaimSize(claim), fixed, set: await findClaimStatefulSet(client, name, signal) }
 }
 
@@ -232,6 +237,14 @@ export const growVolumeClaim = async (
       `volume claim ${name} has changed since kdr checked it: it asks for ${wanted} bytes, not ${checked.wanted}`,
       { code: 'claim-changed', exit: 'refused', hint: 'run the same command again' },
     )
-  if (wanted < targetBytes) await requestClaimSize(client, claim, targetBytes, signal)
+  // The pool comes first: every reconciliation fails while a claim is larger than its pool says.
+  const pool = await findClaimPool(client, claim, signal)
+  if (pool !== null && (parseKubeQuantity(pool.size) ?? 0) < targetBytes)
+    await raisePoolSize(client, pool, targetBytes, signal)
+  if (wanted < targetBytes)
+    await requestClaimSize(client, claim, targetBytes, signal).catch(async (error: unknown) => {
+      // The operator may have been faster.
+      if (pool === null || getClaimSize(await readVolumeClaim(client, name, signal)).wanted < targetBytes) throw error
+    })
   await waitForGrowth(client, name, targetBytes, timeouts, signal)
 }

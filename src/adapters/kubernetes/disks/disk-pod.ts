@@ -1,5 +1,6 @@
 // A short-lived pod of kdr's own that mounts the volume claims of a node whose own pod does not run. kdr runs commands
 // in it and then removes it. There is no other way to read, clear or write such a volume claim.
+
 import type { V1Affinity, V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
@@ -21,9 +22,16 @@ import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress, podChangedError } from '../pod-writes.ts'
 import { getPodIncarnation, getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
-import { buildClaimName, type ExpectedPod, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
+import {
+  buildClaimName,
+  type ExpectedPod,
+  formatLabelSelector,
+  getContainerEnv,
+  getPodTemplate,
+} from '../read/roster.ts'
 import { takeKubeSnapshot } from '../read/snapshot.ts'
 import { listResources, requestPodDeletion } from '../resources.ts'
+import { replaceLostClaims } from '../strimzi/pod-set-writes.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
 import { buildNewVolumeAffinity } from './affinity.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput, readPodMetadataLog } from './contents.ts'
@@ -96,12 +104,9 @@ const INHERITED_FIELDS = [
 /**
  * Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod.
  */
-const buildDiskPod = (
-  { name, pod, container, statefulSet }: ExpectedPod,
-  request: DiskPodRequest,
-  affinity: V1Affinity | undefined,
-): V1Pod => {
-  const template: Partial<V1PodSpec> = statefulSet?.spec?.template?.spec ?? {}
+const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1Affinity | undefined): V1Pod => {
+  const { name, pod, container } = entry
+  const template: Partial<V1PodSpec> = getPodTemplate(entry)?.spec ?? {}
   const spec: V1PodSpec = {
     ...pick(template, INHERITED_FIELDS),
     // A pod that crashes keeps its volumes attached to its Kubernetes node.
@@ -383,13 +388,20 @@ export const findZooKeeperDirs = (entry: ExpectedPod): { readonly log: string; r
   throw placeFailedError(`no volume claim of ${name} is mounted at ${isOnClaim(data) ? log : data}`)
 }
 
-/** Creates missing volume claims as the StatefulSet would; existing ones stay as they are. */
+/** Creates missing volume claims as the workload would; existing ones stay as they are. */
 const createMissingClaims = async (
   client: KubeClient,
-  { name, statefulSet }: ExpectedPod,
+  { name, statefulSet, strimzi }: ExpectedPod,
   claims: readonly ClaimMount[],
   signal: AbortSignal,
 ) => {
+  if (strimzi !== undefined)
+    return replaceLostClaims(
+      client,
+      strimzi,
+      claims.map(({ claim }) => claim),
+      signal,
+    )
   const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
   if (statefulSet?.metadata?.name === undefined) return
   // Read again as plain JSON: a claim needs every field of its template.

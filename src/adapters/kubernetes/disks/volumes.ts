@@ -13,7 +13,7 @@ import {
 } from '../../../model/disks.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { type NodeVolume, parsePodOrdinal, type VolumeBacking } from '../../../model/node.ts'
-import { buildClaimName, type ExpectedPod, getContainerEnv } from '../read/roster.ts'
+import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName } from '../resources.ts'
 
@@ -50,9 +50,10 @@ const getVolumeClaimName = (volume: V1Volume, pod: string): string | null =>
 const mayHoldData = (volume: V1Volume, pod: string): boolean =>
   getVolumeClaimName(volume, pod) !== null || volume.emptyDir !== undefined || volume.hostPath !== undefined
 
-/** Where the main container mounts which claim; for a missing pod, as its StatefulSet would create it. */
-export const listDataMounts = ({ name, pod, container, statefulSet }: ExpectedPod): readonly PodDataMount[] => {
-  const volumes = pod?.spec?.volumes ?? statefulSet?.spec?.template?.spec?.volumes ?? []
+/** Where the main container mounts which claim; for a missing pod, as its workload would create it. */
+export const listDataMounts = (entry: ExpectedPod): readonly PodDataMount[] => {
+  const { name, pod, container, statefulSet } = entry
+  const volumes = pod?.spec?.volumes ?? getPodTemplate(entry)?.spec?.volumes ?? []
   const templates = (statefulSet?.spec?.volumeClaimTemplates ?? []).map(({ metadata }) => metadata?.name ?? '')
   return (container?.volumeMounts ?? []).flatMap(
     ({ name: volume, mountPath: path, readOnly }: V1VolumeMount): PodDataMount[] => {

@@ -1,11 +1,13 @@
 // Builds every node of the Kafka cluster from one snapshot of the API, from its disks and logs, and, for nodes that do
 // not run, from their events.
+
 import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from '@kubernetes/client-node'
 import { compact, sumBy } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
-import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
 import {
   type ClusterNode,
+  listLostClaims,
   type NodeRole,
   type NodeSettings,
   type NodeVolume,
@@ -13,6 +15,10 @@ import {
 } from '../../../model/node.ts'
 import type { KubeClient } from '../client.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
+import type { KubeconfigChoice } from '../kubeconfig-files.ts'
+import { createKubectlFormatter } from '../kubectl-commands.ts'
+import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster-operator.ts'
+import { probeHang } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
 import { findPodManagingTool, getPodWorkload, getRevivalPolicy } from './owners.ts'
 import {
@@ -146,6 +152,7 @@ export const checkDisruptionBudgets = (
   })
 
 const API_SOURCE = 'Kubernetes API'
+const CONTROLLER_STARTUP_MS = 120_000
 
 type PodLifecycle = Pick<ClusterNode, 'uid' | 'state' | 'startedAt' | 'restarts' | 'lastExit'>
 
@@ -171,6 +178,7 @@ interface KubeNodeReadContext {
   readonly client: KubeClient
   readonly snapshot: KubeSnapshot
   readonly inspector: PodInspector
+  readonly kubectl: NamespacedKubectl
   readonly signal: AbortSignal
 }
 
@@ -185,9 +193,9 @@ const readNodeEvents = async (
   )
 }
 
-const getNetworkIdentity = ({ pod, statefulSet, name }: ExpectedPod, namespace: string) => ({
+const getNetworkIdentity = ({ pod, statefulSet, strimzi, name }: ExpectedPod, namespace: string) => ({
   pod: name,
-  service: pod?.spec?.subdomain ?? statefulSet?.spec?.serviceName ?? null,
+  service: (pod ?? strimzi?.template)?.spec?.subdomain ?? statefulSet?.spec?.serviceName ?? null,
   namespace,
   ip: pod?.status?.podIP ?? null,
 })
@@ -234,6 +242,29 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   }
 }
 
+/** With its operator, and what the pod's status does not show: a frozen process, or a start that needs a new volume. */
+const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promise<ClusterNode> => {
+  const { client, snapshot, kubectl, signal } = context
+  const isProbed = entry.strimzi && entry.roles.includes('controller') && getPodIncarnation(entry.pod) !== null
+  const [read, signs] = await Promise.all([
+    readNode(context, entry),
+    isProbed ? probeHang(client, entry, signal) : null,
+  ])
+  const operator = entry.strimzi && snapshot.strimzi && describeNodeOperator(entry.strimzi, snapshot.strimzi, kubectl)
+  const node = { ...read, ...(operator && { operator }) }
+  if (!node.state.known) return node
+  if (signs?.isFrozen) return { ...node, state: known('paused', `the process in ${node.name}`) }
+  if (signs?.metadataLogIdle !== undefined) {
+    const uptime = Date.now() - (valueOr(node.startedAt, null) ?? Date.now())
+    // A controller that loads a large log writes nothing either.
+    return uptime > CONTROLLER_STARTUP_MS ? { ...node, metadataLogIdle: signs.metadataLogIdle } : node
+  }
+  const lost = listLostClaims(node)
+  if (lost.length === 0 || entry.pod === null || node.state.value === 'running') return node
+  const waiting = { reason: 'VolumeLost', message: `the volume of claim ${lost.join(', ')} no longer exists` }
+  return { ...node, state: known('stopped', node.state.by), waiting: known(waiting, 'PersistentVolumeClaims') }
+}
+
 const ZOOKEEPER_OVERRIDE_PATTERN = /^(?:--override=)?zookeeper\.connect=(.+)$/
 
 const listCommandWords = (container: V1Container | undefined): readonly string[] =>
@@ -272,9 +303,12 @@ export const readPodNodes = async (
   inspector: PodInspector,
   selectors: RoleSelectors,
   signal: AbortSignal,
+  target: Pick<KubeconfigChoice, 'context' | 'kubeconfig'> = { context: null, kubeconfig: null },
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
-  const context = { client, snapshot, inspector, signal }
+  const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>
+    createKubectlFormatter({ ...target, namespace })(command)
+  const context = { client, snapshot, inspector, kubectl, signal }
   const roster = listExpectedPods(snapshot, selectors)
-  return { members: await Promise.all(roster.map((entry) => readNode(context, entry))), roster }
+  return { members: await Promise.all(roster.map((entry) => readOperatedNode(context, entry))), roster }
 }

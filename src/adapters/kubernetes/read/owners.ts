@@ -5,9 +5,9 @@ import type { V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
-import { toWorkloadRef } from '../objects.ts'
+import { getSpecVersion, toWorkloadRef } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
-import { type ExpectedPod, getOrdinalRange } from './roster.ts'
+import { type ExpectedPod, getOrdinalRange, getPodTemplate } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 /** Metadata of the pod, then of its controller, and so on. */
@@ -36,20 +36,31 @@ const STRIMZI_RESOURCE_BY_KIND: Readonly<Record<string, string>> = {
   KafkaBridge: 'kafkabridge',
 }
 
-/** Strimzi's Cluster Operator restarts annotated pods itself, brokers in sync first (KafkaRoller). */
+const READ_STRIMZI_ADVICE = "let kdr read Strimzi's resources, then it does this itself: kdr doctor prints the Role"
+
+/** A sick broker blocks the reconciliation that would act on an annotation. Pods are created all the same. */
+const adviseOnKafkaPod = ([pod]: readonly OwnerChainLink[], cluster: string, namespace: string): string =>
+  pod?.controller === null
+    ? `${READ_STRIMZI_ADVICE}. Or check that its operator runs, and end a pause: ` +
+      `kubectl -n ${namespace} annotate kafka ${cluster} strimzi.io/pause-reconciliation-`
+    : `${READ_STRIMZI_ADVICE}. Or, while the other nodes are in sync: kubectl -n ${namespace} delete pod ${pod?.name}`
+
+/** Strimzi's Cluster Operator restarts annotated pods itself. */
 const detectStrimzi: ManagerDetector = (chain, namespace) => {
   const cluster = findLabel(chain, 'strimzi.io/cluster')
   if (cluster === undefined && findController(chain, 'core.strimzi.io') === null) return null
   const kind = STRIMZI_RESOURCE_BY_KIND[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
-  return {
+  const tool = {
     name: 'Strimzi',
-    minds: 'restart',
+    minds: 'restart' as const,
     instead: `kubectl -n ${namespace} annotate pod ${chain[0]?.name} strimzi.io/manual-rolling-update="true"`,
     pause:
       cluster === undefined
         ? null
         : `kubectl -n ${namespace} annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`,
   }
+  const isKafkaPod = kind === 'kafka' && chain[0]?.kind === 'Pod' && cluster !== undefined
+  return isKafkaPod ? { ...tool, instead: adviseOnKafkaPod(chain, cluster, namespace), pause: null } : tool
 }
 
 /** These values of platform.confluent.io/type are also the kind of their custom resource. */
@@ -191,11 +202,16 @@ const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWor
 }
 
 export const getPodWorkload = (
-  { pod, statefulSet, deployment }: ExpectedPod,
+  { pod, statefulSet, deployment, strimzi }: ExpectedPod,
   snapshot: KubeSnapshot,
 ): Known<NodeWorkload | null> => {
   const { pods, statefulSets, deployments } = snapshot
   if (statefulSet !== null) return known(toStatefulSetWorkload(statefulSet), statefulSets.by)
+  if (strimzi !== undefined) {
+    const { setName: name, podSet } = strimzi
+    const [version, replicas] = [getSpecVersion(podSet?.metadata), podSet?.spec?.pods?.length ?? 0]
+    return known({ kind: 'StrimziPodSet', name, version, replicas, ...UNORDERED_WORKLOAD }, 'StrimziPodSets')
+  }
   if (deployment !== null)
     return known(
       { ...toWorkloadRef('Deployment', deployment), replicas: deployment.spec?.replicas ?? 1, ...UNORDERED_WORKLOAD },
@@ -224,11 +240,12 @@ export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefine
 
 /** null only if kdr could also read the pod's controller: Argo CD and Flux label the controller, not the pod. */
 export const findPodManagingTool = (
-  { name, pod, statefulSet, deployment }: ExpectedPod,
+  entry: ExpectedPod,
   snapshot: KubeSnapshot,
   namespace: string,
 ): Known<ManagingTool | null> => {
-  const template = pod === null ? statefulSet?.spec?.template?.metadata : pod.metadata
+  const { name, pod, statefulSet, deployment } = entry
+  const template = (pod ?? getPodTemplate(entry))?.metadata
   const chain = compact([
     { ...toOwnerChainLink('Pod', template), name },
     statefulSet !== null && toOwnerChainLink('StatefulSet', statefulSet.metadata),

@@ -1,10 +1,12 @@
 // Which pods are nodes of the Kafka cluster: label selectors, the roles that they give, and the roster of all nodes.
+
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { NodeRole } from '../../../model/node.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
+import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsEnv } from '../strimzi/pod-sets.ts'
 import { findMainContainer, getMainContainer, getPodName, hasPodEnded, isPodReady, type PodWaitReason } from './pods.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
@@ -210,8 +212,8 @@ export const getTemplateRoles = (
 export const hasStatefulRole = (roles: readonly NodeRole[]): boolean =>
   roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
-// Lists all nodes that should exist: every pod with a role, and every ordinal of a StatefulSet without a
-// pod. Such a pod was not created yet, or the StatefulSet was scaled down and its volume claims remain.
+// Lists all nodes that should exist: every pod with a role, and every node of a StatefulSet or StrimziPodSet
+// without a pod. Such a pod was not created yet, or its workload was scaled down and its volume claims remain.
 
 export interface ExpectedPod {
   readonly name: string
@@ -221,8 +223,14 @@ export interface ExpectedPod {
   readonly container: V1Container | undefined
   readonly statefulSet: V1StatefulSet | null
   readonly deployment: V1Deployment | null
+  /** Set if a StrimziPodSet creates the pod. */
+  readonly strimzi?: StrimziNode
   readonly absent: PodWaitReason | null
 }
+
+/** What the pod of the node is created from. */
+export const getPodTemplate = ({ statefulSet, strimzi }: ExpectedPod): Pick<V1Pod, 'metadata' | 'spec'> | undefined =>
+  strimzi?.template ?? statefulSet?.spec?.template
 
 /** Pods of jobs, and evicted pods that a ReplicaSet leaves behind, are no nodes of the cluster. */
 const isNodePod = (pod: V1Pod): boolean => {
@@ -395,6 +403,32 @@ const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: Role
     )
   })
 
+/** Adds to the pods of Strimzi what its resources say, and the nodes that have no pod. */
+const addStrimziNodes = (
+  present: readonly ExpectedPod[],
+  snapshot: KubeSnapshot,
+  selectors: RoleSelectors,
+): readonly ExpectedPod[] => {
+  const nodes = listStrimziNodes(snapshot)
+  const entries = nodes.map((strimzi): ExpectedPod => {
+    const { name } = strimzi
+    const pod = snapshot.pods.find((each) => getPodName(each) === name) ?? null
+    const main = getMainContainer(pod ?? strimzi.template)
+    return {
+      name,
+      roles: getRolesOfPod(pod ?? strimzi.template, selectors),
+      pod,
+      container: main && withSettingsAsEnv(main, strimzi, nodes),
+      statefulSet: null,
+      deployment: null,
+      strimzi,
+      absent: pod === null ? describeMissingPod(strimzi) : null,
+    }
+  })
+  const others = present.filter(({ name }) => !nodes.some((node) => node.name === name))
+  return [...others, ...entries.filter(({ roles }) => roles.length > 0)]
+}
+
 /** Sorted by name. */
 export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly ExpectedPod[] => {
   const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
@@ -411,7 +445,7 @@ export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelector
   const scaledDown = valueOr(snapshot.deployments, []).flatMap((deployment) =>
     listScaledDownRegistry(deployment, present, selectors),
   )
-  const found = [...present, ...absent, ...scaledDown]
+  const found = [...addStrimziNodes(present, snapshot, selectors), ...absent, ...scaledDown]
   const lost = found.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
   return [...found, ...lost].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
 }

@@ -1,5 +1,6 @@
 // Lists objects and events at the API server. A snapshot has every kind that one survey needs, read all at once. Each
 // kind is known or unknown by itself: a role that may read pods may not be allowed to read Kubernetes nodes.
+
 import type {
   CoreV1Event,
   V1Deployment,
@@ -11,10 +12,13 @@ import type {
   V1StatefulSet,
 } from '@kubernetes/client-node'
 import { errorMessage, KdrError } from '../../../errors.ts'
-import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
 import type { Instant } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { type ListableResource, listResources } from '../resources.ts'
+import { findClusterOperators } from '../strimzi/cluster-operator.ts'
+import { isStrimziKafkaObject, type StrimziSnapshot } from '../strimzi/pod-sets.ts'
+import { listStrimziResources } from '../strimzi/resources.ts'
 
 export interface KubeSnapshot {
   readonly pods: readonly V1Pod[]
@@ -24,6 +28,8 @@ export interface KubeSnapshot {
   readonly volumes: Known<readonly V1PersistentVolume[]>
   readonly nodes: Known<readonly V1Node[]>
   readonly budgets: Known<readonly V1PodDisruptionBudget[]>
+  /** Read only if a pod or a volume claim has the labels of a Kafka resource. */
+  readonly strimzi?: StrimziSnapshot
 }
 
 /** Unknown when the objects cannot be listed, for example for lack of permission. Throws after an abort. */
@@ -40,6 +46,20 @@ const toKnownList = async <T>(
   }
 }
 
+const takeStrimziSnapshot = async (
+  client: KubeClient,
+  deployments: KubeSnapshot['deployments'],
+  signal: AbortSignal,
+): Promise<StrimziSnapshot> => {
+  const [kafkas, pools, podSets, operators] = await Promise.all([
+    toKnownList(signal, 'Kafkas', listStrimziResources<never, never>(client, 'Kafka', signal)),
+    toKnownList(signal, 'KafkaNodePools', listStrimziResources<never, never>(client, 'KafkaNodePool', signal)),
+    toKnownList(signal, 'StrimziPodSets', listStrimziResources<never, never>(client, 'StrimziPodSet', signal)),
+    toKnownList(signal, 'Deployments', findClusterOperators(client, deployments, signal)),
+  ])
+  return { kafkas, pools, podSets, operators: valueOr(operators, []) }
+}
+
 /** Throws when the pods themselves cannot be listed. */
 export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal): Promise<KubeSnapshot> => {
   const listOrUnknown = <Resource extends ListableResource>(by: string, resource: Resource) =>
@@ -53,7 +73,10 @@ export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal):
     listOrUnknown('Nodes', 'nodes'),
     listOrUnknown('PodDisruptionBudgets', 'poddisruptionbudgets.policy'),
   ])
-  return { pods, statefulSets, deployments, claims, volumes, nodes, budgets }
+  const snapshot = { pods, statefulSets, deployments, claims, volumes, nodes, budgets }
+  return [...pods, ...valueOr(claims, [])].some(isStrimziKafkaObject)
+    ? { ...snapshot, strimzi: await takeStrimziSnapshot(client, deployments, signal) }
+    : snapshot
 }
 
 /** Events of one object by name (a pod, a claim), oldest first. Kubernetes keeps them for about an hour. */

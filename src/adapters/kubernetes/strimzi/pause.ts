@@ -4,7 +4,7 @@ import { KdrError } from '../../../errors.ts'
 import { poll } from '../../../ports/retry.ts'
 import { formatDuration, type Millis, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
-import type { KubeClient } from '../client.ts'
+import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { patchKubeObject } from '../objects.ts'
 import { hasStrimziCondition, listStrimziResources, type StrimziResource } from './resources.ts'
 
@@ -19,6 +19,13 @@ export const isPauseRequested = ({ metadata }: StrimziResource): boolean =>
 /** The operator reads the annotation only when a reconciliation begins. One that has begun goes on for minutes. */
 export const isPauseInEffect = (kafka: StrimziResource): boolean =>
   isPauseRequested(kafka) && hasStrimziCondition(kafka, PAUSED_CONDITION)
+
+/** null also if a person has ended kdr's pause, has left kdr's mark, and has paused the resource again later. */
+export const findPausingRun = ({ metadata: { annotations, managedFields = [] } }: StrimziResource): string | null => {
+  const writers = managedFields.filter(({ fieldsV1 }) => JSON.stringify(fieldsV1 ?? {}).includes(PAUSE_ANNOTATION))
+  const isOwn = writers.length === 0 || writers.some(({ manager }) => manager === KDR_FIELD_MANAGER)
+  return isOwn ? (annotations?.[PAUSED_BY_ANNOTATION] ?? null) : null
+}
 
 /** Throws `not-found`. */
 export const readKafkaResource = async (client: KubeClient, name: string, signal: AbortSignal) => {

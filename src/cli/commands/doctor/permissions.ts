@@ -304,7 +304,8 @@ export const checkPlatformPermissions = async (
   { ports }: World,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> => {
-  const all = await ports.platform.permissions('everything', signal)
+  const ask = (scope: 'everything' | 'operator') => ports.platform.permissions(scope, signal)
+  const all = (await Promise.all([ask('everything'), ask('operator')])).flat()
   if (all.length === 0) return []
   const check = defineDoctorCheck('platform-permission', 'Permissions on the platform', 'required')
   const [first] = all

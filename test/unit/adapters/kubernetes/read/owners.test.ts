@@ -25,9 +25,15 @@ describe('the owner of a node', () => {
     ).toEqual({
       name: 'Strimzi',
       minds: 'restart',
-      instead: 'kubectl -n kafka annotate pod my-kafka-2 strimzi.io/manual-rolling-update="true"',
-      pause: 'kubectl -n kafka annotate kafka my strimzi.io/pause-reconciliation="true"',
+      instead: expect.stringMatching(/kdr doctor .* annotate kafka my strimzi.io\/pause-reconciliation-$/),
+      pause: null,
     })
+  })
+
+  it('is Strimzi, which creates a deleted pod again even while it acts on no annotation', () => {
+    const controller = { kind: 'StrimziPodSet', name: 'my-kafka', apiVersion: 'core.strimzi.io/v1' }
+    const pod = owned({ controller, labels: { 'strimzi.io/cluster': 'my' } })
+    expect(detectManagingTool([pod], 'kafka')?.instead).toMatch(/kubectl -n kafka delete pod my-kafka-2$/)
   })
 
   it('is Strimzi, by its StrimziPodSet alone', () => {

@@ -1,0 +1,107 @@
+// Strimzi's Cluster Operator: finds it, says what it does with a node, and restarts it. Only a restart ends a
+// reconciliation that waits for a sick broker.
+import type { V1Deployment, V1Pod } from '@kubernetes/client-node'
+import { KdrError, onCode } from '../../../errors.ts'
+import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
+import type { NodeOperator } from '../../../model/node.ts'
+import { poll } from '../../../ports/retry.ts'
+import { formatDuration, minutes, seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
+import type { KubeClient } from '../client.ts'
+import { toWorkloadRef } from '../objects.ts'
+import { getPodName, isPodReady } from '../read/pods.ts'
+import { listResources, requestPodDeletion } from '../resources.ts'
+import { scaleKubeWorkload } from '../workload-writes.ts'
+import { findPausingRun, isPauseInEffect, isPauseRequested, PAUSE_ANNOTATION, PAUSED_BY_ANNOTATION } from './pause.ts'
+import { isHeldDown, type StrimziNode, type StrimziSnapshot } from './pod-sets.ts'
+
+const OPERATOR_SELECTOR = 'strimzi.io/kind=cluster-operator'
+/** The labels of its Deployment: from Strimzi's manifests and chart, and from the Operator Lifecycle Manager. */
+const DEPLOYMENT_SELECTORS = ['app=strimzi', 'olm.owner']
+const START_TIMEOUT_MS = minutes(4)
+
+const watchesNamespace = ({ metadata, spec }: V1Deployment, namespace: string): boolean => {
+  const { metadata: pod, spec: podSpec } = spec?.template ?? {}
+  if (pod?.labels?.['strimzi.io/kind'] !== 'cluster-operator') return false
+  const variable = podSpec?.containers.flatMap(({ env = [] }) => env).find(({ name }) => name === 'STRIMZI_NAMESPACE')
+  const watched = variable?.value ?? pod.annotations?.['olm.targetNamespaces'] ?? metadata?.namespace ?? ''
+  return watched.split(',').some((each) => ['', '*', namespace].includes(each.trim()))
+}
+
+/** Empty also if kdr may not look into other namespaces. `local`: the Deployments of the cluster's own. */
+export const findClusterOperators = async (
+  client: KubeClient,
+  local: Known<readonly V1Deployment[]>,
+  signal: AbortSignal,
+): Promise<readonly V1Deployment[]> => {
+  const select = (all: readonly V1Deployment[]) => all.filter((each) => watchesNamespace(each, client.namespace))
+  let found = select(valueOr(local, []))
+  for (const labelSelector of DEPLOYMENT_SELECTORS) {
+    if (found.length > 0) break
+    const listing = client.call(signal, { verb: 'list', resource: 'deployments.apps', namespace: null }, (options) =>
+      client.apps.listDeploymentForAllNamespaces({ labelSelector }, options),
+    )
+    found = select((await listing).items)
+  }
+  return found
+}
+
+export const isOperatorRunning = ({ operators }: StrimziSnapshot): Known<boolean> => {
+  const [first] = operators
+  if (first === undefined) return unknown('kdr does not find its Deployment', 'Deployments')
+  const isRunning = operators.some(({ spec, status }) => spec?.replicas !== 0 && (status?.readyReplicas ?? 0) > 0)
+  return known(isRunning, `Deployment ${first.metadata?.name} in namespace ${first.metadata?.namespace}`)
+}
+
+/** `kubectl`: formats a command for a namespace; by default for that of the cluster. */
+export type NamespacedKubectl = (command: string, namespace?: string) => string
+
+const formatRestartCommand = ({ operators: [operator] }: StrimziSnapshot, kubectl: NamespacedKubectl): string =>
+  operator?.spec?.replicas === 0
+    ? kubectl(`scale deployment ${operator.metadata?.name} --replicas=1`, operator.metadata?.namespace)
+    : kubectl(`delete pod -l ${OPERATOR_SELECTOR}`, operator?.metadata?.namespace ?? 'NAMESPACE-OF-THE-OPERATOR')
+
+/** Undefined where kdr cannot read enough to work with the operator. */
+export const describeNodeOperator = (
+  node: StrimziNode,
+  strimzi: StrimziSnapshot,
+  kubectl: NamespacedKubectl,
+): NodeOperator | undefined => {
+  const { kafka, listing } = node
+  if (kafka === undefined || !strimzi.podSets.known || listing === 'unproven') return undefined
+  const { name } = kafka.metadata
+  const held = listing === 'saved' ? 'alone' : 'together'
+  return {
+    name: 'Strimzi',
+    resource: `Kafka ${name}`,
+    pause: isPauseRequested(kafka) ? { run: findPausingRun(kafka), isConfirmed: isPauseInEffect(kafka) } : null,
+    isRunning: isOperatorRunning(strimzi),
+    heldDown: isHeldDown(node) ? held : null,
+    commands: {
+      pause: kubectl(`annotate kafka ${name} --overwrite ${PAUSE_ANNOTATION}=true`),
+      unpause: kubectl(`annotate kafka ${name} ${PAUSE_ANNOTATION}- ${PAUSED_BY_ANNOTATION}-`),
+      restart: formatRestartCommand(strimzi, kubectl),
+    },
+  }
+}
+
+/** Resolves when a new pod of the operator is ready. Throws `start-failed`, and what the API refuses. */
+export const restartClusterOperator = async (client: KubeClient, operator: V1Deployment, signal: AbortSignal) => {
+  const { name, namespace = client.namespace } = operator.metadata ?? {}
+  const there = { ...client, namespace }
+  const listPods = async (): Promise<readonly V1Pod[]> =>
+    (await listResources(there, 'pods', signal, { labelSelector: OPERATOR_SELECTOR })).filter((pod) =>
+      getPodName(pod).startsWith(`${name}-`),
+    )
+  const old = await listPods()
+  if (operator.spec?.replicas === 0) await scaleKubeWorkload(there, toWorkloadRef('Deployment', operator), 1, signal)
+  for (const pod of old) await requestPodDeletion(there, getPodName(pod), {}, signal).catch(onCode(null, 'not-found'))
+  const isOld = (pod: V1Pod) => old.some(({ metadata }) => metadata?.uid === pod.metadata?.uid)
+  const isReplaced = (pods: readonly V1Pod[]) => !pods.some(isOld) && pods.some(isPodReady)
+  const schedule = { until: isReplaced, every: seconds(1), timeout: START_TIMEOUT_MS, signal }
+  if (isReplaced(await poll(systemClock, listPods, schedule))) return
+  throw new KdrError(`Deployment ${name} has no ready pod after ${formatDuration(START_TIMEOUT_MS)}`, {
+    code: 'start-failed',
+    hint: `kubectl -n ${namespace} describe pod -l ${OPERATOR_SELECTOR}`,
+  })
+}

@@ -1,0 +1,42 @@
+// Finds out from inside its pod whether a node hangs. Strimzi's probes keep a frozen pod Ready, and only the nodes
+// themselves may connect to a controller, so nothing else shows a hung one.
+import { unlessAborted } from '../../../errors.ts'
+import { METADATA_LOG_DIR } from '../../../model/disks.ts'
+import { type Millis, seconds } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { execInPod } from '../network/exec.ts'
+import type { ExpectedPod } from '../read/roster.ts'
+
+const PROBE_TIMEOUT_MS = seconds(3)
+
+/** Prints `state` for each Java process (T: stopped by a signal), and `idle` with the age of the metadata log. */
+const PROBE_SCRIPT = `
+for f in /proc/[0-9]*/stat; do
+  read -r _ name state _ 2>/dev/null < "$f" && [ "$name" = '(java)' ] && echo "state $state"
+done
+newest=$(ls -t /var/lib/kafka/data*/kafka-log*/${METADATA_LOG_DIR}/*.log 2>/dev/null | head -n 1)
+[ -n "$newest" ] && echo "idle $(($(date +%s) - $(stat -c %Y "$newest")))"
+`
+
+interface HangSigns {
+  readonly isFrozen: boolean
+  readonly metadataLogIdle?: Millis
+}
+
+export const parseHangProbe = (output: string): HangSigns => {
+  const states = Array.from(output.matchAll(/^state (\w)$/gm), ([, state]) => state)
+  const idle = /^idle (\d+)$/m.exec(output)?.[1]
+  return {
+    isFrozen: states.length > 0 && states.every((state) => state === 'T'),
+    ...(idle !== undefined && { metadataLogIdle: seconds(Number(idle)) }),
+  }
+}
+
+/** A probe that fails proves nothing. Rejects only with the signal's reason. */
+export const probeHang = (client: KubeClient, { name, container }: ExpectedPod, signal: AbortSignal) => {
+  const limit = AbortSignal.any([signal, AbortSignal.timeout(PROBE_TIMEOUT_MS)])
+  return execInPod(client, name, container?.name ?? '', ['sh', '-c', PROBE_SCRIPT], limit)
+    .then(({ stdout }) => stdout)
+    .catch(unlessAborted(signal, () => ''))
+    .then(parseHangProbe)
+}

@@ -1,0 +1,71 @@
+// The port for operators, for Strimzi. Each call reads the node and its resources again.
+import { KdrError } from '../../../errors.ts'
+import { isKnownFalse, valueOr } from '../../../model/known.ts'
+import type { OperatorWriter } from '../../../ports/platform.ts'
+import { seconds } from '../../../units.ts'
+import type { KubeClient } from '../client.ts'
+import { stopNodePod } from '../pod-writes.ts'
+import { getPodIncarnation } from '../read/pods.ts'
+import type { ExpectedPod } from '../read/roster.ts'
+import type { KubeSnapshot } from '../read/snapshot.ts'
+import { isOperatorRunning, restartClusterOperator } from './cluster-operator.ts'
+import { isPauseInEffect, isPauseRequested, pauseKafka, unpauseKafka } from './pause.ts'
+import { movePodSetEntry, replaceLostClaims, touchPodSet } from './pod-set-writes.ts'
+import { isHeldDown } from './pod-sets.ts'
+
+interface FreshEntry {
+  readonly entry: ExpectedPod
+  readonly snapshot: KubeSnapshot
+}
+
+const refusedError = (message: string): KdrError =>
+  new KdrError(message, { code: 'workload-changed', exit: 'refused', hint: 'Look again: kdr diagnose' })
+
+/** Makes the operator create the pod of a node that is about to start. Throws `workload-changed`. */
+export const prepareStrimziStart = async (client: KubeClient, { entry, snapshot }: FreshEntry, signal: AbortSignal) => {
+  const { strimzi: node, pod } = entry
+  if (node?.kafka === undefined || snapshot.strimzi === undefined || getPodIncarnation(pod) !== null) return
+  // Its pod would be deleted, and not created again.
+  if (isKnownFalse(isOperatorRunning(snapshot.strimzi)))
+    throw refusedError(`kdr cannot start ${node.name}: Strimzi's Cluster Operator does not run`)
+  if (node.listing === 'saved') await movePodSetEntry(client, node, 'listed', signal)
+  else if (isHeldDown(node)) await unpauseKafka(client, node.kafka.metadata.name, signal)
+}
+
+export const createStrimziWriter = (
+  client: KubeClient,
+  readEntry: (name: string, signal: AbortSignal) => Promise<FreshEntry>,
+): OperatorWriter => {
+  const read = async (name: string, signal: AbortSignal) => {
+    const { entry, snapshot } = await readEntry(name, signal)
+    const [node, { strimzi }] = [entry.strimzi, snapshot]
+    if (node?.kafka === undefined || strimzi === undefined)
+      throw refusedError(`kdr no longer finds the Kafka resource of ${name}`)
+    return { entry, node, strimzi, kafka: node.kafka }
+  }
+  return {
+    pause: async (name, run, signal) => pauseKafka(client, (await read(name, signal)).kafka.metadata.name, run, signal),
+    unpause: async (name, signal) => unpauseKafka(client, (await read(name, signal)).kafka.metadata.name, signal),
+    restart: async (name, signal) => {
+      const { strimzi } = await read(name, signal)
+      for (const operator of strimzi.operators) await restartClusterOperator(client, operator, signal)
+      for (const podSet of valueOr(strimzi.podSets, [])) await touchPodSet(client, podSet, signal)
+    },
+    hold: async (name, saveManifest, signal) => {
+      const { node, strimzi, kafka } = await read(name, signal)
+      // An operator that starts reads the pause before anything else.
+      if (!isPauseInEffect(kafka) && !(isPauseRequested(kafka) && isKnownFalse(isOperatorRunning(strimzi))))
+        throw refusedError(`kdr cannot hold ${name} down: Kafka ${kafka.metadata.name} is not paused`)
+      if (node.listing !== 'listed') return
+      saveManifest(`${JSON.stringify(node.template, null, 2)}\n`)
+      await movePodSetEntry(client, node, 'saved', signal)
+    },
+    replaceVolumes: async (name, claims, signal) => {
+      const { entry, node } = await read(name, signal)
+      // A pod keeps its claims from being deleted once it is on a Kubernetes node. The next pod cannot get there.
+      if (entry.pod?.spec?.nodeName !== undefined)
+        await stopNodePod(client, { name, uid: null }, entry, { grace: seconds(30), evenIfEnded: true }, signal)
+      await replaceLostClaims(client, node, claims, signal)
+    },
+  }
+}

@@ -1,0 +1,136 @@
+// Changes the nodes of a Kafka resource without waiting for a reconciliation, which a sick broker blocks for minutes:
+// takes them out of their pod set and puts them back, replaces lost volume claims, and raises the size of a pool.
+import type { V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
+import { omitUndefined, pick } from '../../../collections.ts'
+import { hasCode, KdrError, onCode } from '../../../errors.ts'
+import { poll, retry } from '../../../ports/retry.ts'
+import { GIB, minutes } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
+import type { KubeClient } from '../client.ts'
+import { createKubeObject, nullIfNotFound, patchKubeObject } from '../objects.ts'
+import { getPodName } from '../read/pods.ts'
+import { listResourcePage } from '../resources.ts'
+import { annotateStrimziResource } from './pause.ts'
+import {
+  HELD_PODS_ANNOTATION,
+  listPoolVolumes,
+  listSavedPods,
+  POOL_LABEL,
+  type StrimziNode,
+  type StrimziNodePool,
+  type StrimziPodSet,
+  type StrimziVolume,
+} from './pod-sets.ts'
+import { listStrimziResources, STRIMZI_CLUSTER_LABEL } from './resources.ts'
+
+const POLL_INTERVAL_MS = 300
+
+/** One write changes the pod set and the saved entries, so no crash loses an entry. Writes nothing if it is there. */
+export const movePodSetEntry = (
+  client: KubeClient,
+  { name, setName }: Pick<StrimziNode, 'name' | 'setName'>,
+  to: 'saved' | 'listed',
+  signal: AbortSignal,
+): Promise<void> => {
+  const move = async (): Promise<void> => {
+    const podSets: readonly StrimziPodSet[] = await listStrimziResources(client, 'StrimziPodSet', signal)
+    const podSet = podSets.find(({ metadata }) => metadata.name === setName)
+    const before = { listed: podSet?.spec?.pods ?? [], saved: listSavedPods(podSet) }
+    const isOwn = (pod: V1Pod) => getPodName(pod) === name
+    const entry = before[to === 'saved' ? 'listed' : 'saved'].find(isOwn)
+    if (podSet === undefined || entry === undefined) return
+    const [listed, saved] = (['listed', 'saved'] as const).map((list) =>
+      [...before[list].filter((pod) => !isOwn(pod)), ...(list === to ? [entry] : [])].sort((a, b) =>
+        getPodName(a).localeCompare(getPodName(b), 'en', { numeric: true }),
+      ),
+    )
+    const { resourceVersion, generation = 0 } = podSet.metadata
+    const held = saved?.length === 0 ? null : JSON.stringify({ generation: generation + 1, pods: saved })
+    const body = {
+      metadata: { resourceVersion, annotations: { [HELD_PODS_ANNOTATION]: held } },
+      spec: { pods: listed },
+    }
+    await patchKubeObject(client, podSet, { type: 'merge-patch+json', body }, signal, {})
+  }
+  return retry(systemClock, move, { when: (error) => hasCode(error, 'conflict'), every: POLL_INTERVAL_MS, signal })
+}
+
+/** An operator that has just started may overlook a missing pod until its pod set changes. */
+export const touchPodSet = (client: KubeClient, podSet: StrimziPodSet, signal: AbortSignal): Promise<unknown> =>
+  annotateStrimziResource(client, podSet, { 'kdr.dev/touched-at': new Date().toISOString() }, signal)
+
+/** The operator adds its other labels and annotations at its next turn. */
+const buildClaim = (name: string, { labels }: StrimziNode, volume: StrimziVolume) => ({
+  apiVersion: 'v1',
+  kind: 'PersistentVolumeClaim',
+  metadata: { name, labels: pick(labels, ['strimzi.io/kind', 'strimzi.io/name', STRIMZI_CLUSTER_LABEL, POOL_LABEL]) },
+  spec: {
+    accessModes: ['ReadWriteOnce'],
+    resources: { requests: { storage: volume.size } },
+    ...omitUndefined({ storageClassName: volume.class, selector: volume.selector && { matchLabels: volume.selector } }),
+  },
+})
+
+/**
+ * Gives each of these claims a new, empty volume if it is Lost or missing, and leaves any other as it is. Strimzi's own
+ * `delete-pod-and-pvc` would also delete the intact claims of the node, and at any later time, without a check.
+ */
+export const replaceLostClaims = async (
+  client: KubeClient,
+  node: StrimziNode,
+  claims: readonly string[],
+  signal: AbortSignal,
+): Promise<void> => {
+  for (const [volumeName, volume] of listPoolVolumes(node)) {
+    const name = `${volumeName}-${node.name}`
+    if (!claims.includes(name)) continue
+    const read = async (): Promise<V1PersistentVolumeClaim | undefined> =>
+      (await listResourcePage(client, 'persistentvolumeclaims', signal, { fieldSelector: `metadata.name=${name}` }))
+        .items[0]
+    const old = await read()
+    if (old?.status?.phase === 'Lost') {
+      const body = { preconditions: pick(old.metadata ?? {}, ['uid', 'resourceVersion']) }
+      await nullIfNotFound(
+        client.call(signal, { verb: 'delete', resource: 'persistentvolumeclaims', name }, (options) =>
+          client.core.deleteNamespacedPersistentVolumeClaim({ name, namespace: client.namespace, body }, options),
+        ),
+      )
+      const isGone = (now?: V1PersistentVolumeClaim) => now?.metadata?.uid !== old.metadata?.uid
+      const schedule = { until: isGone, every: POLL_INTERVAL_MS, timeout: minutes(2), signal }
+      if (!isGone(await poll(systemClock, read, schedule)))
+        throw new KdrError(`volume claim ${name} still exists 2 min after kdr deleted it`, {
+          code: 'not-removed',
+          hint: `kubectl -n ${client.namespace} describe pvc ${name} shows which pod or finalizer keeps it`,
+        })
+    }
+    await createKubeObject(client, buildClaim(name, node, volume), signal).catch(onCode(null, 'conflict'))
+  }
+}
+
+/** The pool that sets the size of this claim, and where in it. null: the claim is not from a node pool. */
+export const findClaimPool = async (client: KubeClient, { metadata }: V1PersistentVolumeClaim, signal: AbortSignal) => {
+  const poolName = metadata?.labels?.[POOL_LABEL]
+  if (poolName === undefined) return null
+  const pools: readonly StrimziNodePool[] = await listStrimziResources(client, 'KafkaNodePool', signal)
+  const pool = pools.find((each) => each.metadata.name === poolName)
+  const prefix = `-${metadata?.labels?.[STRIMZI_CLUSTER_LABEL]}-${poolName}-`
+  const volume = [...listPoolVolumes({ pool, podSet: undefined })].find(([name]) =>
+    metadata?.name?.startsWith(name + prefix),
+  )?.[1]
+  if (pool === undefined || volume === undefined) return null
+  const at = pool.spec?.storage?.volumes?.indexOf(volume)
+  return { pool, size: volume.size ?? '', path: `/spec/storage${at === undefined ? '' : `/volumes/${at}`}/size` }
+}
+
+export const raisePoolSize = (
+  client: KubeClient,
+  { pool, size, path }: NonNullable<Awaited<ReturnType<typeof findClaimPool>>>,
+  bytes: number,
+  signal: AbortSignal,
+): Promise<unknown> => {
+  const body = [
+    { op: 'test', path, value: size },
+    { op: 'replace', path, value: bytes % GIB === 0 ? `${bytes / GIB}Gi` : String(bytes) },
+  ]
+  return patchKubeObject(client, pool, { type: 'json-patch+json', body }, signal, {})
+}

@@ -1,0 +1,226 @@
+// The nodes of a Kafka resource, with or without a pod: from its StrimziPodSets, its node pools and its volume claims.
+import type { V1Container, V1Deployment, V1EnvVar, V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
+import { compact, parseJsonObject, unique } from '../../../collections.ts'
+import { type Known, valueOr } from '../../../model/known.ts'
+import { parsePodOrdinal } from '../../../model/node.ts'
+import { findMainContainer, getPodName, type PodWaitReason } from '../read/pods.ts'
+import { findByName } from '../resources.ts'
+import { isPauseRequested } from './pause.ts'
+import { STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
+
+export interface StrimziVolume {
+  readonly id?: number
+  readonly type?: string
+  readonly size?: string
+  readonly class?: string
+  readonly selector?: Readonly<Record<string, string>>
+  readonly kraftMetadata?: string
+}
+
+interface StrimziStorage extends StrimziVolume {
+  readonly volumes?: readonly StrimziVolume[]
+}
+
+export type StrimziPodSet = StrimziResource<{ readonly pods?: readonly V1Pod[] }>
+export type StrimziNodePool = StrimziResource<
+  { readonly roles?: readonly string[]; readonly storage?: StrimziStorage },
+  { readonly nodeIds?: readonly number[] }
+>
+type ConfiguredKafka = StrimziResource<{ readonly kafka?: { readonly config?: Readonly<Record<string, unknown>> } }>
+
+export interface StrimziSnapshot {
+  readonly kafkas: Known<readonly ConfiguredKafka[]>
+  readonly pools: Known<readonly StrimziNodePool[]>
+  readonly podSets: Known<readonly StrimziPodSet[]>
+  /** The Cluster Operators that watch this namespace, as far as kdr may see them. */
+  readonly operators: readonly V1Deployment[]
+}
+
+/** What is known of the nodes of one pool. Each resource is undefined if it is gone, or kdr may not read it. */
+interface PoolObjects {
+  /** The name of its StrimziPodSet, with which the names of its pods begin. */
+  readonly setName: string
+  readonly labels: Readonly<Record<string, string>>
+  readonly kafka: ConfiguredKafka | undefined
+  readonly pool: StrimziNodePool | undefined
+  readonly podSet: StrimziPodSet | undefined
+}
+
+export interface StrimziNode extends PoolObjects {
+  readonly name: string
+  /** The pod as the operator creates it. If no pod set has it, only what kdr needs to read and mount its volumes. */
+  readonly template: V1Pod
+  /**
+   * `listed` in its pod set; `saved`: kdr took it out and kept its entry; `unlisted`: only its pool has it;
+   * `unproven`: only a pod or a volume claim names it, which an old scale-down may have left behind.
+   */
+  readonly listing: 'listed' | 'saved' | 'unlisted' | 'unproven'
+}
+
+export const POOL_LABEL = 'strimzi.io/pool-name'
+/** On a pod set: the entries that kdr took out, and the generation that this gave it. */
+export const HELD_PODS_ANNOTATION = 'kdr.dev/held-pods'
+const DATA_ROOT = '/var/lib/kafka'
+
+export const isStrimziKafkaObject = ({ metadata }: Pick<V1Pod, 'metadata'>): boolean =>
+  metadata?.labels?.['strimzi.io/kind'] === 'Kafka' && metadata.labels[STRIMZI_CLUSTER_LABEL] !== undefined
+
+/** null: it is missing or damaged. */
+const parseAnnotation = (podSet: StrimziPodSet | undefined, key: string) => {
+  try {
+    return parseJsonObject(Buffer.from(podSet?.metadata.annotations?.[key] ?? 'null'))
+  } catch {
+    return null
+  }
+}
+
+/** They count only until another writer changes the pod set: then they may be out of date. */
+export const listSavedPods = (podSet: StrimziPodSet | undefined): readonly V1Pod[] => {
+  const saved = parseAnnotation(podSet, HELD_PODS_ANNOTATION)
+  const pods = saved?.['generation'] === podSet?.metadata.generation ? saved?.['pods'] : []
+  return Array.isArray(pods) ? pods : []
+}
+
+/** By the name that each has in a pod. Its volume claim has that name, then the name of the pod. */
+export const listPoolVolumes = ({ pool, podSet }: Pick<PoolObjects, 'pool' | 'podSet'>) => {
+  const stored = parseAnnotation(podSet, 'strimzi.io/storage') as StrimziStorage | null
+  const storage = pool?.spec?.storage ?? stored ?? {}
+  const named = storage.volumes?.map((volume) => [`data-${volume.id}`, volume] as const) ?? [['data', storage] as const]
+  return new Map<string, StrimziVolume>(named.filter(([, { type }]) => type === 'persistent-claim'))
+}
+
+const parseClaimName = ({ metadata }: V1PersistentVolumeClaim, setName: string) => {
+  const [, volume = '', pod = ''] = /^(data(?:-\d+)?)-(.+-\d+)$/.exec(metadata?.name ?? '') ?? []
+  return pod === `${setName}-${parsePodOrdinal(pod)}` ? [{ volume, pod }] : []
+}
+
+/** Image, user and scheduling rules are those of `donor`, another pod of the cluster. */
+const buildTemplate = (name: string, objects: PoolObjects, volumes: readonly string[], donor?: V1Pod): V1Pod => {
+  const roles = objects.pool?.spec?.roles
+  const roleLabels = ['broker', 'controller'].map((role) => [`strimzi.io/${role}-role`, `${roles?.includes(role)}`])
+  const container: V1Container = {
+    ...findMainContainer(donor?.spec),
+    name: 'kafka',
+    volumeMounts: volumes.map((volume) => ({ name: volume, mountPath: `${DATA_ROOT}/${volume}` })),
+  }
+  return {
+    metadata: { name, labels: { ...objects.labels, ...(roles && Object.fromEntries(roleLabels)) } },
+    spec: {
+      ...donor?.spec,
+      subdomain: `${objects.labels[STRIMZI_CLUSTER_LABEL]}-kafka-brokers`,
+      containers: [container],
+      volumes: volumes.map((volume) => ({ name: volume, persistentVolumeClaim: { claimName: `${volume}-${name}` } })),
+    },
+  }
+}
+
+const getPodSetName = ({ metadata }: V1Pod): string | undefined =>
+  metadata?.ownerReferences?.find(({ kind }) => kind === 'StrimziPodSet')?.name
+
+const getPoolSetName = ({ metadata }: StrimziNodePool): string =>
+  `${metadata.labels?.[STRIMZI_CLUSTER_LABEL]}-${metadata.name}`
+
+interface NamespaceObjects {
+  readonly pods: readonly V1Pod[]
+  readonly claims: Known<readonly V1PersistentVolumeClaim[]>
+  readonly strimzi?: StrimziSnapshot
+}
+
+const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): readonly StrimziNode[] => {
+  const { kafkas, pools, podSets } = snapshot.strimzi
+  const podSet = findByName(podSets, setName)
+  const pool = valueOr(pools, []).find((each) => getPoolSetName(each) === setName)
+  const [listed, saved] = [podSet?.spec?.pods ?? [], listSavedPods(podSet)]
+  const pods = snapshot.pods.filter((pod) => getPodSetName(pod) === setName)
+  const [sibling] = [...listed, ...saved, ...pods]
+  const cluster = (sibling ?? podSet ?? pool)?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? ''
+  const labels = sibling?.metadata?.labels ?? {
+    'strimzi.io/kind': 'Kafka',
+    'strimzi.io/name': `${cluster}-kafka`,
+    [STRIMZI_CLUSTER_LABEL]: cluster,
+    ...podSet?.metadata.labels,
+  }
+  const objects = { setName, labels, kafka: findByName(kafkas, cluster), pool, podSet }
+  const claims = valueOr(snapshot.claims, []).flatMap((claim) => parseClaimName(claim, setName))
+  const pooled = pool?.status?.nodeIds?.map((id) => `${setName}-${id}`)
+  const relatives = snapshot.pods.filter(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL] === cluster)
+  const donor = sibling ?? relatives.find(getPodSetName) ?? relatives[0]
+  const toNode = (name: string): StrimziNode => {
+    const find = (all: readonly V1Pod[]) => all.find((pod) => getPodName(pod) === name)
+    const entry = find(listed) ?? find(saved)
+    if (entry !== undefined) return { ...objects, name, template: entry, listing: find(listed) ? 'listed' : 'saved' }
+    const claimed = claims.filter(({ pod }) => pod === name).map(({ volume }) => volume)
+    const declared = [...listPoolVolumes(objects).keys()]
+    const template = find(pods) ?? buildTemplate(name, objects, declared.length > 0 ? declared : claimed, donor)
+    return { ...objects, name, template, listing: pooled?.includes(name) ? 'unlisted' : 'unproven' }
+  }
+  const names = [...[...listed, ...saved, ...pods].map(getPodName), ...(pooled ?? claims.map(({ pod }) => pod))]
+  return unique(names).map(toNode)
+}
+
+export const listStrimziNodes = ({ pods, claims, strimzi }: NamespaceObjects): readonly StrimziNode[] => {
+  if (strimzi === undefined) return []
+  const setNames = compact([
+    ...valueOr(strimzi.podSets, []).map((podSet) => isStrimziKafkaObject(podSet) && podSet.metadata.name),
+    ...valueOr(strimzi.pools, []).map((pool) => pool.status?.nodeIds !== undefined && getPoolSetName(pool)),
+    ...pods.filter(isStrimziKafkaObject).map(getPodSetName),
+  ])
+  return unique(setNames).flatMap((setName) => listPoolNodes(setName, { pods, claims, strimzi }))
+}
+
+/** Only under a pause does a node stay out of its pod set. */
+export const isHeldDown = ({ kafka, listing }: StrimziNode): boolean =>
+  kafka !== undefined && isPauseRequested(kafka) && (listing === 'saved' || listing === 'unlisted')
+
+export const describeMissingPod = (node: StrimziNode): PodWaitReason => {
+  const { name, setName, kafka, podSet, listing } = node
+  const set = `StrimziPodSet ${setName}`
+  if (listing === 'unproven')
+    return { reason: 'ScaledDown', message: `${name} has volume claims but no pod, and kdr sees no node pool with it` }
+  if (isHeldDown(node))
+    return { reason: 'ScaledDown', message: `${name} is not in ${set}, and Kafka ${kafka?.metadata.name} is paused` }
+  if (listing !== 'listed') return { reason: 'NotCreated', message: `Strimzi has not put ${name} back into ${set}` }
+  const error = podSet?.status?.conditions?.find(({ type }) => type === 'Error')?.message
+  const cause = error === undefined ? '' : `; FailedCreate: ${error}`
+  return { reason: 'NotCreated', message: `${set} has ${name}, but Strimzi has not created its pod${cause}` }
+}
+
+const FORWARDED_SETTINGS = ['unclean.leader.election.enable', 'min.insync.replicas', 'broker.session.timeout.ms']
+
+const formatVoters = ({ kafka }: StrimziNode, all: readonly StrimziNode[]): string =>
+  all
+    .filter((node) => node.kafka === kafka && node.listing !== 'unproven')
+    .filter(({ template }) => template.metadata?.labels?.['strimzi.io/controller-role'] === 'true')
+    .map(({ name, template }) => `${parsePodOrdinal(name)}@${name}.${template.spec?.subdomain}:9090`)
+    .sort()
+    .join(',')
+
+/**
+ * Strimzi keeps the settings of a node in a ConfigMap, and derives them from its resources by fixed rules. This adds
+ * them to the container as the variables of other images, where kdr looks for them.
+ */
+export const withSettingsAsEnv = (container: V1Container, node: StrimziNode, all: readonly StrimziNode[]) => {
+  const { name, kafka, listing, labels } = node
+  if (kafka === undefined || listing === 'unproven' || labels['strimzi.io/name']?.endsWith('-zookeeper'))
+    return container
+  const id = parsePodOrdinal(name)
+  const toLogDir = (volume: string) => `${DATA_ROOT}/${volume}/kafka-log${id}`
+  const volumes = (container.volumeMounts ?? [])
+    .filter((mount) => mount.mountPath === `${DATA_ROOT}/${mount.name}`)
+    .map((mount) => mount.name)
+    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+  const metadata = [...listPoolVolumes(node)].find(([, volume]) => volume.kraftMetadata === 'shared')?.[0] ?? volumes[0]
+  const settings = {
+    'node.id': id,
+    'log.dirs': volumes.map(toLogDir).join(','),
+    'metadata.log.dir': metadata && toLogDir(metadata),
+    'controller.quorum.voters': formatVoters(node, all),
+    ...Object.fromEntries(FORWARDED_SETTINGS.map((key) => [key, kafka.spec?.kafka?.config?.[key]])),
+  }
+  const env = Object.entries(settings).flatMap(([key, value]): V1EnvVar[] =>
+    value === undefined || value === ''
+      ? []
+      : [{ name: `KAFKA_${key.toUpperCase().replaceAll('.', '_')}`, value: `${value}` }],
+  )
+  return { ...container, env: [...(container.env ?? []), ...env] }
+}

@@ -1,0 +1,55 @@
+// A run that ends early takes back what must not outlast it, such as the pause of an operator. The gate of the step
+// that made the change has announced this, so nothing is asked. Guards and journal apply as to every step.
+import { pick } from '../collections.ts'
+import { errorMessage } from '../errors.ts'
+import { raceAbort } from '../ports/async.ts'
+import { minutes } from '../units.ts'
+import { describeRefusal, runGuards } from './approval.ts'
+import { createReadWorld, type RunContext } from './context.ts'
+import { encodeJournalValue } from './journal-values.ts'
+import { recordIntent } from './live.ts'
+import { isWriteStep, type Step } from './step.ts'
+
+const UNDO_TIMEOUT_MS = minutes(3)
+
+/** Returns why the change stays; null: it does not. */
+const runUndoStep = async (context: RunContext, step: Step): Promise<string | null> => {
+  if (!isWriteStep(step)) return null
+  const { deps, journal, past } = context
+  // Ctrl-C does not end it. A take-over does.
+  const signal = deps.ports.clock.deadline(UNDO_TIMEOUT_MS, deps.sharing?.lost)
+  const { survey } = createReadWorld(
+    { ...deps, interrupt: { ...deps.interrupt, signal } },
+    context.surveyMemory,
+    pick(context.world, ['saveEvidence', 'saveFile']),
+  )
+  const world = { ...context.world, survey, interruptSignal: signal }
+  const resolution = await raceAbort(step.resolve(world), signal)
+  if ('nothing' in resolution) return null
+  if (!('target' in resolution)) return 'blocked' in resolution ? resolution.blocked : resolution.unknown
+  const [{ target }, now] = [resolution, await survey()]
+  if (now.target.identity !== past.identity) return `kdr no longer sees ${past.identity}`
+  const { refused } = runGuards(step, now, target, [])
+  if (refused !== null) return describeRefusal(refused)
+  const at = { step: step.id, key: `${step.id}[undo]`, title: step.title, effect: step.effect }
+  await deps.sharing?.confirm('change')
+  journal.show({ type: 'step.started', ...at, why: step.why })
+  const preview = step.preview(target, deps.ports.platform.commands)
+  recordIntent(context, step, at.key, { target, preview, effect: step.effect })
+  await raceAbort(step.act(world, target, signal), signal)
+  const { state, detail } = step.done(await survey(), target)
+  if (state !== 'done') return detail
+  journal.record({ type: 'step.settled', ...at, target: encodeJournalValue(target), detail, seconds: 0, proves: null })
+  context.open.delete(at.key)
+  return null
+}
+
+/** Never throws: the run reports why it has ended, and a note says what stays. */
+export const undoTemporaryChanges = async (context: RunContext): Promise<void> => {
+  for (const step of context.changed ? context.undoSteps.values() : []) {
+    const why = await runUndoStep(context, step).catch(errorMessage)
+    if (why === null) continue
+    const text = `NOT DONE: ${step.title}: ${why}. kdr diagnose names the command that does it`
+    context.journal.tryRecord({ type: 'note', text })
+  }
+}

@@ -1,0 +1,102 @@
+// What the operator of a cluster does and fails to do: a pause, a stuck reconciliation, pods that it does not create.
+import { compact } from '../collections.ts'
+import type { Guard, GuardRefusal } from '../engine/step.ts'
+import { isKnownAs, isKnownFalse, valueOr } from '../model/known.ts'
+import type { NodeOperator } from '../model/node.ts'
+import { type ClusterNode, listLostClaims } from '../model/node.ts'
+import { findNodeByName, type Survey } from '../model/survey.ts'
+import { formatDuration } from '../units.ts'
+import { joinTruncated, joinTruncatedNames } from './findings.ts'
+import { checkBrokerStartOnNode, hasQuorumGuard } from './guards/start-stop.ts'
+import { isSilentController } from './quorum/status.ts'
+import { isWaitingFor } from './survey-views.ts'
+
+const listOperatedNodes = ({ members }: Survey): readonly ClusterNode[] =>
+  valueOr(members, []).filter(({ operator }) => operator !== undefined)
+
+/** `member` is one of its nodes: the port finds the operator by it. null: kdr works with no operator here. */
+export const findOperator = (now: Survey): (NodeOperator & { readonly member: string }) | null => {
+  const [node] = listOperatedNodes(now)
+  return node?.operator === undefined ? null : { ...node.operator, member: node.name }
+}
+
+export const listHeldNodes = (now: Survey): readonly ClusterNode[] =>
+  listOperatedNodes(now).filter(({ operator }) => operator?.heldDown !== null)
+
+/** An operator that works creates these pods within a second. It cannot help a pod that the API server refuses. */
+export const listUncreatedNodes = (now: Survey): readonly ClusterNode[] =>
+  listOperatedNodes(now).filter(
+    (node) => isWaitingFor(node, 'NotCreated') && !valueOr(node.waiting, null)?.message.includes('FailedCreate'),
+  )
+
+/** `pause`: no reconciliation may undo what kdr does next. `pods`: the operator must create pods. */
+export type OperatorNeed = 'pause' | 'pods'
+
+/** Why the operator does not do what a recovery needs; null: it does, as far as kdr can see. */
+export const findOperatorProblem = (now: Survey, need: OperatorNeed): string | null => {
+  const operator = findOperator(now)
+  if (operator === null) return null
+  const { name, resource, pause, isRunning } = operator
+  if (isKnownFalse(isRunning))
+    return need === 'pause' ? null : `the operator of ${name} does not run (${isRunning.by}), so no pod comes back`
+  const stuck = `its reconciliation is stuck${isRunning.known ? '' : ', or its operator does not run'}`
+  const isPauseNeeded = need === 'pause' || listHeldNodes(now).some((node) => node.operator?.heldDown === 'together')
+  if (isPauseNeeded && pause?.isConfirmed === false)
+    return `${name} has not confirmed the pause of ${resource}: ${stuck}`
+  const uncreated = need === 'pods' ? listUncreatedNodes(now) : []
+  return uncreated.length === 0 ? null : `${name} has not created the pod of ${joinTruncatedNames(uncreated)}: ${stuck}`
+}
+
+export const describePause = ({ resource, pause }: NodeOperator): string =>
+  pause?.run == null ? `${resource} is paused, and not by kdr` : `run ${pause.run} of kdr has paused ${resource}`
+
+const describeSickNode = (now: Survey, node: ClusterNode): string | null => {
+  const { name, state, roles, metadataLogIdle = 0 } = node
+  const lost = listLostClaims(node)
+  if (lost.length > 0) return `the volume of claim ${joinTruncated(lost)} is lost`
+  if (isKnownAs(state, 'paused')) return `controller ${name} hangs: its process is frozen`
+  if (isSilentController(now, node))
+    return `controller ${name} hangs: it has written no metadata for ${formatDuration(metadataLogIdle)}`
+  if (isWaitingFor(node, 'ScaledDown')) return `${roles.includes('broker') ? '' : 'controller '}${name} is held down`
+  return null
+}
+
+/** What a diagnosis adds about the operator and its nodes. `sick`: nodes of brokers that are not up. */
+export const describeOperator = (now: Survey, sick: readonly ClusterNode[]): readonly string[] => {
+  const operator = findOperator(now)
+  if (operator === null) return []
+  const { name, pause } = operator
+  const problem = findOperatorProblem(now, 'pods') ?? findOperatorProblem(now, 'pause')
+  return compact([
+    ...listOperatedNodes(now).map((node) => describeSickNode(now, node)),
+    pause !== null && describePause(operator),
+    problem,
+    problem === null &&
+      pause === null &&
+      sick.length > 0 &&
+      `the reconciliation of ${name} gets stuck on ${joinTruncatedNames(sick)}, and then applies no annotation or change`,
+  ])
+}
+
+/** G2 and UNCLEAN for the brokers among nodes that start at once. */
+const checkStarts = (now: Survey, members: readonly string[]): readonly GuardRefusal[] =>
+  members.flatMap((name) => {
+    const refusal = findNodeByName(now, name)?.roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
+    return refusal === null ? [] : [{ ...refusal, because: `${name} would start at once: ${refusal.because}` }]
+  })
+
+interface StartingNodes {
+  readonly members: readonly string[]
+}
+
+/** Before a pause ends. Only the recovery of the quorum starts nodes while there is none. */
+export const heldNodesFitGuards = <T extends StartingNodes>(): readonly Guard<T>[] => [
+  { name: 'G5', check: (now, target) => (target.members.length === 0 ? null : hasQuorumGuard().check(now, target)) },
+  { name: 'G2', check: (now, { members }) => checkStarts(now, members)[0] ?? null },
+]
+
+/** Before the operator restarts. It may create these pods at any moment anyway, so only a known danger refuses. */
+export const uncreatedNodesFitGuard = <T extends StartingNodes>(): Guard<T> => ({
+  name: 'G2',
+  check: (now, { members }) => checkStarts(now, members).find(({ lacksData }) => lacksData !== true) ?? null,
+})

@@ -1,0 +1,291 @@
+// Works with an operator that creates the pods: pauses it, restarts it if it is stuck or does not run, and gives back
+// what kdr has paused or held down. Without such an operator, a run has none of these steps.
+import { act, forEach, inspect, type RunbookPart, type Step } from '../engine/step.ts'
+import { errorMessage, hasCode, onCode } from '../errors.ts'
+import { joinTruncated, listNames } from '../judgement/findings.ts'
+import { recordLossGuard } from '../judgement/guards/replicas.ts'
+import {
+  describePause,
+  findOperator,
+  findOperatorProblem,
+  heldNodesFitGuards,
+  listHeldNodes,
+  listUncreatedNodes,
+  type OperatorNeed,
+  uncreatedNodesFitGuard,
+} from '../judgement/operator.ts'
+import { listBrokersOnNodes } from '../judgement/survey-views.ts'
+import { isKnownFalse } from '../model/known.ts'
+import type { Survey } from '../model/survey.ts'
+import { asProjected, projectNode, projectOperator } from '../survey/projection.ts'
+import { minutes, seconds } from '../units.ts'
+import { getOperatorWriter, holdNodeDown } from './nodes.ts'
+import type { ReplicaDisks } from './partitions/replica-disks.ts'
+import { surveyUntil } from './polling.ts'
+
+/** An operator that is not stuck confirms a pause, or creates a pod, within seconds. */
+const REACTION_TIMEOUT_MS = seconds(30)
+const OPERATOR_UNSEEN = { state: 'unknown', detail: 'the resources of the operator could not be read' } as const
+
+interface OperatorTarget {
+  /** One of its nodes. */
+  readonly member: string
+  /** The nodes that the step holds down or starts. */
+  readonly members: readonly string[]
+  readonly sentence: string
+  readonly command: string
+}
+
+/** Also a pause that an earlier run has left. One that a person has set stays. */
+const unpauseOperator = (disks: ReplicaDisks): Step =>
+  act<OperatorTarget & { readonly endsPause: boolean }>({
+    id: 'unpause-operator',
+    title: 'Give back what kdr has paused or held down',
+    why: 'A paused operator renews no certificate and applies no change.',
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: ['members'],
+    budget: { expected: seconds(5), deadline: minutes(5) },
+    guards: [
+      ...heldNodesFitGuards(),
+      recordLossGuard(disks.facts, (now, { members }) => listBrokersOnNodes(now, members)),
+    ],
+    resolve: async (world) => {
+      const now = await world.survey()
+      const operator = findOperator(now)
+      if (operator === null) return { unknown: OPERATOR_UNSEEN.detail }
+      const { member, resource, pause, commands } = operator
+      if (pause === null) return { nothing: `${resource} is not paused` }
+      const endsPause = pause.run !== null
+      const members = listNames(listHeldNodes(now).filter((node) => endsPause || node.operator?.heldDown === 'alone'))
+      if (!endsPause && members.length === 0)
+        return { nothing: `${describePause(operator)}. To end that pause: ${commands.unpause}` }
+      await disks.refresh(world, now, listBrokersOnNodes(now, members))
+      const sentence = endsPause ? `end the pause of ${resource}` : `start ${joinTruncated(members)}`
+      return { target: { member, members, endsPause, sentence, command: commands.unpause } }
+    },
+    preview: ({ members, endsPause, sentence, command }, commands) => ({
+      sentence,
+      changes: members.map((name) => `${name} starts`),
+      commands: endsPause ? [command] : members.map((name) => commands.start(name)),
+    }),
+    act: async (world, { member, members, endsPause }, signal) => {
+      if (endsPause) return getOperatorWriter(world).unpause(member, signal)
+      for (const name of members)
+        await world.change.platform.start({ name, uid: null }, signal).catch(onCode(undefined, 'member-changed'))
+    },
+    expect: (now, { endsPause }) => projectOperator(now, { heldDown: null, ...(endsPause && { pause: null }) }),
+    done: (now, { members }) => {
+      const operator = findOperator(now)
+      if (operator === null) return OPERATOR_UNSEEN
+      const isLeft = operator.pause?.run != null || listHeldNodes(now).some(({ name }) => members.includes(name))
+      return isLeft
+        ? { state: 'not-started', detail: describePause(operator) }
+        : { state: 'done', detail: `kdr holds nothing of ${operator.resource} any more` }
+    },
+  })
+
+/** `listToHold`: the nodes that the next step holds down. */
+const pauseOperator = (listToHold: (now: Survey) => readonly string[], disks: ReplicaDisks): Step =>
+  act<OperatorTarget>({
+    id: 'pause-operator',
+    title: 'Pause the operator',
+    why: 'The operator starts every node again that kdr holds down, unless it is paused.',
+    effect: 'change',
+    recheckOnResume: true,
+    undo: unpauseOperator(disks),
+    aspects: ['members'],
+    budget: { expected: seconds(2), deadline: minutes(1) },
+    guards: [],
+    resolve: async (world) => {
+      const now = await world.survey()
+      const [operator, members] = [findOperator(now), listToHold(now)]
+      if (operator === null || members.length === 0) return { nothing: 'kdr holds no node down' }
+      if (operator.pause !== null) return { nothing: describePause(operator) }
+      const sentence = `pause ${operator.resource}, to hold ${joinTruncated(members)} down`
+      return { target: { member: operator.member, members, sentence, command: operator.commands.pause } }
+    },
+    preview: ({ sentence, command }) => ({
+      sentence,
+      changes: [
+        'kdr ends the pause when the run ends, also if it fails, unless a node that is held down must not start',
+      ],
+      commands: [command],
+    }),
+    act: (world, { member }, signal) => getOperatorWriter(world).pause(member, world.run, signal),
+    expect: (now) => projectOperator(now, { pause: { run: 'dry-run', isConfirmed: true } }),
+    done: (now) => {
+      const operator = findOperator(now)
+      if (operator === null) return OPERATOR_UNSEEN
+      return operator.pause === null
+        ? { state: 'not-started', detail: `${operator.resource} is not paused` }
+        : { state: 'done', detail: describePause(operator) }
+    },
+  })
+
+const isOperatorDown = (now: Survey): boolean => {
+  const operator = findOperator(now)
+  return operator !== null && isKnownFalse(operator.isRunning)
+}
+
+/** An operator that comes back would create all these pods at once, in no order and on any disk. */
+const listPodsToHold = (now: Survey): readonly string[] =>
+  isOperatorDown(now) ? listNames(listUncreatedNodes(now)) : []
+
+const holdMissingPods = (): Step =>
+  act<{ readonly members: readonly string[] }>({
+    id: 'hold-missing-pods',
+    title: 'Hold down the nodes that have no pod',
+    why: 'The operator would start them all at once when it runs again. kdr checks each one before it starts.',
+    effect: 'change',
+    recheckOnResume: true,
+    aspects: ['members'],
+    budget: { expected: seconds(3), deadline: minutes(2) },
+    guards: [],
+    resolve: async (world) => {
+      const members = listPodsToHold(await world.survey(['members']))
+      return members.length === 0 ? { nothing: 'no pod waits for the operator to run again' } : { target: { members } }
+    },
+    preview: ({ members }) => ({
+      sentence: `take ${joinTruncated(members)} out of the operator's list of pods`,
+      changes: ['kdr keeps each entry on that list and in the folder of the run, and puts it back to start the node'],
+    }),
+    act: async (world, { members }, signal) => {
+      for (const name of members) await holdNodeDown(world, name, signal)
+    },
+    expect: (now, { members }) => {
+      const waiting = asProjected({ reason: 'ScaledDown', message: 'kdr holds it down' })
+      return members.reduce((after, name) => projectNode(after, name, { waiting, revives: 'never' }), now)
+    },
+    done: (now, { members }) => {
+      if (findOperator(now) === null) return OPERATOR_UNSEEN
+      const left = listPodsToHold(now).filter((name) => members.includes(name))
+      return left.length === 0
+        ? { state: 'done', detail: `${joinTruncated(members)} does not start with the operator` }
+        : { state: 'not-started', detail: `${joinTruncated(left)} is not held down` }
+    },
+  })
+
+const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
+  let hasWaited = false
+  /** Only in this process: a resumed run checks whether the operator is still stuck. */
+  let result: string | null = null
+  return act<OperatorTarget & { readonly problem: string }>({
+    id: 'restart-operator',
+    title: 'Restart the operator',
+    why: 'A reconciliation that waits for a sick node takes minutes, and nothing else ends it.',
+    effect: 'restart',
+    optional: true,
+    aspects: ['members'],
+    budget: { expected: seconds(45), deadline: minutes(6) },
+    guards: [
+      uncreatedNodesFitGuard(),
+      recordLossGuard(disks.facts, (now, { members }) => listBrokersOnNodes(now, members)),
+    ],
+    resolve: async (world) => {
+      const isDecided = (now: Survey) => hasWaited || isOperatorDown(now) || findOperatorProblem(now, need) === null
+      const onWait = () => world.reportProgress({ detail: 'waiting for the operator to react' })
+      const now = await surveyUntil(world, isDecided, { aspects: ['members'], timeout: REACTION_TIMEOUT_MS, onWait })
+      hasWaited = true
+      const [operator, problem] = [findOperator(now), findOperatorProblem(now, need)]
+      if (operator === null || problem === null) return { nothing: 'the operator is not seen to be stuck' }
+      const { member, name, isRunning, commands } = operator
+      if (!isRunning.known) return { nothing: `${problem}. kdr cannot restart it: ${isRunning.why}` }
+      const members = listNames(listUncreatedNodes(now))
+      await disks.refresh(world, now, listBrokersOnNodes(now, members))
+      const sentence = `${isRunning.value ? 'restart' : 'start'} the operator of ${name} (${isRunning.by})`
+      return { target: { member, members, problem, sentence, command: commands.restart } }
+    },
+    preview: ({ problem, sentence, command }) => ({
+      sentence,
+      changes: [problem, 'running pods go on. The operator begins its work again, for every cluster that it manages'],
+      commands: [command],
+    }),
+    act: async (world, { member }, signal) => {
+      try {
+        await getOperatorWriter(world).restart(member, signal)
+        result = 'the operator runs again'
+      } catch (error) {
+        // The next step prints the command for a person who may do it, and waits.
+        if (!hasCode(error, 'forbidden')) throw error
+        result = `NOT RESTARTED: ${errorMessage(error)}`
+      }
+    },
+    expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
+    done: (now) => {
+      const problem = findOperatorProblem(now, need)
+      return result === null && problem !== null
+        ? { state: 'not-started', detail: problem }
+        : { state: 'done', detail: result ?? 'the operator is no longer stuck' }
+    },
+  })
+}
+
+/** kdr waits and does not end the run: that would end its pause, and the restarted operator would get stuck again. */
+const waitForOperator = (need: OperatorNeed): Step => {
+  const describeWait = (now: Survey): string | null => {
+    const problem = findOperatorProblem(now, need)
+    const isAwaited = need === 'pause' || listHeldNodes(now).length + listUncreatedNodes(now).length > 0
+    return problem === null || !isAwaited ? null : `${problem}. To restart it: ${findOperator(now)?.commands.restart}`
+  }
+  return inspect<{ readonly wait: string }>({
+    id: 'await-operator',
+    title: 'Wait until the operator reacts',
+    why: 'Only the operator creates pods, and a pause counts only once it has confirmed it.',
+    aspects: ['members'],
+    budget: { expected: seconds(20), deadline: minutes(15) },
+    resolve: async (world) => {
+      const wait = describeWait(await world.survey(['members']))
+      return wait === null ? { nothing: 'kdr waits for nothing of the operator' } : { target: { wait } }
+    },
+    preview: ({ wait }) => ({ sentence: 'wait for the operator', changes: [wait] }),
+    expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
+    done: (now) => {
+      if (findOperator(now) === null) return OPERATOR_UNSEEN
+      const wait = describeWait(now)
+      return wait === null
+        ? { state: 'done', detail: 'the operator has reacted' }
+        : { state: 'under-way', detail: wait }
+    },
+  })
+}
+
+const withOperator = (id: string, title: string, parts: readonly RunbookPart[], applies = () => true): RunbookPart =>
+  forEach({
+    id,
+    title: `if an operator creates the pods: ${title}`,
+    isRare: true,
+    sample: () => parts,
+    // A function without declared parameters gets the last survey, and costs other platforms no new one.
+    items: (...[now]) => {
+      const operator = findOperator(now)
+      return operator !== null && applies() ? [{ key: id, title: operator.name, parts }] : []
+    },
+  })
+
+/** Before the steps that delete pods or wait for them. `operator-again`: after the run has held nodes down. */
+export const ensureOperatorCreatesPods = (
+  id: 'operator' | 'operator-again',
+  disks: ReplicaDisks,
+  applies?: () => boolean,
+): RunbookPart => {
+  const hold = id === 'operator' ? [pauseOperator(listPodsToHold, disks), holdMissingPods()] : []
+  return withOperator(
+    id,
+    'check that it does',
+    [...hold, restartOperator('pods', disks), waitForOperator('pods')],
+    applies,
+  )
+}
+
+/** Before a step that calls `holdNodeDown`. */
+export const pauseOperatorToHold = (listToHold: (now: Survey) => readonly string[], disks: ReplicaDisks): RunbookPart =>
+  withOperator('operator-pause', 'pause it', [
+    pauseOperator(listToHold, disks),
+    restartOperator('pause', disks),
+    waitForOperator('pause'),
+  ])
+
+/** Once the nodes are back. */
+export const giveOperatorBack = (disks: ReplicaDisks): RunbookPart =>
+  withOperator('operator-back', "end kdr's pause", [unpauseOperator(disks)])

@@ -1,0 +1,211 @@
+// Recoveries where an operator creates the pods: its pause, a stuck reconciliation, its restart, and what kdr gives back.
+import { describe, expect, it } from 'vitest'
+import { killSimNode } from '../../src/adapters/simulated/lifecycle.ts'
+import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import type { Approver } from '../../src/engine/interaction.ts'
+import { startRun } from '../../src/engine/runner.ts'
+import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { minutes, seconds } from '../../src/units.ts'
+import { multiBrokerRunbook, quorumRunbook } from '../helpers/runbooks.ts'
+import { composeRun, listViolations } from './harness.ts'
+import { describeKills } from './kill-and-resume.ts'
+import { type OperatedSimulation, openOperatedSimulation, type SimOperator } from './operator.ts'
+
+const NO_ABORT = new AbortController().signal
+const PACE = { poll: seconds(2), heartbeat: seconds(15) }
+const BY_HAND = { run: null, isConfirmed: true }
+
+/** These nodes lose their pods. */
+const withoutPods = async (names: readonly string[], given: Partial<SimOperator>): Promise<OperatedSimulation> => {
+  const simulation = openOperatedSimulation(given)
+  for (const node of simulation.state.nodes) {
+    if (!names.includes(node.name)) continue
+    killSimNode(simulation.state, node)
+    if (given.lost?.has(node.name)) node.disk = 'blank'
+    await simulation.clock.sleep(seconds(25))
+  }
+  return simulation
+}
+
+const heldByHand = (names: readonly string[]) =>
+  withoutPods(names, { pause: BY_HAND, held: new Map(names.map((name) => [name, 'together'])) })
+
+/** Its reconciliation is stuck on controllers that came back empty. */
+const withEmptyControllers = async (given: Partial<SimOperator> = {}): Promise<OperatedSimulation> => {
+  const simulation = openOperatedSimulation({ isStuck: true, ...given })
+  await simulation.faults.inject('reformat-controllers', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(10))
+  return simulation
+}
+
+const REBUILD = { scenario: quorumRunbook, approver: createDrillApprover(true) }
+
+const recover = async (simulation: OperatedSimulation, given: Parameters<typeof composeRun>[1] = {}) => {
+  const { deps, events } = composeRun(simulation, { pace: PACE, ...given })
+  const result = await startRun(deps)
+  return { ...result, events: JSON.stringify(events), gateText: result.gates.flatMap(({ text }) => text).join('\n') }
+}
+
+const diagnose = async (simulation: OperatedSimulation) => {
+  const { deps } = composeRun(simulation)
+  const survey = await deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
+  return { ...deps.diagnose(survey), left: listLeftChanges(survey) }
+}
+
+const grant = (...allow: ('restart' | 'change' | 'stop' | 'delete')[]) =>
+  createGrantApprover({ allow, confirm: 'simulated', acceptLoss: [] }, 'simulated')
+
+/** Approves every gate before the first one that has this text. */
+const declineAt = (text: string, onDecline = () => {}): Approver => ({
+  ask: async (gate) => {
+    const approved = !gate.text[0]?.includes(text)
+    if (!approved) onDecline()
+    return { approved, by: 'operator', answer: 'test' }
+  },
+})
+
+it('restarts a hung broker without a pause, although the reconciliation is stuck', async () => {
+  const simulation = openOperatedSimulation({ isStuck: true })
+  await simulation.faults.inject('hang-broker', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  expect((await diagnose(simulation)).because).toContain('the reconciliation of Sim gets stuck on kafka')
+  expect(await recover(simulation, { approver: grant('restart', 'change', 'stop') })).toMatchObject({ exit: 'ok' })
+  expect(simulation.operator.calls).toEqual([])
+})
+
+describe('a lost volume', () => {
+  it('is replaced behind a delete gate', async () => {
+    const simulation = await withoutPods(['kafka2'], { lost: new Set(['kafka2']) })
+    expect((await diagnose(simulation)).because).toContain('the volume of claim data-kafka2 is lost')
+    expect((await recover(simulation, { approver: grant('restart', 'change') })).why).toContain('--allow delete')
+    const result = await recover(simulation, { approver: grant('restart', 'change', 'delete') })
+    expect(result, result.why).toMatchObject({ exit: 'ok', gateText: expect.stringContaining('replaces volume claim') })
+    expect(listViolations(simulation)).toEqual([])
+  })
+
+  it('stays while its broker is the last replica in sync', async () => {
+    const held = new Map<string, 'alone'>([['kafka1', 'alone']]).set('kafka3', 'alone')
+    const names = ['kafka1', 'kafka3', 'kafka2']
+    const simulation = await withoutPods(names, { pause: BY_HAND, held, lost: new Set(['kafka2']) })
+    expect((await recover(simulation, { broker: 2 })).outcome).not.toBe('recovered')
+    expect(simulation.operator.calls).toEqual([])
+  })
+})
+
+describe('a pause', () => {
+  it('that a person has set is named, and a recovery that does not need its end leaves it', async () => {
+    const simulation = openOperatedSimulation({ pause: BY_HAND })
+    const because = expect.stringContaining('Kafka sim is paused, and not by kdr')
+    expect(await diagnose(simulation)).toMatchObject({ verdict: 'healthy', because, left: [] })
+    expect(await recover(simulation, { broker: 2 })).toMatchObject({ outcome: 'recovered' })
+    expect(simulation.operator.pause).toEqual(BY_HAND)
+  })
+
+  it('that holds two brokers down ends behind a gate that says whose it is', async () => {
+    const simulation = await heldByHand(['kafka2', 'kafka3'])
+    expect((await diagnose(simulation)).next.slice(0, 2)).toEqual(['recover', 'multi-broker'])
+    const result = await recover(simulation, { scenario: multiBrokerRunbook, approver: grant('restart', 'change') })
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(result.gateText).toMatch(/paused, and not by kdr. kdr ends that pause: .* starts kafka\d, kafka\d/)
+    expect(simulation.operator.calls).toEqual(['unpause'])
+  })
+
+  it('stays if it also holds down a broker that must not start', async () => {
+    const simulation = await heldByHand(['kafka1', 'kafka2', 'kafka3'])
+    for (const node of simulation.state.nodes) if (node.name === 'kafka3') node.disk = 'blank'
+    expect(
+      (await recover(simulation, { scenario: multiBrokerRunbook, approver: grant('restart', 'change') })).exit,
+    ).not.toBe('ok')
+    expect(simulation.operator.calls).toEqual([])
+  })
+
+  it('that holds the controllers down ends in the recovery of the quorum', async () => {
+    const simulation = await heldByHand(['ctl1', 'ctl2'])
+    const diagnosis = await diagnose(simulation)
+    expect(diagnosis).toMatchObject({ verdict: 'zookeeper', because: expect.stringContaining('ctl1 is held down') })
+    const result = await recover(simulation, { scenario: quorumRunbook, approver: grant('restart', 'change') })
+    expect(result.outcome, result.why).toBe('recovered')
+  })
+
+  it('that kdr has left is named with the command that ends it', async () => {
+    const diagnosis = await diagnose(openOperatedSimulation({ pause: { run: 'old', isConfirmed: true } }))
+    expect(diagnosis).toMatchObject({ verdict: 'at-risk', left: [{ command: 'unpause it' }] })
+    expect(diagnosis.because).toBe('run old of kdr has paused Kafka sim')
+  })
+})
+
+describe('an operator that does not run', () => {
+  it('is a risk to a healthy cluster', async () => {
+    expect(await diagnose(openOperatedSimulation({ runs: false }))).toMatchObject({
+      verdict: 'at-risk',
+      instead: 'start the operator: restart the operator',
+    })
+  })
+
+  it('keeps kdr from deleting a pod if its start is declined', async () => {
+    const simulation = openOperatedSimulation({ runs: false })
+    const result = await recover(simulation, { broker: 2, approver: declineAt('start the operator') })
+    expect(result.why).toContain('pod-return refuses: kafka2 would not be created again')
+  })
+
+  it('is started while kdr holds the missing pods, which then start one by one', async () => {
+    const simulation = await withoutPods(['kafka2', 'kafka3'], { runs: false })
+    const result = await recover(simulation, { scenario: multiBrokerRunbook, approver: grant('restart', 'change') })
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(simulation.operator.calls.join()).toMatch(
+      /^pause,hold kafka2,hold kafka3,restart,release kafka\d,release kafka\d,unpause$/,
+    )
+  })
+
+  it.each(['a No', 'Ctrl-C'])('gets its pause and its pods back after %s', async (ending) => {
+    const simulation = await withoutPods(['kafka2'], { runs: false })
+    const interrupt = new AbortController()
+    const approver = declineAt('start kafka2', () => ending === 'Ctrl-C' && interrupt.abort())
+    const result = await recover(simulation, { approver, interrupt: { signal: interrupt.signal, cause: () => null } })
+    expect(result.outcome).not.toBe('recovered')
+    expect(result.events.match(/NOT DONE[^"]*/g)).toBeNull()
+    expect(simulation.operator.calls).toEqual(['pause', 'hold kafka2', 'restart', 'unpause'])
+    expect(result.events).toMatch(/"type":"step.intent","step":"unpause-operator"/)
+  })
+})
+
+describe('a reconciliation that is stuck before a rebuild of the quorum', () => {
+  it('is named, and ended by a restart of the operator', async () => {
+    const simulation = await withEmptyControllers()
+    const result = await recover(simulation, REBUILD)
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(result.gateText).toContain('Sim has not confirmed the pause of Kafka sim: its reconciliation is stuck')
+    expect(simulation.operator.calls.join()).toMatch(/^pause,restart(,hold ctl\d){3}(,release ctl\d){3},unpause$/)
+  })
+
+  it('is waited for, with the command, where kdr does not see the operator', async () => {
+    const simulation = await withEmptyControllers({ isVisible: false })
+    simulation.state.time.after(minutes(2), () => Object.assign(simulation.operator, { isStuck: false }))
+    const result = await recover(simulation, REBUILD)
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(result.events).toContain('To restart it: restart the operator')
+    expect(simulation.operator.calls).not.toContain('restart')
+  })
+
+  it('stays paused after a No while the controllers must not start, and a new run gives it back', async () => {
+    const simulation = await withEmptyControllers()
+    const declined = await recover(simulation, { ...REBUILD, approver: declineAt('put ') })
+    expect(declined.events).toContain('NOT DONE: Give back what kdr has paused or held down: quorum-majority refuses')
+    const diagnosis = await diagnose(simulation)
+    expect(diagnosis.next.slice(0, 2)).toEqual(['recover', 'zookeeper'])
+    expect(diagnosis.because).toContain('of kdr has paused Kafka sim')
+    expect(await recover(simulation, REBUILD)).toMatchObject({ outcome: 'recovered' })
+    expect(simulation.operator.pause).toBeNull()
+  })
+})
+
+const getLeftovers = (simulation: unknown) => {
+  const { operator, world } = simulation as OperatedSimulation
+  return { pause: operator.pause, held: [...operator.held], registered: world.registered() }
+}
+
+describeKills([
+  { name: 'an operator that does not run', broken: () => withoutPods(['kafka2'], { runs: false }), same: getLeftovers },
+  { name: 'a stuck operator', broken: withEmptyControllers, given: REBUILD, same: getLeftovers },
+])

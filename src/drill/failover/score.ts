@@ -1,6 +1,6 @@
 // Judges a failover drill by its own ledger, and by what it has read from both clusters. Pure. What kdr's runs have
 // claimed is only compared with that, and never taken as a fact.
-import { compact, sumBy } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { PairReport } from '../../steps/pair/switch.ts'
 
@@ -8,6 +8,7 @@ export interface LedgerRecord {
   readonly id: number
   /** The alias of the cluster that it was sent to. */
   readonly cluster: string
+  readonly topic: string
   /** null: its topic is not compacted. */
   readonly compactedKey: string | null
   /** `unanswered`: it may be stored or not. */
@@ -31,6 +32,12 @@ export const findMissingRecords = (ledger: readonly LedgerRecord[], ids: RecordI
 }
 
 const countRepeats = (ids: RecordIds): number => ids.length - new Set(ids).size
+
+const describeDoubles = (ledger: readonly LedgerRecord[], ids: RecordIds): string => {
+  const seen = new Set<number>()
+  const topics = ids.flatMap((id) => (seen.size === seen.add(id).size ? (ledger[id]?.topic ?? []) : []))
+  return `${countRepeats(ids)} records of ${unique(topics).join(', ')} are doubled`
+}
 
 /** What one of kdr's runs has claimed. */
 export type MoveClaims = Pick<PairReport, 'groups' | 'stranded'>
@@ -99,12 +106,12 @@ export const scorePairDrill = (facts: PairDrillFacts): PairDrillScore => {
   const problems = compact([
     ...facts.findings,
     lost > 0 && `${lost} of ${acknowledged} acknowledged records were lost`,
-    duplicated > 0 && `${duplicated} records are doubled`,
+    duplicated > 0 && describeDoubles(ledger, logs.active),
     aborted > 0 && `${aborted} records of aborted transactions can be read`,
     standby !== null && standby.missing > 0 && `the standby lacks ${standby.missing} records after the failback`,
     // Where kdr has said that it cannot tell which records are stranded, a replay may double them.
     (standby?.duplicated ?? 0) > (found?.exact === false ? found.replayed : 0) &&
-      `${standby?.duplicated} records are doubled on the standby`,
+      `${describeDoubles(ledger, logs.other)} on the standby`,
     isBack &&
       stranded > (found?.records ?? 0) &&
       `${stranded} records were stranded, but kdr found ${found?.records ?? 0}`,

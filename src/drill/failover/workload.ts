@@ -81,6 +81,7 @@ export class PairWorkload {
       const record: LedgerRecord = {
         id: this.ledger.length,
         cluster: alias,
+        topic: topic.name,
         compactedKey: topic.kind === 'compacted' ? key : null,
         state: aborts ? 'aborted' : 'unanswered',
       }

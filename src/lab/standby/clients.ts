@@ -3,7 +3,7 @@
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 // biome-ignore lint/correctness/noUnresolvedImports: Node gives a CommonJS package a default export, its types do not
-import kafkajs, { type Consumer, type Kafka, type Producer, type TopicMessages } from 'kafkajs'
+import kafkajs, { type Consumer, type Kafka, type Producer, type ProducerBatch } from 'kafkajs'
 import { loadKafkajs } from '../../adapters/kafka/connection/kafkajs.ts'
 import { createSocketFactory } from '../../adapters/kafka/connection/socket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
@@ -21,8 +21,10 @@ const RECONNECT_MS = 500
 const STOP_TIMEOUT_MS = seconds(20)
 const NO_RETRIES = { retries: 0, restartOnFailure: async () => false }
 
-const toTopicMessages = (messages: readonly DrillMessage[]): TopicMessages[] =>
-  [...groupBy(messages, ({ topic }) => topic)].map(([topic, own]) => ({ topic, messages: [...own] }))
+const toBatch = (messages: readonly DrillMessage[]): ProducerBatch => ({
+  acks: -1,
+  topicMessages: [...groupBy(messages, ({ topic }) => topic)].map(([topic, own]) => ({ topic, messages: [...own] })),
+})
 
 /** After an error, a new producer takes over: a transactional one then ends the transaction that the old one left. */
 const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'] => {
@@ -38,13 +40,15 @@ const createSender = (kafka: Kafka, transactional: boolean): DrillClients['send'
     producer = current
     try {
       if (isNew) await current.connect()
-      const batch = { acks: -1, topicMessages: toTopicMessages(messages) }
-      if (ending === undefined) return void (await current.sendBatch(batch))
+      if (ending === undefined) return void (await current.sendBatch(toBatch(messages)))
       const transaction = await current.transaction()
-      await transaction.sendBatch(batch).catch(async (error: unknown) => {
-        await transaction.abort().catch(() => {})
-        throw error
-      })
+      // One partition at a time: if one broker fails, kafkajs repeats the requests that others have not answered yet,
+      // with new sequence numbers.
+      for (const part of groupBy(messages, formatPartition).values())
+        await transaction.sendBatch(toBatch(part)).catch(async (error: unknown) => {
+          await transaction.abort().catch(() => {})
+          throw error
+        })
       await transaction[ending]()
     } catch (cause) {
       producer = null

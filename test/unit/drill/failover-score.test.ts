@@ -8,6 +8,7 @@ import type { DrillClients } from '../../../src/ports/drill-clients.ts'
 const record = (id: number, more: Partial<LedgerRecord> = {}): LedgerRecord => ({
   id,
   cluster: 'a',
+  topic: 'orders',
   compactedKey: null,
   state: 'acknowledged',
   ...more,
@@ -56,8 +57,8 @@ it.each<[string, Partial<PairDrillFacts>]>([
   ['1 of 4 acknowledged records were lost', { logs: { active: [0, 1, 5, 2], other: WHOLE } }],
   ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: [0] }, isBack: false }],
   ['1 of 4 acknowledged records were lost', { logs: { active: [0, 5], other: WHOLE }, isBack: false, isPlanned: true }],
-  ['1 records are doubled', { logs: { active: [0, 1, 1, 5], other: WHOLE } }],
-  ['1 records are doubled on the standby', { logs: { active: WHOLE, other: [0, 1, 1, 5] } }],
+  ['1 records of orders are doubled', { logs: { active: [0, 1, 1, 5], other: WHOLE } }],
+  ['1 records of orders are doubled on the standby', { logs: { active: WHOLE, other: [0, 1, 1, 5] } }],
   ['the standby lacks 1 records after the failback', { logs: { active: WHOLE, other: [0, 5] } }],
   ['1 records of aborted transactions can be read', { logs: { active: WHOLE, other: [...WHOLE, 3] } }],
   ['2 records were stranded, but kdr found 1', { stranded: 2 }],

@@ -3,8 +3,7 @@
 
 import type { Instant, Millis } from '../units.ts'
 import { type ClusterCapabilities, findLack } from './capabilities.ts'
-import type { AccessAndGroups, ClusterContents, GroupProgress, RunningClients } from './contents.ts'
-import type { DeclaredTopics } from './declarations.ts'
+import type { AccessAndGroups, ClusterContents, DeclaredTopics, GroupProgress, RunningClients } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
 import { isKnownAs, type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'

@@ -9,7 +9,7 @@ import {
 import { forecastUserOperator, type KafkaUserResource } from '../../src/adapters/kubernetes/strimzi/users.ts'
 import type { SimCluster } from '../../src/adapters/simulated/cluster.ts'
 import { assignRoundRobin, createSimTopic } from '../../src/adapters/simulated/controller.ts'
-import type { DeclaredTopics } from '../../src/model/declarations.ts'
+import type { DeclaredTopics } from '../../src/model/contents.ts'
 import type { DeclarationReader, PlatformWriter } from '../../src/ports/platform.ts'
 import { days, seconds } from '../../src/units.ts'
 import { FIRST_TIMESTAMP } from './restore-setup.ts'

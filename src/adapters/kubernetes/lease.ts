@@ -12,7 +12,6 @@ import { systemClock } from '../system/clock.ts'
 import { targetLockedError } from '../system/file-lock.ts'
 import { KDR_FIELD_MANAGER, type KubeAction, type KubeClient, kubeUnreachableError, openKubeClient } from './client.ts'
 import { nullIfNotFound } from './objects.ts'
-import type { KubernetesSettings } from './open-kubernetes.ts'
 
 // A lock as a coordination.k8s.io Lease stores it: the holder in annotations, the fence in
 // leaseTransitions, and the time of the last renewal by the API server's own clock.
@@ -375,7 +374,10 @@ const translateLeaseTimeout = <T>(work: Promise<T>, client: KubeClient): Promise
   })
 
 /** Connects at its first use. Throws `forbidden` where the principal may not write leases, `kubernetes-unreachable`. */
-export const openKubernetesLock = (settings: KubernetesSettings, requester: KubeLockRequester): RunLock => {
+export const openKubernetesLock = (
+  settings: Parameters<typeof openKubeClient>[0],
+  requester: KubeLockRequester,
+): RunLock => {
   let opened: KubeClient | null = null
   const client = (): KubeClient => {
     opened ??= openKubeClient(settings)

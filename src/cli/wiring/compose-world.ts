@@ -211,10 +211,7 @@ export const withInputFiles = (commands: PlatformCommands, folder: string): Plat
 const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']): Promise<RunLock> => {
   if (settings.platform.kind !== 'kubernetes') return createFileLock(resolveStateDir(env))
   const { openKubernetesLock } = await import('../../adapters/kubernetes/lease.ts')
-  return openKubernetesLock(
-    { ...settings.platform, cluster: settings.name, env },
-    { ...getLocalActor(), processStartOf: readProcessStart },
-  )
+  return openKubernetesLock({ ...settings.platform, env }, { ...getLocalActor(), processStartOf: readProcessStart })
 }
 
 const openPlatform = async (

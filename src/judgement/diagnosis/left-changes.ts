@@ -1,7 +1,7 @@
 // Changes that kdr makes only for the time of a run, and that are still there. They are read from the marks on the
 // platform's objects, so kdr also finds those of a run whose journal is on another machine.
 
-import { formatManageCommand, listUnmanagedTopics } from '../../model/declarations.ts'
+import { formatManageCommand, listUnmanagedTopics } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'

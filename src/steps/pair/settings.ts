@@ -19,8 +19,7 @@ import {
   listTopicsOf,
   SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
-import { type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
-import type { AccessForecast } from '../../model/declarations.ts'
+import { type AccessForecast, type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { getSubjectContext, type RawSchemaRecord } from '../../model/schema-registry.ts'

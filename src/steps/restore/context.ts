@@ -17,8 +17,13 @@ import { compact, sumBy } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
-import { type AccessAndGroups, type OffsetExtent, STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
-import type { DeclaredTopic, DeclaredTopics } from '../../model/declarations.ts'
+import {
+  type AccessAndGroups,
+  type DeclaredTopic,
+  type DeclaredTopics,
+  type OffsetExtent,
+  STRIMZI_OPERATOR_TOPICS,
+} from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -12,7 +12,7 @@ import {
   formatManageCommand,
   listTopicResources,
   listUnmanagedTopics,
-} from '../../model/declarations.ts'
+} from '../../model/contents.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -23,8 +23,15 @@ import {
 } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findLack } from '../../model/capabilities.ts'
-import { type AccessAndGroups, type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
-import type { AccessForecast, ClientAccess } from '../../model/declarations.ts'
+import {
+  type AccessAndGroups,
+  type AccessForecast,
+  type AclBinding,
+  type ClientAccess,
+  type ClientQuota,
+  toAclKey,
+  toQuotaKeys,
+} from '../../model/contents.ts'
 import { type Known, mapKnown, valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'

@@ -3,7 +3,7 @@
 import type { V1EnvVar } from '@kubernetes/client-node'
 import { compact, unique } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
-import type { DeclaredTopics } from '../../../model/declarations.ts'
+import type { DeclaredTopics } from '../../../model/contents.ts'
 import { mapConcurrently } from '../../../ports/async.ts'
 import type { DeclarationReader, PlatformWriter } from '../../../ports/platform.ts'
 import { minutes, seconds } from '../../../units.ts'

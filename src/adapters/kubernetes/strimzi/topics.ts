@@ -2,7 +2,7 @@
 // turn for it, and the operator writes its condition after it has changed the topic (BatchingTopicController).
 
 import { groupBy } from '../../../collections.ts'
-import type { DeclaredTopic } from '../../../model/declarations.ts'
+import type { DeclaredTopic } from '../../../model/contents.ts'
 import { isPauseRequested } from './pause.ts'
 import { hasStrimziCondition, type StrimziResource } from './resources.ts'
 

@@ -2,8 +2,14 @@
 // CN=N match KafkaUser N, and takes everything from both if there is none (KafkaUserOperator). Pure.
 import { stringify } from 'yaml'
 import { compact, omitUndefined, unique } from '../../../collections.ts'
-import { type AclBinding, type ClientQuota, toAclKey } from '../../../model/contents.ts'
-import type { AccessForecast, ClientAccess, RemovedAccess } from '../../../model/declarations.ts'
+import {
+  type AccessForecast,
+  type AclBinding,
+  type ClientAccess,
+  type ClientQuota,
+  type RemovedAccess,
+  toAclKey,
+} from '../../../model/contents.ts'
 import { isPauseRequested } from './pause.ts'
 import { STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
 

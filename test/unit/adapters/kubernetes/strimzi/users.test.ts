@@ -2,8 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { parse } from 'yaml'
 import { forecastUserOperator, type KafkaUserResource } from '../../../../../src/adapters/kubernetes/strimzi/users.ts'
-import type { AclBinding } from '../../../../../src/model/contents.ts'
-import type { ClientAccess } from '../../../../../src/model/declarations.ts'
+import type { AclBinding, ClientAccess } from '../../../../../src/model/contents.ts'
 
 const RULES = { apiVersion: 'kafka.strimzi.io/v1', cluster: 'c', namespace: 'n', managesAcls: true, ignored: /^old$/ }
 

@@ -124,7 +124,7 @@ const createKubeReader = (
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
-    const listed = await readPodNodes(client, inspector, selectors, signal, settings)
+    const listed = await readPodNodes(client, inspector, selectors, signal, settings, listener.setRoster)
     onRoster(listed.roster)
     const members = await listener.arrange(listed, signal)
     const entries = new Map(listed.roster.map((entry) => [entry.name, entry]))

@@ -3,7 +3,7 @@
 import { unique } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
 import type { ClusterNode } from '../../../model/node.ts'
-import { raceAbort } from '../../../ports/async.ts'
+import { raceAbort, suppressUnhandledRejection } from '../../../ports/async.ts'
 import type { ListenerSource } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
@@ -41,7 +41,9 @@ const readListener = async (
 
 export interface KubeListenerSource extends ListenerSource {
   current(): KubeListener | null
-  /** Takes note of the nodes, and returns them with the listener's addresses first. Throws `cluster-ambiguous`. */
+  /** Starts to read a missing listener while kdr still inspects the pods. Throws `cluster-ambiguous`. */
+  setRoster(roster: readonly ExpectedPod[]): void
+  /** The nodes with the listener's addresses first. */
   arrange(
     listed: { readonly members: readonly ClusterNode[]; readonly roster: readonly ExpectedPod[] },
     signal: AbortSignal,
@@ -77,6 +79,7 @@ export const openListenerSource = (client: KubeClient, request: ListenerRequest)
     }
     return raceAbort(reading.done, signal)
   }
+  const isIncomplete = (): boolean => listener?.port == null || listener.problem !== null
   return {
     current: () => listener,
     refresh,
@@ -86,12 +89,17 @@ export const openListenerSource = (client: KubeClient, request: ListenerRequest)
         ? [...nodeAddresses, ...listener.services]
         : nodeAddresses
     },
-    arrange: async (listed, signal) => {
-      const clusters = listStrimziClusters(listed.roster)
+    setRoster: (listed) => {
+      const clusters = listStrimziClusters(listed)
       if (clusters.length > 1) throw severalKafkasError(clusters)
-      roster = listed.roster
-      if (listener?.port == null || listener.problem !== null) await refresh(signal)
-      const ofStrimzi = new Set(roster.filter((entry) => getStrimziClusterOf(entry) !== null).map(({ name }) => name))
+      roster = listed
+      if (isIncomplete()) suppressUnhandledRejection(refresh(closed.signal))
+    },
+    arrange: async (listed, signal) => {
+      if (isIncomplete()) await raceAbort(reading.done, signal)
+      const ofStrimzi = new Set(
+        listed.roster.filter((entry) => getStrimziClusterOf(entry) !== null).map(({ name }) => name),
+      )
       const members = listed.members.map((node) =>
         ofStrimzi.has(node.name) ? { ...node, addresses: listStrimziAddresses(node, listener?.port ?? null) } : node,
       )

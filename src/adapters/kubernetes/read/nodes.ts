@@ -304,11 +304,13 @@ export const readPodNodes = async (
   selectors: RoleSelectors,
   signal: AbortSignal,
   target: Pick<KubeconfigChoice, 'context' | 'kubeconfig'> = { context: null, kubeconfig: null },
+  onRoster?: (roster: readonly ExpectedPod[]) => void,
 ) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>
     createKubectlFormatter({ ...target, namespace })(command)
   const context = { client, snapshot, inspector, kubectl, signal }
   const roster = listExpectedPods(snapshot, selectors)
+  onRoster?.(roster)
   return { members: await Promise.all(roster.map((entry) => readOperatedNode(context, entry))), roster }
 }

@@ -7,15 +7,15 @@ import type { ClusterNode } from '../../../model/node.ts'
 import { type KubeListener, type ListenerRequest, NO_LISTENER } from '../access/request.ts'
 import { formatUsers, noKafkaUserError, readSecretData, type SecretData, type ToolLogin } from '../access/secrets.ts'
 import type { KubeClient } from '../client.ts'
-import type { ExpectedPod } from '../read/roster.ts'
+import { type ExpectedPod, getPodTemplate } from '../read/roster.ts'
 import { isStrimziInstalled, listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
 
 /** The agent, the controllers and replication. They take only certificates of the cluster CA. */
 const INTERNAL_PORTS = [8443, 9090, 9091]
 
 /** The name of the Kafka resource of a node; null: Strimzi does not run it. */
-export const getStrimziClusterOf = ({ pod, statefulSet }: ExpectedPod): string | null =>
-  (pod ?? statefulSet)?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? null
+export const getStrimziClusterOf = (entry: ExpectedPod): string | null =>
+  (entry.pod ?? getPodTemplate(entry))?.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? null
 
 export const severalKafkasError = (names: readonly string[]): KdrError =>
   usageError(

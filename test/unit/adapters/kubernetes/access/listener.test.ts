@@ -19,8 +19,11 @@ import { renderKubeconfig } from '../../../../helpers/fake-machine.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'kdr-listener-'))
 const soon = () => AbortSignal.timeout(20_000)
-const STRIMZI_API = '/apis/kafka.strimzi.io/v1beta2'
-const KINDS = ['Kafka', 'KafkaUser'].map((kind) => ({ kind, name: `${kind.toLowerCase()}s`, namespaced: true }))
+const KINDS = ['Kafka', 'KafkaUser', 'StrimziPodSet'].map((kind) => ({
+  kind,
+  name: `${kind.toLowerCase()}s`,
+  namespaced: true,
+}))
 
 /** Lists by their resource, single objects by `resource/name`. */
 let objects: Record<string, object>
@@ -35,7 +38,7 @@ const server = createServer(async (request, response) => {
     const { resource } = JSON.parse(Buffer.concat(await request.toArray()).toString()).spec.resourceAttributes
     return send(201, { spec: {}, status: { allowed: !forbidden.test(resource) } })
   }
-  if (pathname === STRIMZI_API) return send(200, { resources: KINDS })
+  if (pathname.endsWith('.strimzi.io/v1beta2')) return send(200, { resources: KINDS })
   const [, key = ''] = pathname.split('/namespaces/kafka/')
   requested.push(key)
   if (forbidden.test(key)) return send(403, { message: 'forbidden' })
@@ -194,6 +197,20 @@ describe('under Strimzi', () => {
   it('lets doctor name the Secrets that kdr reads, in words that redaction leaves whole', async () => {
     const [finding] = await checkDeclaredLogin((await open({ kafkaUser: 'kdr' })).platform, soon())
     expect(createRedactor([])(finding?.detail ?? '')).toBe('kdr reads Secret kdr and Secret shop-cluster-ca-cert')
+  })
+
+  it('takes the listener also for a broker without a pod', async () => {
+    const { metadata, spec } = strimziPod('shop', 'broker')
+    const labels = { ...metadata.labels, 'strimzi.io/controller-name': 'shop-broker' }
+    const claim = { metadata: { name: 'data-0-shop-broker-0', labels } }
+    const podSet = {
+      metadata: { name: 'shop-broker', labels },
+      spec: { pods: [{ metadata: { ...metadata, labels }, spec }] },
+    }
+    objects = { ...objects, pods: [], persistentvolumeclaims: [claim], strimzipodsets: [podSet] }
+    const { nodes, listener } = await open({ kafkaUser: 'kdr' })
+    expect(nodes.map(({ addresses }) => addresses[0])).toEqual([`${BROKER}:9093`])
+    expect(listener?.tls?.cert).toBe('CERT')
   })
 
   it('refuses two Kafkas, unless a selector chooses one', async () => {

@@ -101,6 +101,17 @@ describe('declared topics', () => {
     expect([again.exit, again.gates]).toEqual(['ok', []])
   })
 
+  it('keep every record if someone runs the printed command for their settings', async () => {
+    const { target, operators } = openTarget()
+    operators.declare('people', 1, COMPACT)
+    const { deps, events } = compose(target, plain)
+    await startRun(deps)
+    const commands = events.flatMap((event) =>
+      event.type === 'step.intent' && event.step === 'restore-configs' ? event.preview.commands : [],
+    )
+    expect(commands.find((command) => command.includes('people'))).toMatch(/--add-config \S*retention\.ms=-1/)
+  })
+
   it.each([
     ['a short retention', SHORT, 'beyond the declared retention of 15 min'],
     ['no retention', {}, 'beyond the default retention'],

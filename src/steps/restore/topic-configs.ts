@@ -101,8 +101,8 @@ interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly sentence: string
   readonly change: string
   readonly desired: (plan: TopicRestorePlan, now: Survey) => Readonly<Record<string, string>>
-  /** The settings in a preview, which cannot know what the cluster will have by then. */
-  readonly previewed: (plan: TopicRestorePlan) => TopicConfigChanges
+  /** The settings that a preview removes. It cannot know what the cluster will have by then. */
+  readonly removedInPreview: (plan: TopicRestorePlan) => readonly string[]
   readonly removable: (plan: TopicRestorePlan) => readonly string[]
   /** Why this step is not needed, regardless of the topics' settings. */
   readonly skip: (now: Survey) => string | null
@@ -131,8 +131,13 @@ const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, re
 
 const CONFIG_ASPECTS = ['contents', 'declarations'] as const
 
-const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec): Step =>
-  act<RestoreTopicsTarget>({
+const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec): Step => {
+  let resolvedOn: Survey | null = null
+  const previewChanges = (plan: TopicRestorePlan): TopicConfigChanges => ({
+    ...Object.fromEntries(spec.removedInPreview(plan).map((key) => [key, null])),
+    ...(resolvedOn === null ? plan.load : spec.desired(plan, resolvedOn)),
+  })
+  return act<RestoreTopicsTarget>({
     ...pick(spec, ['id', 'title', 'why']),
     effect: 'change',
     recheckOnResume: true,
@@ -141,6 +146,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       const now = await world.survey(CONFIG_ASPECTS)
+      resolvedOn = now
       const skip = spec.skip(now)
       if (skip !== null) return { nothing: skip }
       const changes = collectConfigChanges(now, restore.plan.value().topics, spec)
@@ -152,7 +158,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
       changes: [spec.change],
       commands: getTopicPlans(restore, { topics })
         .slice(0, 5)
-        .map((plan) => formatAlterConfigCommand(commands, { type: 'topic', name: plan.target }, spec.previewed(plan))),
+        .map((plan) => formatAlterConfigCommand(commands, { type: 'topic', name: plan.target }, previewChanges(plan))),
     }),
     act: async (world, target, signal) => {
       const changes = collectConfigChanges(await world.survey(CONFIG_ASPECTS), getTopicPlans(restore, target), spec)
@@ -179,6 +185,7 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
       )
     },
   })
+}
 
 export const enterLoadMode = (restore: RestoreContext): Step =>
   buildTopicConfigStep(restore, {
@@ -189,7 +196,7 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
     sentence: 'suspend retention, compaction and limits',
     change: 'nothing expires until the records are loaded',
     desired: ({ load }) => load,
-    previewed: ({ load }) => load,
+    removedInPreview: () => [],
     removable: () => [],
     // Once the final settings are restored, a resumed run does not suspend them again.
     skip: (now) => {
@@ -213,10 +220,7 @@ export const restoreTopicConfigs = (
     sentence: 'restore the settings',
     change: 'retention, compaction and limits apply as before',
     desired: (plan, now) => computeFinalConfigs(restore, now, plan),
-    previewed: ({ load, final }) => ({
-      ...(restoresData(restore) ? Object.fromEntries(Object.keys(load).map((key) => [key, null])) : {}),
-      ...final,
-    }),
+    removedInPreview: ({ load }) => (restoresData(restore) ? Object.keys(load) : []),
     removable: listLoadOnlyConfigs,
     skip: () => null,
   })

@@ -63,7 +63,7 @@ const keptVolumesRule: DiagnosisRule = {
     const kept = valueOr(survey.volumes, []).filter(({ outlivedCluster }) => outlivedCluster)
     if (kept.length === 0 || doesBrokerAnswer(survey)) return RULE_NOT_APPLICABLE
     const names = kept.map(({ name }) => name).join(', ')
-    const because = `the cluster is gone, but ${plural(kept.length, 'volume')} of it may have every record: ${names}`
+    const because = `the cluster is gone, but ${plural(kept.length, 'volume')} of it may have every record (the recovery starts it on them): ${names}`
     return {
       ...ruleMatches('complete-loss', because, survey.volumes.by),
       evidence: kept.map(({ name, what }) => evidenceFor('complete-loss', `${name}: ${what}`, survey.volumes.by)),

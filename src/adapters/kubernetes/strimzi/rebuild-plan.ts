@@ -103,7 +103,10 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     kafka,
     mark,
     isPaused,
-    pools,
+    /** A reconciliation of the deleted Kafka may write its id into the new one, but not into the new pools. */
+    needsIds:
+      kafka === undefined ||
+      (isPaused && (clusterId === undefined || pools.some(({ status }) => status?.nodeIds === undefined))),
     namespace,
     kept,
     keptVolumes:
@@ -161,8 +164,7 @@ const listChanges = (state: StrimziRebuildState, namespaceName: string): readonl
       toChange('change', `the Secrets of the CAs and users of Kafka ${name} to the saved ones, and restart its pods`),
     ...missing.filter(({ kind }) => kind !== 'KafkaTopic').map((each) => toChange('create', formatObjectName(each))),
     ...topics.map((each) => toChange('create', `${formatObjectName(each)}, unmanaged at first`)),
-    kafka?.status?.clusterId === undefined &&
-      (kafka === undefined || isPaused) &&
+    state.needsIds &&
       toChange('change', `Kafka ${name} under a pause: cluster id ${saved.status?.clusterId}, and its old node ids`),
   ])
   const isOwnPause = kafka?.metadata.annotations?.[PAUSED_BY_ANNOTATION] !== undefined
@@ -180,7 +182,11 @@ export const toStrimziPlan = (
   namespace: string,
 ): DeploymentPlan => {
   const { keptVolumes, mark } = state
-  const skipped = source.lacks.map((lack) => `what the backup lacks: ${lack}`)
+  const skipped = compact([
+    ...source.lacks.map((lack) => `what the backup lacks: ${lack}`),
+    keptVolumes !== null &&
+      'KafkaUsers that are newer than the backup: the User Operator removes their ACLs until you apply them again',
+  ])
   return {
     source: `the resources in ${source.name}`,
     // The same before, during and after the rebuild. It differs if volumes turn up after the approval.

@@ -193,10 +193,10 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
     await remove(toCoreObject('Secret', secret))
 }
 
-/** For a paused Kafka that has no cluster id yet. The Kafka's id comes last: it shows that this is done. */
+/** For a paused Kafka that has started no node yet. */
 const restoreIds = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, state, signal } = rebuild
-  const clusterId = state.saved.status?.clusterId
+  const clusterId = state.kafka?.status?.clusterId ?? state.saved.status?.clusterId
   for (const pool of await listClusterObjects(client, 'KafkaNodePool', signal, state.name)) {
     const nodeIds = state.savedPools.find(({ metadata }) => metadata.name === pool.metadata.name)?.status?.nodeIds
     await mergeInto(rebuild, pool, { status: { clusterId, nodeIds, roles: pool.spec?.['roles'] } }, 'status')
@@ -273,7 +273,7 @@ export const rebuildStrimziCluster = async (
     const unmanaged = isManaged ? UNMANAGED_BY_KDR : {}
     await createSaved(rebuild, object, object.kind === 'Kafka' ? paused : unmanaged)
   }
-  if (kafka === undefined || (state.isPaused && kafka.status?.clusterId === undefined)) {
+  if (state.needsIds) {
     // The operator writes the status when it sees the pause, and would overwrite an id that came before.
     await waitForPause(rebuild)
     await restoreIds(rebuild)

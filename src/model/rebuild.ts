@@ -88,7 +88,7 @@ export interface RebuildQuery {
 }
 
 /** An object of the platform as a backup holds it. Only the platform reads `manifest`, which may be a secret. */
-export interface SavedObject {
+interface SavedObject {
   readonly kind: string
   readonly name: string
   readonly manifest: unknown

@@ -74,7 +74,7 @@ const REFERENCE_FIELDS = new Map([
 ])
 
 /** Everything that a spec refers to: certificates of listeners, passwords, metrics, logging, additional volumes. */
-export const listReferences = (value: unknown, field = ''): readonly StrimziObject[] => {
+const listReferences = (value: unknown, field = ''): readonly StrimziObject[] => {
   if (Array.isArray(value)) return value.flatMap((each) => listReferences(each, field))
   if (!isKubeJsonObject(value) || field === 'config') return []
   const [kind = 'Secret', key = 'secretName'] = REFERENCE_FIELDS.get(field) ?? []
@@ -83,7 +83,7 @@ export const listReferences = (value: unknown, field = ''): readonly StrimziObje
   return Object.entries(value).flatMap(([inner, each]) => listReferences(each, inner))
 }
 
-export const uniqueObjects = (objects: readonly StrimziObject[]): readonly StrimziObject[] => [
+const uniqueObjects = (objects: readonly StrimziObject[]): readonly StrimziObject[] => [
   ...new Map(objects.map((each) => [formatObjectName(each), each])).values(),
 ]
 

@@ -92,7 +92,6 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   const { journal, deps } = context
   journal.show({ type: 'step.started', step: step.id, key, title: step.title, why: step.why, effect: step.effect })
   context.lateDecisionsRead.clear()
-  if (isWriteStep(step) && step.undo !== undefined) context.undoSteps.set(step.undo.id, step.undo)
   let nextAttempt = () => startOrResumeStep(context, step, key)
   for (;;) {
     throwIfInterrupted(context)
@@ -159,6 +158,7 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
       await attemptStep(context, step, key)
     return
   }
+  if (past !== undefined || context.open.has(key)) rememberUndo(context, step)
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
   if (past === undefined || step.effect === 'probe') return attemptStep(context, step, key)
@@ -246,6 +246,9 @@ const resolveStep = async (
   throw toResolutionFailure(resolution)
 }
 
+const rememberUndo = ({ undoSteps }: RunContext, { undo }: WriteStep<unknown>): void =>
+  void (undo && undoSteps.set(undo.id, undo))
+
 export const recordIntent = (
   context: RunContext,
   step: WriteStep<unknown> & Step,
@@ -264,6 +267,7 @@ export const recordIntent = (
   })
   context.open.set(key, target)
   context.hasActed = true
+  rememberUndo(context, step)
   if (!isHarmlessEffect(effect)) context.changed = true
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
 }

@@ -46,7 +46,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<string | nu
 
 /** Never throws: the run reports why it has ended, and a note says what stays. */
 export const undoTemporaryChanges = async (context: RunContext): Promise<void> => {
-  for (const step of context.changed ? context.undoSteps.values() : []) {
+  for (const step of [...context.undoSteps.values()]) {
     const why = await runUndoStep(context, step).catch(errorMessage)
     if (why === null) continue
     const text = `NOT DONE: ${step.title}: ${why}. kdr diagnose names the command that does it`

@@ -132,13 +132,14 @@ const isOperatorDown = (now: Survey): boolean => {
 const listPodsToHold = (now: Survey): readonly string[] =>
   isOperatorDown(now) ? listNames(listUncreatedNodes(now)) : []
 
-const holdMissingPods = (): Step =>
+const holdMissingPods = (disks: ReplicaDisks): Step =>
   act<{ readonly members: readonly string[] }>({
     id: 'hold-missing-pods',
     title: 'Hold down the nodes that have no pod',
     why: 'The operator would start them all at once when it runs again. kdr checks each one before it starts.',
     effect: 'change',
     recheckOnResume: true,
+    undo: unpauseOperator(disks),
     aspects: ['members'],
     budget: { expected: seconds(3), deadline: minutes(2) },
     guards: [],
@@ -148,7 +149,9 @@ const holdMissingPods = (): Step =>
     },
     preview: ({ members }) => ({
       sentence: `take ${joinTruncated(members)} out of the operator's list of pods`,
-      changes: ['kdr keeps each entry on that list and in the folder of the run, and puts it back to start the node'],
+      changes: [
+        'kdr keeps each entry on that list and in the folder of the run, and puts it back, also if the run fails',
+      ],
     }),
     act: async (world, { members }, signal) => {
       for (const name of members) await holdNodeDown(world, name, signal)
@@ -269,7 +272,7 @@ export const ensureOperatorCreatesPods = (
   disks: ReplicaDisks,
   applies?: () => boolean,
 ): RunbookPart => {
-  const hold = id === 'operator' ? [pauseOperator(listPodsToHold, disks), holdMissingPods()] : []
+  const hold = id === 'operator' ? [pauseOperator(listPodsToHold, disks), holdMissingPods(disks)] : []
   return withOperator(
     id,
     'check that it does',

@@ -1,7 +1,6 @@
 // Recoveries where an operator creates the pods: its pause, a stuck reconciliation, its restart, and what kdr gives back.
 import { describe, expect, it } from 'vitest'
-import { killSimNode } from '../../src/adapters/simulated/lifecycle.ts'
-import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
@@ -9,37 +8,20 @@ import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations } from './harness.ts'
-import { describeKills } from './kill-and-resume.ts'
-import { type OperatedSimulation, openOperatedSimulation, type SimOperator } from './operator.ts'
+import {
+  type OperatedSimulation,
+  openOperatedSimulation,
+  REBUILD,
+  withEmptyControllers,
+  withoutPods,
+} from './operator.ts'
 
 const NO_ABORT = new AbortController().signal
 const PACE = { poll: seconds(2), heartbeat: seconds(15) }
 const BY_HAND = { run: null, isConfirmed: true }
 
-/** These nodes lose their pods. */
-const withoutPods = async (names: readonly string[], given: Partial<SimOperator>): Promise<OperatedSimulation> => {
-  const simulation = openOperatedSimulation(given)
-  for (const node of simulation.state.nodes) {
-    if (!names.includes(node.name)) continue
-    killSimNode(simulation.state, node)
-    if (given.lost?.has(node.name)) node.disk = 'blank'
-    await simulation.clock.sleep(seconds(25))
-  }
-  return simulation
-}
-
 const heldByHand = (names: readonly string[]) =>
   withoutPods(names, { pause: BY_HAND, held: new Map(names.map((name) => [name, 'together'])) })
-
-/** Its reconciliation is stuck on controllers that came back empty. */
-const withEmptyControllers = async (given: Partial<SimOperator> = {}): Promise<OperatedSimulation> => {
-  const simulation = openOperatedSimulation({ isStuck: true, ...given })
-  await simulation.faults.inject('reformat-controllers', {}, NO_ABORT)
-  await simulation.clock.sleep(seconds(10))
-  return simulation
-}
-
-const REBUILD = { scenario: quorumRunbook, approver: createDrillApprover(true) }
 
 const recover = async (simulation: OperatedSimulation, given: Parameters<typeof composeRun>[1] = {}) => {
   const { deps, events } = composeRun(simulation, { pace: PACE, ...given })
@@ -199,13 +181,3 @@ describe('a reconciliation that is stuck before a rebuild of the quorum', () => 
     expect(simulation.operator.pause).toBeNull()
   })
 })
-
-const getLeftovers = (simulation: unknown) => {
-  const { operator, world } = simulation as OperatedSimulation
-  return { pause: operator.pause, held: [...operator.held], registered: world.registered() }
-}
-
-describeKills([
-  { name: 'an operator that does not run', broken: () => withoutPods(['kafka2'], { runs: false }), same: getLeftovers },
-  { name: 'a stuck operator', broken: withEmptyControllers, given: REBUILD, same: getLeftovers },
-])

@@ -1,11 +1,14 @@
 // An operator over the simulation, with the two loops of Strimzi's: one creates the missing pods of its list, also
 // under a pause; the other confirms a pause or restores the list, unless it is stuck.
-import { startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
+
+import { killSimNode, startSimNode } from '../../src/adapters/simulated/lifecycle.ts'
+import { createDrillApprover } from '../../src/engine/approval.ts'
 import { KdrError } from '../../src/errors.ts'
 import { isKnownAs, known, unknown } from '../../src/model/known.ts'
 import type { ClusterNode, NodeOperator, OperatorPause } from '../../src/model/node.ts'
 import type { OperatorWriter } from '../../src/ports/platform.ts'
 import { seconds } from '../../src/units.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
 import { openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -115,3 +118,28 @@ export const openOperatedSimulation = (given: Partial<SimOperator> = {}): Operat
   reconcile()
   return attach(simulation, operator)
 }
+
+/** These nodes lose their pods. */
+export const withoutPods = async (
+  names: readonly string[],
+  given: Partial<SimOperator>,
+): Promise<OperatedSimulation> => {
+  const simulation = openOperatedSimulation(given)
+  for (const node of simulation.state.nodes) {
+    if (!names.includes(node.name)) continue
+    killSimNode(simulation.state, node)
+    if (given.lost?.has(node.name)) node.disk = 'blank'
+    await simulation.clock.sleep(seconds(25))
+  }
+  return simulation
+}
+
+/** Its reconciliation is stuck on controllers that came back empty. */
+export const withEmptyControllers = async (given: Partial<SimOperator> = {}): Promise<OperatedSimulation> => {
+  const simulation = openOperatedSimulation({ isStuck: true, ...given })
+  await simulation.faults.inject('reformat-controllers', {}, new AbortController().signal)
+  await simulation.clock.sleep(seconds(10))
+  return simulation
+}
+
+export const REBUILD = { scenario: quorumRunbook, approver: createDrillApprover(true) }

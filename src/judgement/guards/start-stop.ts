@@ -192,8 +192,8 @@ const isUncleanOffInConfig = ({ members }: Survey): boolean =>
 const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const node = findBrokerNode(now, target.broker)
   if (node === undefined || !now.members.known) return null
-  for (const { name } of listNodesStartedWith(node, now.members.value)) {
-    const found = checkBrokerStartOnNode(now, name)
+  for (const { name, roles } of listNodesStartedWith(node, now.members.value)) {
+    const found = roles.includes('broker') ? checkBrokerStartOnNode(now, name) : null
     if (found !== null)
       return { ...found, because: `${node.name} can start only together with ${name}: ${found.because}` }
   }

@@ -39,7 +39,7 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
       .replace(/^\/(?:api|apis\/[^/]+)\/[^/]+\/?(?:namespaces\/[^/]+\/)?/, '')
       .split('/')
     const resource = RESOURCES.find(({ name }) => name === plural)
-    if (resource === undefined) return [200, { resources: RESOURCES }]
+    if (resource === undefined) return [200, { resources: RESOURCES, items: [] }]
     const { kind } = resource
     const key = `${kind} ${given ?? body['metadata']?.name ?? ''}`
     requests.push(`${method} ${key}`.trim())

@@ -321,9 +321,14 @@ export const buildPodVolumes = (
   )
   const contents = disks.known ? disks.value.flatMap(({ zooKeeper }) => zooKeeper ?? []) : []
   const context = { disks, kafka: getKafkaDiskStates(entry, relevant, disks, snapshot), contents, snapshot }
+  const isJbodController = entry.strimzi !== undefined && entry.roles.includes('controller') && relevant.length > 1
+  const metadataDir = isJbodController ? getContainerEnv(entry.container, 'KAFKA_METADATA_LOG_DIR') : undefined
   return relevant.map((mount) => {
     const backing = mount.claim === null ? null : getClaimBacking(mount.claim, namespace, snapshot)
     const volume = buildVolume(mount, entry.roles.includes('zookeeper'), context, backing)
-    return { ...volume, state: mentionReleasedVolumes(volume.state, backing, namespace, snapshot) }
+    const state = mentionReleasedVolumes(volume.state, backing, namespace, snapshot)
+    // The controller would vote without a log, whatever its other volumes have.
+    const hasLostLog = metadataDir?.startsWith(`${mount.path}/`) && valueOr(state, null) === 'gone'
+    return { ...volume, state, ...(hasLostLog && { metadata: false }) }
   })
 }

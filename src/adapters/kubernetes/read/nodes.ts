@@ -18,7 +18,7 @@ import { buildPodVolumes } from '../disks/volumes.ts'
 import type { KubeconfigChoice } from '../kubeconfig-files.ts'
 import { createKubectlFormatter } from '../kubectl-commands.ts'
 import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster-operator.ts'
-import { probeHang } from '../strimzi/hang-probe.ts'
+import { probeHang, writesMetadataWhenIdle } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
 import { findPodManagingTool, getPodWorkload, getRevivalPolicy } from './owners.ts'
 import {
@@ -257,7 +257,8 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
   if (signs?.metadataLogIdle !== undefined) {
     const uptime = Date.now() - (valueOr(node.startedAt, null) ?? Date.now())
     // A controller that loads a large log writes nothing either.
-    return uptime > CONTROLLER_STARTUP_MS ? { ...node, metadataLogIdle: signs.metadataLogIdle } : node
+    const isTelling = uptime > CONTROLLER_STARTUP_MS && writesMetadataWhenIdle(entry.strimzi)
+    return isTelling ? { ...node, metadataLogIdle: signs.metadataLogIdle } : node
   }
   const lost = listLostClaims(node)
   if (lost.length === 0 || entry.pod === null || node.state.value === 'running') return node

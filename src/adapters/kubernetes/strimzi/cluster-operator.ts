@@ -28,7 +28,12 @@ const watchesNamespace = ({ metadata, spec }: V1Deployment, namespace: string): 
   return watched.split(',').some((each) => ['', '*', namespace].includes(each.trim()))
 }
 
-/** Empty also if kdr may not look into other namespaces. `local`: the Deployments of the cluster's own. */
+const isScaledUp = ({ spec }: V1Deployment): boolean => spec?.replicas !== 0
+
+/**
+ * Empty also if kdr may not look into other namespaces. `local`: the Deployments of the cluster's own. One that is scaled
+ * to 0 counts only if there is no other: it may be an old version, which kdr must not start.
+ */
 export const findClusterOperators = async (
   client: KubeClient,
   local: Known<readonly V1Deployment[]>,
@@ -37,19 +42,22 @@ export const findClusterOperators = async (
   const select = (all: readonly V1Deployment[]) => all.filter((each) => watchesNamespace(each, client.namespace))
   let found = select(valueOr(local, []))
   for (const labelSelector of DEPLOYMENT_SELECTORS) {
-    if (found.length > 0) break
+    if (found.some(isScaledUp)) break
     const listing = client.call(signal, { verb: 'list', resource: 'deployments.apps', namespace: null }, (options) =>
       client.apps.listDeploymentForAllNamespaces({ labelSelector }, options),
     )
-    found = select((await listing).items)
+    const listed = select((await listing.catch(onCode(null, 'forbidden')))?.items ?? [])
+    if (found.length === 0 || listed.some(isScaledUp)) found = listed
   }
-  return found
+  return found.some(isScaledUp) ? found.filter(isScaledUp) : found
 }
 
 export const isOperatorRunning = ({ operators }: StrimziSnapshot): Known<boolean> => {
   const [first] = operators
   if (first === undefined) return unknown('kdr does not find its Deployment', 'Deployments')
-  const isRunning = operators.some(({ spec, status }) => spec?.replicas !== 0 && (status?.readyReplicas ?? 0) > 0)
+  // Each may manage other resources, and a gate must name all that kdr restarts.
+  if (operators.length > 1) return unknown(`${operators.length} of its Deployments watch this namespace`, 'Deployments')
+  const isRunning = isScaledUp(first) && (first.status?.readyReplicas ?? 0) > 0
   return known(isRunning, `Deployment ${first.metadata?.name} in namespace ${first.metadata?.namespace}`)
 }
 

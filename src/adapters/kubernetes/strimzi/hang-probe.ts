@@ -6,6 +6,7 @@ import { type Millis, seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
 import type { ExpectedPod } from '../read/roster.ts'
+import type { StrimziNode } from './pod-sets.ts'
 
 const PROBE_TIMEOUT_MS = seconds(3)
 
@@ -30,6 +31,12 @@ export const parseHangProbe = (output: string): HangSigns => {
     isFrozen: states.length > 0 && states.every((state) => state === 'T'),
     ...(idle !== undefined && { metadataLogIdle: seconds(Number(idle)) }),
   }
+}
+
+/** Kafka's default is 500 ms, and 0 switches these records off. Then an old log is no sign of a hang. */
+export const writesMetadataWhenIdle = (node: Pick<StrimziNode, 'kafka'> | undefined): boolean => {
+  const interval = Number(node?.kafka?.spec?.kafka?.config?.['metadata.max.idle.interval.ms'] ?? 500)
+  return interval > 0 && interval <= seconds(10)
 }
 
 /** A probe that fails proves nothing. Rejects only with the signal's reason. */

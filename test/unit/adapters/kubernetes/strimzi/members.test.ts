@@ -1,0 +1,69 @@
+// What kdr reads of Strimzi's nodes and operator from the API server, where a wrong answer would lead to a wrong action.
+import { afterEach, beforeEach, expect, it } from 'vitest'
+import { openKubernetes } from '../../../../../src/adapters/kubernetes/open-kubernetes.ts'
+import { writesMetadataWhenIdle } from '../../../../../src/adapters/kubernetes/strimzi/hang-probe.ts'
+import { type StoredKubeObject, startObjectServer } from '../../../../helpers/object-server.ts'
+
+const LABELS = { 'strimzi.io/kind': 'Kafka', 'strimzi.io/cluster': 'main', 'strimzi.io/name': 'main-kafka' }
+
+let server: Awaited<ReturnType<typeof startObjectServer>>
+
+const put = (kind: string, name: string, rest: StoredKubeObject = {}) => {
+  const metadata = { name, uid: name, namespace: 'kafka', labels: LABELS }
+  server.objects.set(`${kind} ${name}`, { kind, metadata, ...rest })
+}
+const putClaim = (volume: number, phase: string) =>
+  put('PersistentVolumeClaim', `data-${volume}-main-quorum-3`, { spec: {}, status: { phase } })
+const putOperator = (name: string, replicas: number) => {
+  const template = { metadata: { labels: { 'strimzi.io/kind': 'cluster-operator' } }, spec: { containers: [] } }
+  put('Deployment', name, { spec: { replicas, selector: {}, template }, status: { readyReplicas: replicas } })
+}
+const readController = async () => {
+  const { kubeconfig } = server
+  const platform = openKubernetes({
+    kubeconfig,
+    context: null,
+    env: {},
+    cluster: 'c',
+    namespace: 'kafka',
+    selectors: {},
+  })
+  return (await platform.members(new AbortController().signal))[0]
+}
+
+beforeEach(async () => {
+  server = await startObjectServer(() => {})
+  const volumes = [0, 1].map((id) => ({ id, type: 'persistent-claim' }))
+  put('Namespace', 'kafka')
+  put('Kafka', 'main')
+  put('KafkaNodePool', 'quorum', { spec: { roles: ['controller'], storage: { volumes } }, status: { nodeIds: [3] } })
+  for (const { id } of volumes) putClaim(id, 'Bound')
+})
+afterEach(() => server.close())
+
+it.each([
+  [0, [false, undefined]],
+  [1, [undefined, undefined]],
+])('knows whether a controller with JBOD has lost its log with volume %i', async (volume, metadata) => {
+  putClaim(volume, 'Lost')
+  expect((await readController())?.volumes.map((each) => each.metadata)).toEqual(metadata)
+})
+
+it('leaves out an operator that is scaled to 0 beside one that runs, and chooses none of two that run', async () => {
+  putOperator('old', 0)
+  putOperator('new', 1)
+  const by = 'Deployment new in namespace kafka'
+  expect((await readController())?.operator?.isRunning).toMatchObject({ value: true, by })
+  putOperator('old', 1)
+  expect((await readController())?.operator?.isRunning.known).toBe(false)
+})
+
+it.each([
+  [undefined, true],
+  [0, false],
+  ['60000', false],
+])('with metadata.max.idle.interval.ms=%s, takes an old log for a sign of a hang: %s', (interval, isSign) => {
+  const spec = { kafka: { config: { 'metadata.max.idle.interval.ms': interval } } }
+  const kafka = { apiVersion: 'kafka.strimzi.io/v1', kind: 'Kafka', metadata: { name: 'main' }, spec }
+  expect(writesMetadataWhenIdle({ kafka })).toBe(isSign)
+})

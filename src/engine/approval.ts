@@ -371,6 +371,8 @@ export const askAtGate = async (
     for (const name of listGateLosses(gate)) context.lossAccepted.add(name)
     return true
   }
+  // A No also holds at the end of the run.
+  context.undoSteps.delete(step.id)
   if (step.optional === true) return false
   if (context.changed)
     throw new RunHalt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')

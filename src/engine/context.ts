@@ -248,7 +248,7 @@ export class RunContext {
   readonly samples: ClusterSampler
   /** Skipped steps that have not run since, with the reason, by key. */
   readonly skipped: Map<string, string>
-  /** The `undo` of each step that this run has begun, by its id. */
+  /** The `undo` of each step that has acted, by its id, until the list has run it or it is declined there. */
   readonly undoSteps = new Map<string, Step>()
   /** Optional steps that the operator declined. */
   readonly declinedSteps: StepPreview[] = []

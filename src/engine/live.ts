@@ -67,6 +67,7 @@ export const createLiveInterpreter = (
       const own = getOwnStep(step)
       await (own === undefined ? runStep(context, step, key) : runOwnStep(own, key))
       context.passed.add(key)
+      context.undoSteps.delete(step.id)
     },
   }
 }
@@ -151,6 +152,11 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   }
 }
 
+/** Only for a step with an intent in this run: its gate has announced the undo, and was approved. */
+const registerUndo = (context: RunContext, { undo }: WriteStep<unknown>): void => {
+  if (undo !== undefined) context.undoSteps.set(undo.id, undo)
+}
+
 const startOrResumeStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
   const past = findSettledStep(context, step, key)
   if (!isWriteStep(step)) {
@@ -158,7 +164,7 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
       await attemptStep(context, step, key)
     return
   }
-  if (past !== undefined || context.open.has(key)) rememberUndo(context, step)
+  if (past !== undefined || context.open.has(key)) registerUndo(context, step)
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
   if (past === undefined || step.effect === 'probe') return attemptStep(context, step, key)
@@ -246,9 +252,6 @@ const resolveStep = async (
   throw toResolutionFailure(resolution)
 }
 
-const rememberUndo = ({ undoSteps }: RunContext, { undo }: WriteStep<unknown>): void =>
-  void (undo && undoSteps.set(undo.id, undo))
-
 export const recordIntent = (
   context: RunContext,
   step: WriteStep<unknown> & Step,
@@ -267,7 +270,7 @@ export const recordIntent = (
   })
   context.open.set(key, target)
   context.hasActed = true
-  rememberUndo(context, step)
+  registerUndo(context, step)
   if (!isHarmlessEffect(effect)) context.changed = true
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
 }

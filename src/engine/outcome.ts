@@ -99,7 +99,7 @@ export const buildOperatorHalt = (context: RunContext, failure: StepFailure): Ru
     ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint)
     : toRunHalt(failure, false)
 
-/** An interrupt ends the run between effects. Nothing is undone. */
+/** An interrupt ends the run between effects. Only steps with an `undo` are undone. */
 export const throwIfInterrupted = (context: RunContext): void => {
   if (context.deps.interrupt.signal.aborted) throw buildInterruptHalt(context)
 }

@@ -297,7 +297,7 @@ const executeRun = async (
     await own.runLeftovers()
     noteOpenIntents(context)
   }).finally(stopRtoWatch)
-  if (ending.exit !== 'ok' && ending.exit !== 'breached') await undoTemporaryChanges(context)
+  await undoTemporaryChanges(context)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
   const { outcome, examined, exit, why, hint, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ended

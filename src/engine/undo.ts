@@ -1,4 +1,4 @@
-// A run that ends early takes back what must not outlast it, such as the pause of an operator. The gate of the step
+// A run that ends takes back what must not outlast it, such as the pause of an operator. The gate of the step
 // that made the change has announced this, so nothing is asked. Guards and journal apply as to every step.
 import { pick } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
@@ -46,7 +46,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<string | nu
 
 /** Never throws: the run reports why it has ended, and a note says what stays. */
 export const undoTemporaryChanges = async (context: RunContext): Promise<void> => {
-  for (const step of [...context.undoSteps.values()]) {
+  for (const step of context.undoSteps.values()) {
     const why = await runUndoStep(context, step).catch(errorMessage)
     if (why === null) continue
     const text = `NOT DONE: ${step.title}: ${why}. kdr diagnose names the command that does it`

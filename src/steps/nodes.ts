@@ -133,11 +133,11 @@ export const planOperatedStart = (now: Survey, name: string): OperatedStart | nu
   return { lostClaims: listLostClaims(node), unpause: node.operator.heldDown === 'together' ? unpause : null }
 }
 
+export const describeClaimReplacement = (claim: string): string =>
+  `kdr replaces volume claim ${claim}, whose volume is lost`
+
 const describeOperatedStart = (operated: OperatedStart | null = null): readonly string[] =>
-  compact([
-    ...(operated?.lostClaims ?? []).map((claim) => `kdr replaces volume claim ${claim}, whose volume is lost`),
-    operated?.unpause,
-  ])
+  compact([...(operated?.lostClaims ?? []).map(describeClaimReplacement), operated?.unpause])
 
 /** The node is no longer held down. If a pause ends for that, the other held nodes are starting too. */
 const projectReleased = (now: Survey, member: string, endsPause: boolean): Survey => {

@@ -27,6 +27,9 @@ import { surveyUntil } from './polling.ts'
 const REACTION_TIMEOUT_MS = seconds(30)
 const OPERATOR_UNSEEN = { state: 'unknown', detail: 'the resources of the operator could not be read' } as const
 
+const UNDO_ANNOUNCEMENT =
+  'if the run ends early, also after a No, kdr ends its pause and the held nodes start, unless a guard refuses that'
+
 interface OperatorTarget {
   /** One of its nodes. */
   readonly member: string
@@ -105,13 +108,7 @@ const pauseOperator = (listToHold: (now: Survey) => readonly string[], disks: Re
       const sentence = `pause ${operator.resource}, to hold ${joinTruncated(members)} down`
       return { target: { member: operator.member, members, sentence, command: operator.commands.pause } }
     },
-    preview: ({ sentence, command }) => ({
-      sentence,
-      changes: [
-        'kdr ends the pause when the run ends, also if it fails, unless a node that is held down must not start',
-      ],
-      commands: [command],
-    }),
+    preview: ({ sentence, command }) => ({ sentence, changes: [UNDO_ANNOUNCEMENT], commands: [command] }),
     act: (world, { member }, signal) => getOperatorWriter(world).pause(member, world.run, signal),
     expect: (now) => projectOperator(now, { pause: { run: 'dry-run', isConfirmed: true } }),
     done: (now) => {
@@ -150,7 +147,8 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
     preview: ({ members }) => ({
       sentence: `take ${joinTruncated(members)} out of the operator's list of pods`,
       changes: [
-        'kdr keeps each entry on that list and in the folder of the run, and puts it back, also if the run fails',
+        'kdr keeps each entry on that list and in the folder of the run, and puts it back to start the node',
+        UNDO_ANNOUNCEMENT,
       ],
     }),
     act: async (world, { members }, signal) => {

@@ -66,6 +66,13 @@ describe('a lost volume', () => {
     expect(listViolations(simulation)).toEqual([])
   })
 
+  it('is named at the gate that puts a copy of the metadata log on its controller', async () => {
+    const controllers = ['ctl1', 'ctl2', 'ctl3']
+    const simulation = await withoutPods(controllers, { lost: new Set(controllers) })
+    const { gateText, why } = await recover(simulation, { ...REBUILD, approver: declineAt('put ') })
+    expect(gateText, why).toContain('kdr replaces volume claim data-ctl1, whose volume is lost')
+  })
+
   it('stays while its broker is the last replica in sync', async () => {
     const held = new Map<string, 'alone'>([['kafka1', 'alone']]).set('kafka3', 'alone')
     const names = ['kafka1', 'kafka3', 'kafka2']
@@ -149,6 +156,21 @@ describe('an operator that does not run', () => {
     expect(result.events.match(/NOT DONE[^"]*/g)).toBeNull()
     expect(simulation.operator.calls).toEqual(['pause', 'hold kafka2', 'restart', 'unpause'])
     expect(result.events).toMatch(/"type":"step.intent","step":"unpause-operator"/)
+  })
+})
+
+describe('a run that ends early', () => {
+  it('starts no node and ends no pause that none of its gates has announced', async () => {
+    const pause = { run: 'old', isConfirmed: true }
+    const simulation = await withoutPods(['kafka2'], { runs: false, pause, held: new Map([['kafka2', 'alone']]) })
+    await recover(simulation, { approver: declineAt('start kafka2') })
+    expect(simulation.operator.calls).toEqual(['restart'])
+  })
+
+  it('keeps its pause after a No to the end of that pause', async () => {
+    const simulation = await withoutPods(['kafka2'], { runs: false })
+    expect(await recover(simulation, { approver: declineAt('end the pause') })).toMatchObject({ exit: 'stopped' })
+    expect((await diagnose(simulation)).left).toMatchObject([{ command: 'unpause it' }])
   })
 })
 

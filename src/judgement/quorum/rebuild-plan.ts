@@ -95,7 +95,8 @@ export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<ne
       hint: 'mount it. If it is lost, format the new one with kafka-storage, do not start the node, and run this again',
     }
   const [lost] = compact(node.volumes.map(({ backing }) => backing?.phase === 'Lost' && backing.claim))
-  if (lost !== undefined)
+  // With an operator, kdr replaces that claim itself.
+  if (lost !== undefined && node.operator === undefined)
     return {
       blocked: `the volume of claim ${lost} no longer exists, so no pod can mount it`,
       hint: `kubectl delete pvc ${shellQuote(lost)}; then run this again`,

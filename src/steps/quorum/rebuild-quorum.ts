@@ -29,6 +29,7 @@ import {
 } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import {
+  describeClaimReplacement,
   getNodeStatefulSet,
   holdNodeDown,
   isAutoRestarting,
@@ -276,12 +277,15 @@ const projectInstalled = (now: Survey, { members }: NodesTarget): Survey => {
 const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>) => {
   let prepared: (PreparedRebuild & { readonly table: string }) | null = null
   let isInstalled = false
-  const step = act<InstallTarget>({
+  const step = act<InstallTarget & { readonly lostClaims: readonly string[] }>({
     id: 'install-metadata-log',
     title: 'Put the best copy of the metadata log on every controller',
     why: 'Controllers without the log would elect each other and forget every topic (apache/kafka#12597).',
     effect: 'change',
-    raiseEffect: ({ risks }) => (risks.length > 0 ? 'lose-data' : 'change'),
+    raiseEffect: ({ risks, lostClaims }) => {
+      if (risks.length > 0) return 'lose-data'
+      return lostClaims.length > 0 ? 'delete' : 'change'
+    },
     losses: () => ({ partitions: [], allPartitions: true, statement: [], challenge: 'rebuild' }),
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(15), deadline: minutes(30) },
@@ -291,15 +295,20 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
       if (isQuorumBack(now)) return QUORUM_IS_BACK
       const { all, unmounted, result } = await reader.prepare(world, now)
       const backup = findBackupCommand(now)
-      if (unmounted.length > 0 && isProjected(now)) return { target: toUnreadTarget(compared.value(), backup) }
+      const resolveTo = (target: InstallTarget) => {
+        const lostClaims = target.members.flatMap((name) => planOperatedStart(now, name)?.lostClaims ?? [])
+        return { target: { ...target, lostClaims } }
+      }
+      if (unmounted.length > 0 && isProjected(now)) return resolveTo(toUnreadTarget(compared.value(), backup))
       if (!('target' in result)) return result
       prepared = { ...result.target, table: formatCopyTable(all, result.target.chosen) }
-      return { target: toInstallTarget(prepared, backup) }
+      return resolveTo(toInstallTarget(prepared, backup))
     },
-    preview: ({ members, source, changes, risks, backup }) => ({
+    preview: ({ members, source, changes, risks, backup, lostClaims }) => ({
       sentence: `put ${source} on ${joinTruncated(members)}`,
       changes: [
-        `nothing is deleted: an old log moves to ${KEPT_FILES_DIR} on the same disk`,
+        ...lostClaims.map(describeClaimReplacement),
+        `${lostClaims.length > 0 ? 'no file' : 'nothing'} is deleted: an old log moves to ${KEPT_FILES_DIR} on the same disk`,
         'the run keeps the copy as evidence. It has password hashes and secret settings: keep it safe',
         ...changes,
         ...risks,

@@ -1,9 +1,6 @@
 // Pauses the reconciliation of a Kafka resource, and ends that pause. kdr marks its own pause on the resource, so that
 // a kdr on another machine knows it from a pause that a person has set.
 import { KdrError } from '../../../errors.ts'
-import { poll } from '../../../ports/retry.ts'
-import { formatDuration, type Millis, seconds } from '../../../units.ts'
-import { systemClock } from '../../system/clock.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { patchKubeObject } from '../objects.ts'
 import { hasStrimziCondition, listStrimziResources, type StrimziResource } from './resources.ts'
@@ -53,22 +50,6 @@ export const pauseKafka = async (client: KubeClient, name: string, run: string, 
     await patchKubeObject(client, kafka, { type: 'merge-patch+json', subresource: 'status', body }, signal, {})
   }
   await annotateStrimziResource(client, kafka, { [PAUSE_ANNOTATION]: 'true', [PAUSED_BY_ANNOTATION]: run }, signal)
-}
-
-/** Throws `operator-stuck` after `timeout`. */
-export const waitForKafkaPause = async (
-  client: KubeClient,
-  name: string,
-  timeout: Millis,
-  signal: AbortSignal,
-): Promise<void> => {
-  const read = () => readKafkaResource(client, name, signal)
-  if (isPauseInEffect(await poll(systemClock, read, { until: isPauseInEffect, every: seconds(1), timeout, signal })))
-    return
-  throw new KdrError(`Strimzi has not paused Kafka ${name} within ${formatDuration(timeout)}`, {
-    code: 'operator-stuck',
-    hint: 'its Cluster Operator does not run, or its reconciliation is stuck: restart the pod of the operator',
-  })
 }
 
 /** The operator then starts every node that has no pod, all at once. */

@@ -21,7 +21,7 @@ export type StrimziKind = keyof typeof GROUP_BY_KIND
 /** Strimzi 0.49 added v1, and 1.0 removed v1beta2. */
 export const STRIMZI_API_VERSIONS = ['v1', 'v1beta2']
 
-export interface StrimziCondition {
+interface StrimziCondition {
   readonly type?: string
   readonly status?: string
   readonly reason?: string

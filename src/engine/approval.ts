@@ -374,6 +374,7 @@ export const askAtGate = async (
   // A No also holds at the end of the run.
   context.undoSteps.delete(step.id)
   if (step.optional === true) return false
+  context.hasDeclinedStart = step.effect === 'restart'
   if (context.changed)
     throw new RunHalt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')
   throw new RunHalt(`declined: ${step.title}`, 'declined', 'declined')

@@ -250,6 +250,8 @@ export class RunContext {
   readonly skipped: Map<string, string>
   /** The `undo` of each step that has acted, by its id, until the list has run it or it is declined there. */
   readonly undoSteps = new Map<string, Step>()
+  /** The run ends with a No to the start of a node. An undo could start it all the same. */
+  hasDeclinedStart = false
   /** Optional steps that the operator declined. */
   readonly declinedSteps: StepPreview[] = []
   changed: boolean

@@ -27,6 +27,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<string | nu
   const resolution = await raceAbort(step.resolve(world), signal)
   if ('nothing' in resolution) return null
   if (!('target' in resolution)) return 'blocked' in resolution ? resolution.blocked : resolution.unknown
+  if (context.hasDeclinedStart) return 'it would start what you have declined to start'
   const [{ target }, now] = [resolution, await survey()]
   if (now.target.identity !== past.identity) return `kdr no longer sees ${past.identity}`
   const { refused } = runGuards(step, now, target, [])

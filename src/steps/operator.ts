@@ -28,7 +28,7 @@ const REACTION_TIMEOUT_MS = seconds(30)
 const OPERATOR_UNSEEN = { state: 'unknown', detail: 'the resources of the operator could not be read' } as const
 
 const UNDO_ANNOUNCEMENT =
-  'if the run ends early, also after a No, kdr ends its pause and the held nodes start, unless a guard refuses that'
+  'if the run ends early, kdr ends its pause and the held nodes start, unless you or a guard refuse their start'
 
 interface OperatorTarget {
   /** One of its nodes. */

@@ -147,10 +147,20 @@ describe('an operator that does not run', () => {
     )
   })
 
-  it.each(['a No', 'Ctrl-C'])('gets its pause and its pods back after %s', async (ending) => {
+  it('stays paused after a No to the start of a node, and a new run gives it back', async () => {
+    const simulation = await withoutPods(['kafka2'], { runs: false })
+    const { events } = await recover(simulation, { approver: declineAt('start kafka2') })
+    expect(events).toContain('NOT DONE: Give back what kdr has paused or held down: it would start what you have')
+    expect(simulation.operator.calls).toEqual(['pause', 'hold kafka2', 'restart'])
+    expect((await diagnose(simulation)).because).toContain('of kdr has paused Kafka sim')
+    expect(await recover(simulation, {})).toMatchObject({ outcome: 'recovered' })
+    expect(simulation.operator.pause).toBeNull()
+  })
+
+  it('gets its pause and its pods back after Ctrl-C', async () => {
     const simulation = await withoutPods(['kafka2'], { runs: false })
     const interrupt = new AbortController()
-    const approver = declineAt('start kafka2', () => ending === 'Ctrl-C' && interrupt.abort())
+    const approver = declineAt('start kafka2', () => interrupt.abort())
     const result = await recover(simulation, { approver, interrupt: { signal: interrupt.signal, cause: () => null } })
     expect(result.outcome).not.toBe('recovered')
     expect(result.events.match(/NOT DONE[^"]*/g)).toBeNull()

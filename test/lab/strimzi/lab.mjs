@@ -6,7 +6,6 @@
 //     --operator NAMESPACE   where the operator runs (default: NAMESPACE-operator)
 //     --no-kafka             nodes that only listen; no topics, no users
 //   lab.mjs operator NAMESPACE   only the operator
-//   lab.mjs resources NAMESPACE  prints what `up` applies
 //   lab.mjs down NAMESPACE   deletes the namespace, its volumes and its operator
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -252,11 +251,9 @@ const down = () => {
   kubectl(`delete namespace ${namespace} ${operatorNamespace} --ignore-not-found --timeout=180s`)
 }
 
-const COMMANDS = { up, down, operator: deployOperator, resources: () => process.stdout.write(toList(buildResources())) }
+const COMMANDS = { up, down, operator: deployOperator }
 if (!(command in COMMANDS && namespace !== undefined && flags.nodes in POOLS)) {
-  process.stderr.write(
-    'usage: lab.mjs up|down|operator|resources NAMESPACE [--nodes 1|3|3+1]; see the top of this file\n',
-  )
+  process.stderr.write('usage: lab.mjs up|down|operator NAMESPACE [--nodes 1|3|3+1]; see the top of this file\n')
   process.exit(2)
 }
 await COMMANDS[command]()

@@ -24,6 +24,7 @@ import {
   dumpPartition,
   findRestoreReport,
   openSourceCluster,
+  produceSampleRecords,
   signal,
 } from './restore-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
@@ -212,6 +213,24 @@ describe('declared topics', () => {
     for (const name of ORDERS) expect(after[name]).toEqual(expect.arrayContaining(lost.before[name]?.slice(1) ?? ['']))
     expect(operators.listAnnotations()).toEqual({ orders: MARKED, new: [] })
     expect(lost.simulation.state.topics.has('new')).toBe(true)
+  })
+
+  it('that the backup lacks come back after a complete loss, although a client has written to them', async () => {
+    const lost = await openLostCluster()
+    const { simulation } = lost
+    const operators = new SimOperators(simulation).declare('new', 1, {}, UNMANAGED_BY_KDR)
+    const { createTopics } = simulation.write.restore
+    simulation.write.restore.createTopics = async (topics, ...rest) => {
+      if (!simulation.state.topics.has('new') && topics.some(({ name }) => name === 'orders')) {
+        await createTopics([{ name: 'new', partitions: 1, replicationFactor: 3, configs: {} }], signal)
+        await simulation.clock.sleep(minutes(1))
+        await produceSampleRecords(simulation, 'new', 0, 0, 1, 1)
+      }
+      return createTopics(topics, ...rest)
+    }
+    await startRun(composeRebuild(lost, {}, { approver: grant(['all']) }).deps)
+    expect((await dumpPartition(simulation, 'new', 0))[0]).toMatch(/ to 1$/)
+    expect(operators.listAnnotations()).toEqual({ new: [] })
   })
 
   it('on kept volumes stay unmanaged if they declare less than the topic has', async () => {

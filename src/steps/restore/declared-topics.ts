@@ -146,17 +146,28 @@ type ReturnPlanner = (
 
 const getBrokerDefaults = ({ contents }: Survey) => (contents.known ? valueOr(contents.value.defaults, null) : null)
 
+/** For a topic that is not restored: its own settings may be newer than its declaration. null: kdr cannot see them. */
+const planLiveReturn = (now: Survey, declared: DeclaredTopics, topic: string) => {
+  if (!now.contents.known) return null
+  const live = now.contents.value.topics.get(topic)
+  if (live === undefined) return now.contents.value.complete.known ? { topic, loss: null } : null
+  if (!live.overrides.known) return null
+  const former = Object.fromEntries([...live.overrides.value].map(([key, value]) => [key, value ?? '']))
+  const partitions = live.partitions.map((at, partition) => {
+    return { partition, records: at.known ? Number(at.value.end - at.value.start) : 1, bytes: 0, segments: [] }
+  })
+  const settings = { declared: declared.topics.get(topic)?.configs ?? {}, former, defaults: getBrokerDefaults(now) }
+  return { topic, loss: findDeclaredLoss(settings, partitions, now.takenAt) }
+}
+
 /** `isRebuilt`: the survey has every topic, and the rebuild has also left those unmanaged that the backup lacks. */
 const planRestoredReturns =
   (restore: RestoreContext, isRebuilt: boolean): ReturnPlanner =>
   async (now, declared, world) => {
     const stored = await openStoredPartitions(restore, world, world.clock.deadline(minutes(10)))
-    const isUnused = (topic: string) =>
-      now.contents.known &&
-      (now.contents.value.topics.get(topic)?.partitions ?? []).every((at) => at.known && at.value.end === 0n)
     return listUnmanagedTopics(declared).flatMap((target) => {
       const plan = indexTopicPlans(restore.plan.value()).get(target)
-      if (plan === undefined) return isRebuilt && isUnused(target) ? [{ topic: target, loss: null }] : []
+      if (plan === undefined) return compact([isRebuilt && planLiveReturn(now, declared, target)])
       const filled = Array.from({ length: plan.partitions }, (_, partition) => partition).flatMap((partition) => {
         const extent = findTargetExtent(now, { target, partition })
         const isEmpty = extent !== null && extent.start === extent.end
@@ -168,19 +179,12 @@ const planRestoredReturns =
     })
   }
 
-/** On kept volumes a topic has its own settings, which may be newer than its declaration. Throws `not-seen`. */
+/** Throws `not-seen`. */
 const planKeptReturns: ReturnPlanner = async (now, declared) =>
   listUnmanagedTopics(declared).map((topic) => {
-    const live = now.contents.known ? now.contents.value.topics.get(topic) : null
-    if (live === undefined) return { topic, loss: null }
-    if (live === null || !live.overrides.known)
-      throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
-    const former = Object.fromEntries([...live.overrides.value].map(([key, value]) => [key, value ?? '']))
-    const partitions = live.partitions.map((at, partition) => {
-      return { partition, records: at.known ? Number(at.value.end - at.value.start) : 1, bytes: 0, segments: [] }
-    })
-    const settings = { declared: declared.topics.get(topic)?.configs ?? {}, former, defaults: getBrokerDefaults(now) }
-    return { topic, loss: findDeclaredLoss(settings, partitions, now.takenAt) }
+    const planned = planLiveReturn(now, declared, topic)
+    if (planned === null) throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
+    return planned
   })
 
 const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>

@@ -10,6 +10,7 @@ import { loadManifestPair, openArchive } from '../../../backup/read/read-archive
 import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
 import { KdrError, onCode, usageError } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
+import { isInfrastructureTopic } from '../../../judgement/loss/complete-loss.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
@@ -299,6 +300,22 @@ const isOwnCluster = async (
   return isOwn(addresses, metadata?.deployment)
 }
 
+const MAX_UNWRITTEN_BACKUPS = 200
+
+/**
+ * A cluster can come back empty with its old id, and a scheduled backup then saves its empty topics. Leaves such backups
+ * out, unless no older one has a record.
+ */
+const omitBackupsAfterLoss = async ({ store, criteria, signal }: BackupSearch, own: readonly BackupCandidate[]) => {
+  for (const [at, candidate] of own.slice(0, MAX_UNWRITTEN_BACKUPS).entries()) {
+    const mayBeAfter = candidate.clusterId === criteria.answering?.id
+    const partitions = mayBeAfter ? (await readOwnManifest(store, candidate, signal))?.partitions : undefined
+    if (partitions?.every(({ topic, end }) => isInfrastructureTopic(topic) || BigInt(end) === 0n) !== true)
+      return own.slice(at)
+  }
+  return own
+}
+
 /** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
 export const filterOwnBackups = async (
   search: BackupSearch,
@@ -307,7 +324,7 @@ export const filterOwnBackups = async (
   const { store, criteria, signal } = search
   const clusters = groupByCluster(listed)
   // All backups are of the cluster that answers: it was not rebuilt. This is a rehearsal on a healthy cluster.
-  if (clusters.every(({ id }) => id === criteria.answering?.id)) return listed
+  if (clusters.every(({ id }) => id === criteria.answering?.id)) return omitBackupsAfterLoss(search, listed)
   const ours: BackedUpCluster[] = []
   for (const cluster of clusters) {
     const addresses = cluster.id === criteria.answering?.id ? null : await readClusterAddresses(store, cluster, signal)
@@ -316,7 +333,8 @@ export const filterOwnBackups = async (
   }
   const lost = findLostClusters(ours, criteria)
   if (lost === null) throw severalClustersError(clusters, store.location, criteria)
-  return listed.filter(({ clusterId }) => clusterId === null || lost.some(({ id }) => id === clusterId))
+  const own = listed.filter(({ clusterId }) => clusterId === null || lost.some(({ id }) => id === clusterId))
+  return omitBackupsAfterLoss(search, own)
 }
 
 const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)

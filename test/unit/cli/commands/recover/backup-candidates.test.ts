@@ -115,6 +115,23 @@ describe('with backups of several clusters, kdr', () => {
     expect((await choose(store, { answering: { id: 'cluster', since: NOW - minutes(5) } })).selected?.name).toBe(SECOND)
   })
 
+  it('chooses none of a cluster that came back empty with the same id, unless it is named or the only one', async () => {
+    const store = createMemoryStore()
+    const name = 'full_backup_20261123_053000'
+    await writeSampleArchive({
+      store,
+      name,
+      date: '2026-11-23T05:30:00Z',
+      chain: { id: name, sequence: 0, parent: null },
+      topic: '_schemas',
+    })
+    const answering = { id: 'cluster', since: NOW - minutes(20) }
+    expect((await choose(store, { answering })).selected?.name).toBe(name)
+    await chain(store)
+    expect((await choose(store, { answering })).selected?.name).toBe(SECOND)
+    expect((await choose(store, { answering, name })).selected?.name).toBe(name)
+  })
+
   it('chooses none if the cluster that answers may be the lost one or a later one', async () => {
     const store = createMemoryStore()
     await chain(store)

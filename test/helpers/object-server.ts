@@ -34,7 +34,10 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
   /** `POST Kafka main`; a list has no name. */
   const requests: string[] = []
   const forbidden = new Set<string>()
+  /** Versions of an API, as `v1beta2`. */
+  const unserved = new Set<string>()
   const handle = (method: string, url: URL, body: StoredKubeObject): readonly [number, object] => {
+    if (unserved.has(url.pathname.split('/')[3] ?? '')) return [404, { message: 'not found' }]
     const [plural, given] = url.pathname
       .replace(/^\/(?:api|apis\/[^/]+)\/[^/]+\/?(?:namespaces\/[^/]+\/)?/, '')
       .split('/')
@@ -90,5 +93,5 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
     await new Promise((resolve) => server.close(resolve))
     rmSync(folder, { recursive: true, force: true })
   }
-  return { kubeconfig, objects, requests, forbidden, close }
+  return { kubeconfig, objects, requests, forbidden, unserved, close }
 }

@@ -97,7 +97,7 @@ const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): Complet
   const goneHint = first.state.known ? '' : `; if it has no data: --gone ${shellQuote(first.name)}`
   const advice =
     first.outlivedCluster === true
-      ? REBIND_ADVICE
+      ? `${REBIND_ADVICE}${first.state.known ? '' : `. If Strimzi did not run it: ${first.giveBack}`}`
       : `give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}`
   const instead = `${advice}${goneHint}`
   return (first.state.known ? dataKept : dataUnseen)(

@@ -4,12 +4,16 @@ import type { RebuildReader, RebuildWriter, SavedDeploymentSource } from '../../
 import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
 import { nullIfNotFound } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
+import { getRolesOfPod } from '../read/roster.ts'
+import { listResources } from '../resources.ts'
 import { rebuildStrimziCluster } from '../strimzi/rebuild.ts'
 import { inspectRebuild, toStrimziPlan } from '../strimzi/rebuild-plan.ts'
-import { isBackupOfNamespace, listBackupReads, saveStrimziDeployment } from '../strimzi/save.ts'
+import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
+import { isBackupOfNamespace, listBackupReads, listSavedObjects, saveStrimziDeployment } from '../strimzi/save.ts'
 import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
+import { badDeploymentError } from './manifests.ts'
 import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
 
 export interface KubeRebuild {
@@ -17,6 +21,27 @@ export interface KubeRebuild {
   readonly writer: RebuildWriter
   /** The last part of the cluster's identity. Throws `not-found`, unless a run is about to create the namespace. */
   readonly readNamespaceId: (signal: AbortSignal) => Promise<string | undefined>
+}
+
+/** A run would build the backup's Kafka, and then wait for these brokers and restore into them. */
+const refuseOtherBrokers = async (
+  { client, selectors }: KubeRebuildContext,
+  source: SavedDeploymentSource,
+  signal: AbortSignal,
+): Promise<void> => {
+  const kafka = listSavedObjects(source, 'Kafka')[0]?.metadata.name
+  const other = (await listResources(client, 'pods', signal)).find(
+    (pod) =>
+      pod.metadata?.deletionTimestamp === undefined &&
+      pod.metadata?.labels?.[STRIMZI_CLUSTER_LABEL] !== kafka &&
+      getRolesOfPod(pod, selectors).includes('broker'),
+  )
+  if (other === undefined) return
+  throw badDeploymentError(
+    `${source.name} is a backup of Kafka ${kafka}, but broker ${other.metadata?.name} belongs to another cluster`,
+    `to rebuild ${kafka} beside it, set selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${kafka} } in the configuration. ` +
+      `To restore into that cluster: kdr backup restore ${source.name} all`,
+  )
 }
 
 export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspector): KubeRebuild => {
@@ -38,7 +63,10 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
       unusedVolumes: async (signal) =>
         listStrimziVolumes(client, await listUnboundVolumes(client, selectors, signal), source, signal),
       plan: async (files, signal) => {
-        if (source !== null) return toStrimziPlan(await inspectRebuild(client, source, signal), source, name)
+        if (source !== null) {
+          await refuseOtherBrokers(context, source, signal)
+          return toStrimziPlan(await inspectRebuild(client, source, signal), source, name)
+        }
         const { parts: _, ...plan } = await planKubeRebuild(context, files, signal)
         return plan
       },

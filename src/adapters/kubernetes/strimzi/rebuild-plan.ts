@@ -5,12 +5,12 @@ import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { SavedDeploymentSource } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
-import { findApiResource } from '../objects.ts'
+import { findApiResource, type KubeJsonObject } from '../objects.ts'
 import { badDeploymentError } from '../rebuild/manifests.ts'
 import { isClaimLost } from '../rebuild/statefulsets.ts'
 import { listResources } from '../resources.ts'
 import { isPauseRequested, PAUSED_BY_ANNOTATION } from './pause.ts'
-import { STRIMZI_API_VERSIONS } from './resources.ts'
+import { STRIMZI_API_VERSIONS, STRIMZI_CLUSTER_LABEL } from './resources.ts'
 import {
   findObject,
   formatObjectName,
@@ -21,7 +21,7 @@ import {
   type StrimziObject,
   toCoreObject,
 } from './save.ts'
-import { getClaimPod, getVolumeClaim, judgeKeptVolumes, listClusterVolumes } from './volumes.ts'
+import { getClaimPod, getVolumeClaim, isClusterClaim, judgeKeptVolumes, listClusterVolumes } from './volumes.ts'
 
 /**
  * The mark on a Kafka that kdr is rebuilding, until its brokers are registered. `kept`: it starts on its old volumes.
@@ -43,6 +43,14 @@ const chooseApiVersion = async (client: KubeClient, kafka: StrimziObject, signal
     `the backup has Kafka ${kafka.metadata.name}, but Strimzi is not installed in context ${client.context}`,
     `install Strimzi so that it watches namespace ${client.namespace}, then run the same command again`,
   )
+}
+
+/** v1 has no `operation` in an ACL. The API server drops the other fields that it no longer has. */
+const convertResource = (saved: StrimziObject, apiVersion: string): StrimziObject => {
+  const authorization = saved.spec?.['authorization'] as { readonly acls?: readonly KubeJsonObject[] } | undefined
+  if (apiVersion === saved.apiVersion || authorization?.acls === undefined) return { ...saved, apiVersion }
+  const acls = authorization.acls.map(({ operation, ...acl }) => ({ operations: [operation ?? []].flat(), ...acl }))
+  return { ...saved, apiVersion, spec: { ...saved.spec, authorization: { ...authorization, acls } } }
 }
 
 /** A renewal keeps the key of a CA. A Kafka that was applied again has new keys, which no client knows. */
@@ -69,12 +77,23 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     isActive ? listResources(client, 'persistentvolumeclaims', signal) : [],
     ...RESOURCE_KINDS.map((kind) => (isActive ? listClusterObjects(client, kind, signal) : [])),
   ])
-  const live = new Map(lists.flat().map((each) => [formatObjectName(each), each]))
-  const kafka = live.get(formatObjectName(saved))
+  const all = lists.flat()
+  const kafka = all.find((each) => formatObjectName(each) === formatObjectName(saved))
+  const isPaused = kafka !== undefined && isPauseRequested(kafka)
+  const deletedTopics = all.filter(
+    ({ kind, metadata }) =>
+      kind === 'KafkaTopic' &&
+      metadata.deletionTimestamp !== undefined &&
+      metadata.labels?.[STRIMZI_CLUSTER_LABEL] === name &&
+      (kafka === undefined || isPaused),
+  )
+  const live = new Map(
+    all.filter((each) => !deletedTopics.includes(each)).map((each) => [formatObjectName(each), each]),
+  )
   const mark = kafka?.metadata.annotations?.[REBUILD_MARK_ANNOTATION]
   const savedPools = listSavedObjects(source, 'KafkaNodePool')
   const pools = savedPools.flatMap((pool) => live.get(formatObjectName(pool)) ?? [])
-  const claims = allClaims.filter(({ metadata }) => getClaimPod(metadata?.name ?? '')?.startsWith(`${name}-`))
+  const claims = allClaims.filter((claim) => isClusterClaim(claim, name))
   const isInUse = (volume: (typeof volumes)[number]) =>
     kafka !== undefined && mark !== 'kept' && claims.some(({ spec }) => spec?.volumeName === volume.metadata?.name)
   const kept = volumes.filter((volume) => !isInUse(volume))
@@ -82,7 +101,7 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     .filter((each) => !live.has(formatObjectName(each)))
     // Pools that were applied again may have other names.
     .filter(({ kind }) => kind !== 'KafkaNodePool' || kafka?.status?.clusterId === undefined)
-    .map((each) => ({ ...each, apiVersion }))
+    .map((each) => convertResource(each, apiVersion))
   // An existing user keeps its Secret: the User Operator creates a missing one within seconds.
   const userSecrets = listSavedObjects(source, 'KafkaUser')
     .filter((user) => live.has(formatObjectName(user)))
@@ -94,7 +113,6 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
   const found = isActive ? await Promise.all(wanted.map((each) => findObject(client, each, signal))) : []
   const pods = listPoolPods(name, pools)
   const savedClaims = listSavedObjects(source, 'PersistentVolumeClaim')
-  const isPaused = kafka !== undefined && isPauseRequested(kafka)
   const clusterId = kafka?.status?.clusterId
   return {
     name,
@@ -121,6 +139,8 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
             cluster: name,
             namespace: client.namespace,
           }),
+    /** Deleted together with the Kafka. Their finalizers would make the new Topic Operator delete the topics. */
+    deletedTopics,
     lostClaims: claims.filter(isClaimLost),
     /** The operator creates claims too, but not while it waits for pods that lack them. */
     missingClaims: savedClaims.filter(
@@ -156,6 +176,9 @@ const listChanges = (state: StrimziRebuildState, namespaceName: string): readonl
     isTerminating &&
       toChange('change', `the KafkaTopics that keep namespace ${namespaceName} Terminating: remove their finalizers`),
     (namespace === null || isTerminating) && toChange('create', `namespace ${namespaceName}`),
+    ...state.deletedTopics.map((each) =>
+      toChange('change', `${formatObjectName(each)}, which is being deleted: remove its finalizer, so its topic stays`),
+    ),
     ...lostClaims.map(({ metadata }) => toChange('create', `volume claim ${metadata?.name}, whose volume is gone`)),
     ...missingClaims.map(({ metadata }) =>
       toChange('create', `volume claim ${metadata.name} on ${findVolume(metadata.name) ?? 'a new volume'}`),

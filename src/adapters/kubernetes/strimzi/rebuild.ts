@@ -84,16 +84,32 @@ const createSaved = async (
 
 const TOPIC_FINALIZER = 'strimzi.io/topic-operator'
 
+const removeTopicFinalizer = async (rebuild: StrimziRebuild, topic: StrimziObject): Promise<void> => {
+  const { finalizers = [], uid } = topic.metadata
+  const metadata = { uid, finalizers: finalizers.filter((each) => each !== TOPIC_FINALIZER) }
+  if (finalizers.includes(TOPIC_FINALIZER)) await nullIfNotFound(mergeInto(rebuild, topic, { metadata }))
+}
+
+const releaseDeletedTopics = async (rebuild: StrimziRebuild): Promise<void> => {
+  const { client, state, signal } = rebuild
+  if (state.deletedTopics.length === 0) return
+  for (const topic of state.deletedTopics) await removeTopicFinalizer(rebuild, topic)
+  await waitFor(rebuild, async () => {
+    const topics = await listClusterObjects(client, 'KafkaTopic', signal, state.name)
+    const left = topics.find(({ metadata }) => metadata.deletionTimestamp !== undefined)?.metadata
+    return left === undefined
+      ? null
+      : `KafkaTopic ${left.name} waits for its finalizers: ${left.finalizers?.join(', ')}`
+  })
+}
+
 const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, source, signal } = rebuild
   const namespace = toCoreObject('Namespace', client.namespace)
   await waitFor(rebuild, async () => {
     if ((await findObject(client, namespace, signal))?.metadata.deletionTimestamp === undefined) return null
-    for (const topic of await listClusterObjects(client, 'KafkaTopic', signal)) {
-      const { finalizers = [] } = topic.metadata
-      const metadata = { finalizers: finalizers.filter((each) => each !== TOPIC_FINALIZER) }
-      if (finalizers.includes(TOPIC_FINALIZER)) await nullIfNotFound(mergeInto(rebuild, topic, { metadata }))
-    }
+    for (const topic of await listClusterObjects(client, 'KafkaTopic', signal))
+      await removeTopicFinalizer(rebuild, topic)
     return `namespace ${client.namespace} is Terminating: kubectl describe namespace shows what is left`
   })
   const [saved = namespace] = listSavedObjects(source, 'Namespace')
@@ -260,6 +276,7 @@ export const rebuildStrimziCluster = async (
   for (const volume of kept) await retainVolume(client, volume, false, signal)
   if (namespace === null || namespace.metadata.deletionTimestamp !== undefined) await createNamespace(rebuild)
   if (kafka !== undefined) await setMark(replacesCas ? 'certificates' : mark)
+  await releaseDeletedTopics(rebuild)
   await createClaims(rebuild)
   if (replacesCas) {
     await pauseKafka(client, name, run, signal)

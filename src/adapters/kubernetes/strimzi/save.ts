@@ -6,7 +6,14 @@ import type { SavedDeployment } from '../../../model/rebuild.ts'
 import { mapConcurrently } from '../../../ports/async.ts'
 import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
-import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, nullIfNotFound, readKubeObject } from '../objects.ts'
+import {
+  isKubeJsonObject,
+  type KubeJsonObject,
+  type KubeManifest,
+  LAST_APPLIED_ANNOTATION,
+  nullIfNotFound,
+  readKubeObject,
+} from '../objects.ts'
 import { listResourcePage, listResources } from '../resources.ts'
 import {
   listStrimziResources,
@@ -106,6 +113,34 @@ const toSavedManifest = ({ metadata, status, ...rest }: StrimziObject): StrimziO
   }
 }
 
+const SECRET_NAME_PATTERN =
+  /(?:passw(?:or)?d|passphrase|secret|token|credentials|(?:access|api|account|private).?key)$/i
+const JAAS_SECRET_PATTERN = /(?:password|secret)\s*=\s*"?[^"$\s]/i
+const SETTINGS_FIELDS = ['config', 'listenerConfig']
+
+/** `${…}` only refers to a secret. */
+const isInlineSecret = (name: string, value: unknown): boolean =>
+  typeof value === 'string' &&
+  (JAAS_SECRET_PATTERN.test(value) || (SECRET_NAME_PATTERN.test(name) && !/^(?:\$\{.*|true|false|)$/.test(value)))
+
+/** Without the secrets that a spec has in its settings or variables, as for tiered storage. `names` gets their names. */
+const omitInlineSecrets = (resource: StrimziObject, names: string[]): StrimziObject => {
+  const before = names.length
+  const keeps = (name: string, value: unknown): boolean => {
+    const isSecret = isInlineSecret(name, value)
+    if (isSecret) names.push(name)
+    return !isSecret
+  }
+  const spec = JSON.parse(JSON.stringify(resource.spec ?? {}), (field, value) => {
+    if (field === 'env' && Array.isArray(value)) return value.filter((each) => keeps(each.name, each.value))
+    if (!SETTINGS_FIELDS.includes(field) || !isKubeJsonObject(value)) return value
+    return Object.fromEntries(Object.entries(value).filter(([name, each]) => keeps(name, each)))
+  })
+  if (names.length === before) return resource
+  const { [LAST_APPLIED_ANNOTATION]: _, ...annotations } = resource.metadata.annotations ?? {}
+  return { ...resource, metadata: { ...resource.metadata, annotations }, spec }
+}
+
 const findOwnKafka = async (client: KubeClient, clusterId: string | null, signal: AbortSignal) => {
   const kafkas = await listClusterObjects(client, 'Kafka', signal)
   const own = kafkas.find(({ status }) => status?.clusterId === clusterId)
@@ -154,6 +189,15 @@ const formatObjectNames = (objects: readonly StrimziObject[]): string => {
 const NEW_LOGINS = 'clients will need new certificates and passwords after a rebuild'
 const CREATE_BY_HAND = 'create them before a rebuild'
 
+/** A rebuild creates objects in one namespace only. */
+const listWatchedElsewhere = ({ spec }: StrimziObject, namespace: string): readonly string[] => {
+  const operators = spec?.['entityOperator'] as Record<string, { readonly watchedNamespace?: string }> | undefined
+  return Object.entries({ topicOperator: 'KafkaTopics', userOperator: 'KafkaUsers' }).flatMap(([operator, kinds]) => {
+    const watched = operators?.[operator]?.watchedNamespace ?? namespace
+    return watched === namespace ? [] : [`the ${kinds} of namespace ${watched}; if they are lost too, apply them again`]
+  })
+}
+
 /** Throws what `KubeClient.call` throws if it cannot read the Kafka or its node pools. */
 export const saveStrimziDeployment = async (
   client: KubeClient,
@@ -187,16 +231,20 @@ export const saveStrimziDeployment = async (
   const claims = await listResources(client, 'persistentvolumeclaims', signal, { labelSelector })
   const { logins, referenced, isHeld } = listNamedObjects([kafka, ...pools, ...users], encrypted)
   const unheld = referenced.filter((each) => !isHeld(each))
+  const inline: string[] = []
+  const specs = [kafka, ...pools].map((each) => (encrypted ? each : omitInlineSecrets(each, inline)))
   lacks.push(
     ...compact([
       !encrypted && `the Secrets of the CAs and users, because it is not encrypted; ${NEW_LOGINS}`,
       unheld.length > 0 && `${formatObjectNames(unheld)}, which the resources refer to; ${CREATE_BY_HAND}`,
+      inline.length > 0 &&
+        `${inline.join(', ')} in the resources, because it is not encrypted; add these values again during a rebuild`,
+      ...listWatchedElsewhere(kafka, client.namespace),
     ]),
   )
   const objects = [
     ...(await readOrNote([toCoreObject('Namespace', client.namespace)], 'a rebuild creates it without its labels')),
-    kafka,
-    ...pools,
+    ...specs,
     ...topics,
     ...users,
     ...(await readOrNote(logins.filter(isHeld), NEW_LOGINS)),

@@ -21,22 +21,46 @@ const getVolumeName = ({ metadata }: V1PersistentVolume): string => metadata?.na
 /** No new claim can take such a volume. */
 const isReleased = ({ status }: V1PersistentVolume): boolean => ['Released', 'Failed'].includes(status?.phase ?? '')
 
+/** The name alone does not tell: the claims of Kafka `main-dr` begin like those of Kafka `main`. */
+export const isClusterClaim = ({ metadata }: V1PersistentVolumeClaim, cluster: string): boolean =>
+  getClaimPod(metadata?.name ?? '')?.startsWith(`${cluster}-`) === true &&
+  (metadata?.labels?.[STRIMZI_CLUSTER_LABEL] ?? cluster) === cluster
+
 /**
  * The volumes of the namespace that may have the cluster's records. Left out are released volumes that the operator has
  * called lost, and those that the cluster had already replaced at the time of the backup.
  */
 export const listClusterVolumes = async (client: KubeClient, source: SavedDeploymentSource, signal: AbortSignal) => {
-  const prefix = `${listSavedObjects(source, 'Kafka')[0]?.metadata.name}-`
-  const used = listSavedObjects(source, 'PersistentVolumeClaim').map(({ spec }) => spec?.['volumeName'])
-  const isOutdated = (volume: V1PersistentVolume) =>
-    !used.includes(getVolumeName(volume)) &&
-    new Date(volume.metadata?.creationTimestamp ?? 0).getTime() < source.takenAt
-  return (await listResources(client, 'persistentvolumes', signal)).filter(
-    (volume) =>
-      volume.spec?.claimRef?.namespace === client.namespace &&
-      getClaimPod(getVolumeClaim(volume))?.startsWith(prefix) === true &&
-      !(isReleased(volume) && (isOutdated(volume) || source.lost.includes(getVolumeName(volume)))),
+  const { namespace } = client
+  const cluster = listSavedObjects(source, 'Kafka')[0]?.metadata.name ?? ''
+  const [volumes, claims] = await Promise.all([
+    listResources(client, 'persistentvolumes', signal),
+    listResources(client, 'persistentvolumeclaims', signal),
+  ])
+  const savedClaims = new Map(
+    listSavedObjects(source, 'PersistentVolumeClaim').map(({ metadata, spec }) => [
+      spec?.['volumeName'],
+      metadata.name,
+    ]),
   )
+  const isOlder = ({ metadata }: V1PersistentVolume) =>
+    new Date(metadata?.creationTimestamp ?? 0).getTime() < source.takenAt
+  const isOutdated = (volume: V1PersistentVolume) => !savedClaims.has(getVolumeName(volume)) && isOlder(volume)
+  // People clear the whole claimRef to reuse a volume. The backup still knows its claim.
+  const withSavedClaim = (volume: V1PersistentVolume): V1PersistentVolume => {
+    const name = savedClaims.get(getVolumeName(volume))
+    if (name === undefined || getVolumeClaim(volume) !== '' || !isOlder(volume)) return volume
+    return { ...volume, spec: { ...volume.spec, claimRef: { namespace, name } }, status: { phase: 'Released' } }
+  }
+  const getClaim = (name: string) => claims.find(({ metadata }) => metadata?.name === name) ?? { metadata: { name } }
+  return volumes
+    .map(withSavedClaim)
+    .filter(
+      (volume) =>
+        volume.spec?.claimRef?.namespace === namespace &&
+        isClusterClaim(getClaim(getVolumeClaim(volume)), cluster) &&
+        !(isReleased(volume) && (isOutdated(volume) || source.lost.includes(getVolumeName(volume)))),
+    )
 }
 
 interface KeptVolumeFacts {
@@ -138,7 +162,7 @@ export const listStrimziVolumes = async (
 
 /** Kubernetes must not delete the volume when its claim goes. With `unbind`, a new claim of the same name can take it. */
 export const retainVolume = (client: KubeClient, volume: V1PersistentVolume, unbind: boolean, signal: AbortSignal) => {
-  const claimRef = unbind ? { claimRef: { uid: null, resourceVersion: null } } : {}
+  const claimRef = unbind ? { claimRef: { ...volume.spec?.claimRef, uid: null, resourceVersion: null } } : {}
   const body = {
     metadata: { uid: volume.metadata?.uid },
     spec: { persistentVolumeReclaimPolicy: 'Retain', ...claimRef },

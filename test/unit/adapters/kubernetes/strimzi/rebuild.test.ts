@@ -19,6 +19,8 @@ const reconcile = (objects: Map<string, StoredKubeObject>): void => {
   const all = (kind: string) => [...objects.values()].filter((each) => each['kind'] === kind)
   const isHeld = all('KafkaTopic').some(({ metadata }) => metadata.finalizers?.length > 0)
   if (all('Namespace')[0]?.['metadata'].deletionTimestamp && !isHeld) removeAllBut('PersistentVolume')
+  for (const { metadata } of all('KafkaTopic'))
+    if (metadata.deletionTimestamp && metadata.finalizers.length === 0) objects.delete(`KafkaTopic ${metadata.name}`)
   for (const claim of all('PersistentVolumeClaim')) {
     const volume = objects.get(`PersistentVolume ${claim['spec'].volumeName}`)
     if (volume !== undefined && volume['spec'].claimRef.uid === undefined)
@@ -30,7 +32,7 @@ const reconcile = (objects: Map<string, StoredKubeObject>): void => {
     const clusterId = kafka['status']?.clusterId ?? (isPaused ? undefined : 'random')
     kafka['status'] = { clusterId, conditions: [{ type: isPaused ? 'ReconciliationPaused' : 'Ready', status: 'True' }] }
     if (isPaused) continue
-    if (kafka['metadata'].uid !== 'old-main' && all('PersistentVolumeClaim').length === 0)
+    if (kafka['metadata'].uid !== 'old-main' && CLAIMS.every((claim) => !objects.has(`PersistentVolumeClaim ${claim}`)))
       for (const claim of CLAIMS) put('PersistentVolumeClaim', claim, { spec: {} })
     started.push(`${clusterId} ${all('KafkaNodePool')[0]?.['status']?.nodeIds}`)
   }
@@ -156,6 +158,33 @@ describe('a backup', () => {
     },
   )
 
+  it('leaves out secrets in a spec without encryption, also as last applied', async () => {
+    const kafka = get('Kafka main')
+    const config = {
+      's3.aws.secret.access.key': 'hunter2',
+      'ssl.key.password': '$' + '{secrets:a/b:c}',
+      's3.region': 'north',
+    }
+    Object.assign(kafka['spec'].kafka, {
+      tieredStorage: { remoteStorageManager: { config } },
+      template: { kafkaContainer: { env: [{ name: 'LDAP_PASSWORD', value: 'hunter2' }] } },
+    })
+    kafka['spec'].kafka.listeners[0].authentication = {
+      listenerConfig: { 'sasl.jaas.config': 'M password="hunter2";' },
+    }
+    kafka['metadata'].annotations = { 'kubectl.kubernetes.io/last-applied-configuration': JSON.stringify(kafka) }
+    const plain = await save(false)
+    expect(JSON.stringify(plain)).not.toContain('hunter2')
+    expect(JSON.stringify(plain.objects)).toMatch(/secrets:a.*north/)
+    expect(plain.lacks.at(-1)).toMatch(/^sasl.jaas.config, s3.aws.secret.access.key, LDAP_PASSWORD in the resources/)
+    expect(JSON.stringify(await save())).toContain('hunter2')
+  })
+
+  it('names the resources of a namespace that an operator watches instead', async () => {
+    get('Kafka main')['spec'].entityOperator = { topicOperator: {}, userOperator: { watchedNamespace: 'apps' } }
+    expect((await save()).lacks).toEqual([expect.stringContaining('the KafkaUsers of namespace apps')])
+  })
+
   it('names what kdr may not read', async () => {
     server.forbidden.add('Secret').add('KafkaTopic')
     expect((await save()).lacks.join('\n')).toMatch(
@@ -202,6 +231,40 @@ describe('after a complete loss', () => {
     for (const claim of CLAIMS) expect(get(`PersistentVolumeClaim ${claim}`)['spec']).toEqual({})
   })
 
+  it('leaves the claims and volumes of a Kafka alone whose name begins the same', async () => {
+    const saved = await save()
+    removeAllBut('Namespace')
+    const metadata = { labels: { 'strimzi.io/cluster': 'main-dr' } }
+    put('PersistentVolumeClaim', 'data-0-main-dr-mixed-0', { metadata, spec: {}, status: { phase: 'Lost' } })
+    put('PersistentVolumeClaim', 'data-0-main-dr-mixed-1', { metadata, spec: { volumeName: 'pv-dr' } })
+    putVolume('pv-dr', 'data-0-main-dr-mixed-1', 'Bound')
+    await rebuild(saved)
+    expect(server.requests).not.toContainEqual(expect.stringMatching(/^(?:DELETE|PATCH Persistent)/))
+  })
+
+  it('builds no second cluster beside the brokers that the run is for', async () => {
+    const saved = await save()
+    removeAllBut('Namespace')
+    put('Pod', 'kafka-0', { metadata: { labels: { app: 'kafka' } } })
+    await expect(plan(saved)).rejects.toThrow('broker kafka-0 belongs to another cluster')
+  })
+
+  it('keeps the ACLs of v1beta2 for an operator that serves only v1', async () => {
+    get('KafkaUser app')['spec'].authorization = { acls: [{ operation: 'Read' }, { operations: ['Write'] }] }
+    const saved = await save()
+    removeAllBut()
+    server.unserved.add('v1beta2')
+    await platform.close()
+    platform = openKubernetes(settings())
+    reader = platform.rebuild as RebuildReader
+    access = reader.saved as SavedDeploymentAccess
+    await rebuild(saved)
+    expect(get('KafkaUser app')['spec'].authorization.acls).toEqual([
+      { operations: ['Read'] },
+      { operations: ['Write'] },
+    ])
+  })
+
   it('puts the saved CAs back into a Kafka that was applied again, but not over CAs that it has replaced itself', async () => {
     const saved = await save()
     putSecrets('new-secret')
@@ -240,6 +303,28 @@ describe('with kept volumes', () => {
     expect(await reader.unusedVolumes(signal)).toMatchObject([{ state: { value: 'intact' } }, { name: 'pv-1' }])
     await rebuild(saved)
     expectOldVolumes()
+  })
+
+  it('lets no KafkaTopic that was deleted with the Kafka delete its topic', async () => {
+    const saved = await save()
+    removeAllBut('Namespace', 'PersistentVolume', 'PersistentVolumeClaim', 'KafkaTopic')
+    put('KafkaTopic', 'newer', { metadata: { labels: OF_CLUSTER, finalizers: ['strimzi.io/topic-operator'] } })
+    for (const name of ['orders', 'newer'])
+      get(`KafkaTopic ${name}`)['metadata'].deletionTimestamp = '2026-06-02T00:00:00Z'
+    await rebuild(saved)
+    expect(server.objects.has('KafkaTopic newer')).toBe(false)
+    expect(get('KafkaTopic orders')['metadata']).not.toHaveProperty('deletionTimestamp')
+    expect(server.requests.indexOf('PATCH KafkaTopic newer')).toBeLessThan(server.requests.indexOf('POST Kafka main'))
+  })
+
+  it('finds volumes whose claimRef was cleared', async () => {
+    const saved = await save()
+    removeAllBut('PersistentVolume')
+    for (const at of [0, 1])
+      Object.assign(get(`PersistentVolume pv-${at}`), { spec: {}, status: { phase: 'Available' } })
+    await rebuild(saved)
+    expectOldVolumes()
+    expect(get('PersistentVolume pv-1')['spec'].claimRef).toEqual({ namespace: 'kafka', name: CLAIMS[1] })
   })
 
   it('goes on after a stop at any wait', async () => {

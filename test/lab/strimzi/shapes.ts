@@ -62,7 +62,7 @@ const OPERATOR_IMAGE = 'kdr.local/kdr:1'
 /** Beside pods that request CPU, a pod without a request gets almost none. */
 const CPU_REQUEST = { requests: { cpu: '200m' } }
 
-export const hasRole = ({ pool }: PoolNode, role: string): boolean => pool.spec?.roles.includes(role) === true
+const hasRole = ({ pool }: PoolNode, role: string): boolean => pool.spec?.roles.includes(role) === true
 
 export const getNodeHost = ({ name }: ClusterModel, node: PoolNode): string =>
   `${node.name}.${name}-kafka-brokers.${WATCHED_NAMESPACE}.svc`

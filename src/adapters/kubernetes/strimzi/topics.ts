@@ -20,7 +20,7 @@ export type KafkaTopicResource = StrimziResource<{
 const isManaged = ({ metadata }: KafkaTopicResource): boolean => metadata.annotations?.[MANAGED_ANNOTATION] !== 'false'
 
 /** The team itself keeps the operator from this topic. */
-export const isLeftAlone = (resource: KafkaTopicResource): boolean =>
+const isLeftAlone = (resource: KafkaTopicResource): boolean =>
   isManaged(resource) ? isPauseRequested(resource) : resource.metadata.annotations?.[KDR_MARK_ANNOTATION] === undefined
 
 const findReadyCondition = ({ status }: KafkaTopicResource) => status?.conditions?.find(({ type }) => type === 'Ready')

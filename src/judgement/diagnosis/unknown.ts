@@ -14,6 +14,10 @@ export const MIGRATION_ADVICE = {
 
 const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
 
+/** A deleted namespace looks like a mistyped one, or like pods with labels that kdr does not know. */
+const NO_NODE_ADVICE =
+  'check the namespace and the labels with kdr doctor. If the cluster is lost: kdr recover complete-loss'
+
 const DENIED_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
 
 /** Without ACLs, kdr sees too little for any rule. The first undecided rule says nothing about the cause. */
@@ -54,6 +58,7 @@ export const buildUnknownDiagnosis = (
 
 /** How to make the missing information readable: the first hint of the port that failed, or else where to look. */
 const findAccessHint = ({
+  target,
   members: nodes,
   brokers,
   coordination,
@@ -63,6 +68,7 @@ const findAccessHint = ({
   connect,
   transactions,
 }: Survey): string => {
+  if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return NO_NODE_ADVICE
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
     : []

@@ -668,3 +668,15 @@ describe('unknown is never health', () => {
     )
   })
 })
+
+it('names the recovery for a namespace without nodes, but leaves the verdict unknown', () => {
+  const healthy = makeHealthySurvey('kraft')
+  const target = { ...healthy.target, platform: 'kubernetes' as const }
+  const gone = { ...healthy, target, members: asKnown([]), brokers: asKnown([]) }
+  expect(diagnoseCluster(gone)).toMatchObject({
+    verdict: 'unknown',
+    next: [],
+    instead: expect.stringMatching(/If the cluster is lost: kdr recover complete-loss$/),
+  })
+  expect(diagnoseCluster({ ...gone, members: UNKNOWN_VALUE }).instead).not.toContain('complete-loss')
+})

@@ -60,14 +60,20 @@ interface StrimziRebuild extends Pick<DeployRequest, 'report'> {
 }
 
 /** `findPending` says what is still missing; null: nothing. Without `timeout`, the step's deadline ends the wait. */
-const waitFor = ({ report, signal }: StrimziRebuild, findPending: () => Promise<string | null>, timeout?: Millis) =>
-  poll(systemClock, findPending, {
+const waitFor = ({ report, signal }: StrimziRebuild, findPending: () => Promise<string | null>, timeout?: Millis) => {
+  let reported: string | null = null
+  return poll(systemClock, findPending, {
     until: (pending) => pending === null,
-    onWait: (pending) => report?.(pending ?? ''),
+    // Only a change: `findPending` may report too, and two texts in turn print a line at every poll.
+    onWait: (pending) => {
+      if (pending !== reported) report?.(pending ?? '')
+      reported = pending
+    },
     every: seconds(1),
     signal,
     ...omitUndefined({ timeout }),
   })
+}
 
 const mergeInto = ({ client, signal }: StrimziRebuild, object: KubeManifest, body: object, subresource?: 'status') =>
   patchKubeObject(client, object, { type: 'merge-patch+json', body, ...omitUndefined({ subresource }) }, signal, {})

@@ -69,6 +69,8 @@ const findAccessHint = ({
   transactions,
 }: Survey): string => {
   if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return NO_NODE_ADVICE
+  if (!brokers.known && brokers.hint === undefined && brokers.why.startsWith('no answer within'))
+    return `on a busy machine or platform, add --timeout 1m; ${DOCTOR_HINT}`
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
     : []

@@ -680,3 +680,8 @@ it('names the recovery for a namespace without nodes, but leaves the verdict unk
   })
   expect(diagnoseCluster({ ...gone, members: UNKNOWN_VALUE }).instead).not.toContain('complete-loss')
 })
+
+it('names --timeout if the time ran out before the brokers were listed', () => {
+  const brokers = { ...UNKNOWN_VALUE, why: 'no answer within 1.3 s' }
+  expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toContain('--timeout 1m')
+})

@@ -68,7 +68,8 @@ const findAccessHint = ({
   connect,
   transactions,
 }: Survey): string => {
-  if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return NO_NODE_ADVICE
+  if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0)
+    return target.cluster === '' ? NO_NODE_ADVICE : `${NO_NODE_ADVICE} --cluster ${target.cluster}`
   if (!brokers.known && brokers.hint === undefined && brokers.why.startsWith('no answer within'))
     return `on a busy machine or platform, add --timeout 1m; ${DOCTOR_HINT}`
   const ofBrokers = brokers.known

@@ -1,6 +1,7 @@
 // Every row of the diagnosis table, on clusters of all three kinds, and that not seeing is never health.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import {
@@ -676,7 +677,7 @@ it('names the recovery for a namespace without nodes, but leaves the verdict unk
   expect(diagnoseCluster(gone)).toMatchObject({
     verdict: 'unknown',
     next: [],
-    instead: expect.stringMatching(/If the cluster is lost: kdr recover complete-loss$/),
+    instead: expect.stringMatching(/If the cluster is lost: kdr recover complete-loss --cluster \S+$/),
   })
   expect(diagnoseCluster({ ...gone, members: UNKNOWN_VALUE }).instead).not.toContain('complete-loss')
 })
@@ -684,4 +685,12 @@ it('names the recovery for a namespace without nodes, but leaves the verdict unk
 it('names --timeout if the time ran out before the brokers were listed', () => {
   const brokers = { ...UNKNOWN_VALUE, why: 'no answer within 1.3 s' }
   expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toContain('--timeout 1m')
+})
+
+it('names the cluster in a recovery also if the survey has no name, as for a deleted namespace', () => {
+  const healthy = makeHealthySurvey('kraft')
+  const survey = withDeadBroker({ ...healthy, target: { ...healthy.target, cluster: '' } }, 1)
+  const cluster = { cluster: 'lab/kafka', config: undefined, flags: ['--namespace', 'kafka'], hasPlatform: true }
+  const { command } = buildDiagnosisView(cluster, survey, diagnoseCluster(survey), null)
+  expect(command).toBe('kdr recover single-broker --broker 1 --namespace kafka')
 })

@@ -67,8 +67,13 @@ export const buildDiagnosisView = (
   mirror: MirrorDiagnosis | null = null,
 ): DiagnosisView => {
   const { doNot, next, instead } = advice ?? diagnosis
+  // The survey of a deleted namespace has no name, and a recovery without one could choose another cluster.
+  const listMissingName = ([command]: readonly string[]) =>
+    command === 'recover' && survey.target.cluster === '' ? ['--cluster', cluster.cluster] : []
   const complete = (words: readonly string[]): readonly string[] =>
-    words.length === 0 ? words : addClusterArgs([...words, ...(advice?.takeOver ?? [])], cluster)
+    words.length === 0
+      ? words
+      : addClusterArgs([...words, ...listMissingName(words), ...(advice?.takeOver ?? [])], cluster)
   const format = (words: readonly string[]): string => formatKdrCommand(complete(nameNextCommand(words, survey)))
   const mirrorAdvice = diagnosis.verdict === 'healthy' && next.length === 0 ? (mirror?.advice ?? null) : null
   return {

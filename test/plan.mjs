@@ -82,6 +82,7 @@ const CI_LANES = [
         'kubernetes/manifests',
         'kubernetes/permissions',
         'kubernetes/readiness',
+        'kubernetes/strimzi',
       ),
     },
   ],

@@ -184,10 +184,12 @@ const openDisasterLab = async (lab: StrimziLab) => {
         const writers = ORDERS.map(async (at) => {
           for (; !isDone; await sleep(4000)) await append(client, at, 5).catch(() => {})
         })
-        return work().finally(() => {
+        try {
+          return await work()
+        } finally {
           isDone = true
-          return Promise.all(writers)
-        })
+          await Promise.all(writers)
+        }
       }),
     listMissing,
     waitForHealth,

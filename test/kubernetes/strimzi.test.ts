@@ -1,9 +1,10 @@
 // What CI runs under Strimzi, on one combined node to be quick. `test/long/strimzi-*` have all disasters.
 import { expect, it } from 'vitest'
 import { type DisasterLab, useDisasterLab } from '../lab/strimzi/disaster-lab.ts'
-import { defineStrimziLab } from '../lab/strimzi/test-cluster.ts'
+import { defineStrimziLab, KAFKA_NAME } from '../lab/strimzi/test-cluster.ts'
 import { expectExit } from '../real/kdr-run.ts'
 
+const POD = `${KAFKA_NAME}-mixed-0`
 const lab = defineStrimziLab('kdr-test-strimzi-one')
 let setting: DisasterLab
 
@@ -17,3 +18,13 @@ it('diagnoses and backs up a healthy cluster with the login of a KafkaUser', asy
   expectExit(await setting.sandbox.kdr(['backup', 'create', ...setting.flags]), 0)
   expect(await setting.listMissing()).toEqual([])
 })
+
+it('names a controller that has no pod, and starts it on its old volume', async () => {
+  await setting.writeRecords()
+  await lab.pause()
+  await lab.removeFromPodSet(POD)
+  const diagnosis = await setting.diagnose('zookeeper')
+  expect(JSON.stringify(diagnosis)).toContain(POD)
+  await setting.recover(setting.followAdvice(diagnosis))
+  await setting.expectNothingLost()
+}, 600_000)

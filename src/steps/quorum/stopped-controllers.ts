@@ -8,6 +8,7 @@ import { describeUnwitnessedWrites } from '../../judgement/quorum/rebuild-plan.t
 import { type Known, mapKnown } from '../../model/known.ts'
 import type { MetadataLogCopy } from '../../model/metadata-log.ts'
 import type { Survey } from '../../model/survey.ts'
+import { projectDisksInspected } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { previewInspection } from '../brokers/inspect-disks.ts'
 import { isAutoRestarting } from '../nodes.ts'
@@ -49,7 +50,7 @@ const mountStoppedControllers = (first: Decision<FailedQuorum>, mounted: Mounted
       )
       hasLooked = true
     },
-    expect: (now) => now,
+    expect: (now, { members }) => projectDisksInspected(now, members),
     done: (_, { members }) =>
       hasLooked
         ? { state: 'done', detail: `kdr has looked at the disks of ${joinTruncated(members)}` }

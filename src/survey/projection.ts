@@ -82,12 +82,18 @@ export const projectDisksInspected = (survey: Survey, names: readonly string[]):
   const all = valueOr(survey.brokers, [])
   const owners = new Map(all.flatMap(({ id, member: node }) => (node.known ? [[node.value, id] as const] : [])))
   const left = all.filter(({ member: node }) => !node.known).map(({ id }) => id)
-  const ids = new Map(names.map((name) => [name, owners.get(name) ?? left.shift() ?? parsePodOrdinal(name) + 1]))
+  const brokerNames = names.filter((name) => findNodeByName(survey, name)?.roles.includes('broker') !== false)
+  const guessId = (name: string) => {
+    const own = findNodeByName(survey, name)?.id
+    return owners.get(name) ?? (own?.known ? own.value : left.shift())
+  }
+  const ids = new Map(brokerNames.map((name) => [name, guessId(name) ?? parsePodOrdinal(name) + 1]))
   const nodeById = new Map([...ids].map(([name, id]) => [id, asProjected(name)]))
   const added = [...nodeById.keys()].filter((id) => !all.some((broker) => broker.id === id)).map(buildAbsentBroker)
   const now = projectEachNode(survey, (node) => {
     const id = ids.get(node.name)
-    return id === undefined ? node : { ...node, id: asProjected(id), volumes: projectVolumes(node, 'intact') }
+    if (!names.includes(node.name)) return node
+    return { ...node, ...(id !== undefined && { id: asProjected(id) }), volumes: projectVolumes(node, 'intact') }
   })
   return projectPart(now, 'brokers', (brokers) =>
     [...brokers, ...added].map((broker) => ({ ...broker, member: nodeById.get(broker.id) ?? broker.member })),

@@ -129,7 +129,7 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
   },
   choose: async (part, walkBranch) => {
     const picked = part.pick(await rehearsal.world.survey())
-    const isCertain = rehearsal.projected === null && 'branch' in picked
+    const isCertain = (rehearsal.projected === null || part.isDecidedEarly === true) && 'branch' in picked
     const before = rehearsal.projected
     let after: Survey | null = before
     for (const branch of part.branches) {

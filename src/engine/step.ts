@@ -238,6 +238,8 @@ export interface ChoicePart {
   readonly title: string
   /** The id of the branch with the reason, or why it is not known. */
   readonly pick: (now: Survey) => { readonly branch: string; readonly because: string } | { readonly unknown: string }
+  /** The pick rests on what the run saw before any change, so a dry run walks only that branch. */
+  readonly isDecidedEarly?: true
   readonly branches: readonly ChoiceBranch[]
 }
 

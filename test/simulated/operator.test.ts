@@ -117,6 +117,12 @@ describe('a pause', () => {
     expect(result.outcome, result.why).toBe('recovered')
   })
 
+  it('does not keep an unattended run from starting the operator for controllers without a pod', async () => {
+    const simulation = await withoutPods(['ctl1', 'ctl2'], { runs: false })
+    const result = await recover(simulation, { scenario: quorumRunbook, approver: grant('restart', 'change') })
+    expect(result.outcome, result.why).toBe('recovered')
+  })
+
   it('that kdr has left is named with the command that ends it', async () => {
     const diagnosis = await diagnose(openOperatedSimulation({ pause: { run: 'old', isConfirmed: true } }))
     expect(diagnosis).toMatchObject({ verdict: 'at-risk', left: [{ command: 'unpause it' }] })

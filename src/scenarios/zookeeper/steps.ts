@@ -134,6 +134,7 @@ const repairQuorum = (
   return choose({
     id: 'case',
     title: 'Bring the quorum back',
+    isDecidedEarly: true,
     pick: () => {
       const quorum = from.from.valueOrNull()
       if (quorum === null) return { unknown: 'the quorum could not be read' }

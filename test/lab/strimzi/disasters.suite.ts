@@ -116,6 +116,25 @@ export const testNodeDisasters = (): void => {
     await lab.removeFromPodSet(CONTROLLER)
     await recoverController()
   })
+
+  testDisaster('kill -9 while kdr holds a pause', async () => {
+    // Without its operator a pod stays away. kdr then pauses, and holds the node down until the operator runs.
+    await lab.scaleOperator(0)
+    lab.kubectl('delete', 'pod', getBrokerPod(2), '--grace-period=1')
+    let kill = () => false
+    const killed = setting.sandbox.kdr(setting.followAdvice(await diagnoseBrokers('single-broker', [2])), {
+      started: (child) => {
+        kill = () => child.kill('SIGKILL')
+      },
+    })
+    const isHeld = () => !lab.read(`strimzipodset/${KAFKA_NAME}-broker`, '.spec.pods[*].metadata.name').includes('-2')
+    await Promise.race([killed, waitUntil('kdr holds the broker down', isHeld, 600_000).then(() => kill())])
+    expectExit(await killed, 'SIGKILL')
+    expect(lab.read(KAFKA, '.metadata.annotations')).toContain('kdr.dev/paused-by')
+    const diagnosis = await setting.diagnose('single-broker', ({ run }) => run?.state === 'crashed')
+    expect(JSON.stringify(diagnosis)).toMatch(/pause/)
+    await setting.recover(setting.followAdvice(diagnosis.run ?? diagnosis))
+  })
 }
 
 /** Resolves when the full disk has ended broker 2, and that blocks the operator. */
@@ -137,23 +156,6 @@ export const testFullDisks = (): void => {
     const disk = await fillDisk(LEFTOVER)
     await setting.recover(setting.followAdvice(await diagnoseFullDisk(), 'delete'))
     expect(disk.has(LEFTOVER)).toBe(false)
-  })
-
-  testDisaster('kill -9 while kdr holds a pause', async () => {
-    await fillDisk(LEFTOVER)
-    let kill = () => false
-    const killed = setting.sandbox.kdr(setting.followAdvice(await diagnoseFullDisk(), 'delete'), {
-      started: (child) => {
-        kill = () => child.kill('SIGKILL')
-      },
-    })
-    const isHeld = () => !lab.read(`strimzipodset/${KAFKA_NAME}-broker`, '.spec.pods[*].metadata.name').includes('-2')
-    await Promise.race([killed, waitUntil('kdr holds the broker down', isHeld, 600_000).then(() => kill())])
-    expectExit(await killed, 'SIGKILL')
-    expect(lab.hasCondition(KAFKA, 'ReconciliationPaused')).toBe(true)
-    const diagnosis = await setting.diagnose('single-broker', ({ run }) => run?.state === 'crashed')
-    expect(JSON.stringify(diagnosis)).toMatch(/pause/)
-    await setting.recover(setting.followAdvice(diagnosis.run ?? diagnosis, 'delete'))
   })
 
   testDisaster('disk full, grown', async () => {

@@ -78,6 +78,19 @@ export const inspectVolumeClaims = async (
   cancel.signal.throwIfAborted()
 }
 
+/** A disk whose replicas cannot be listed may still say whose it is. `failures` gets why one could not be read at all. */
+export const inspectClaimsWithFallback = async (
+  world: Pick<WriteWorld, 'reportProgress' | 'clock' | 'change'>,
+  nodes: readonly ClaimInspection[],
+  signal: AbortSignal,
+  failures = new Map<string, string>(),
+): Promise<void> => {
+  const left = nodes.filter(({ replicas }) => !replicas)
+  const withReplicas = nodes.filter(({ replicas }) => replicas)
+  await inspectVolumeClaims(world, withReplicas, signal, (name) => left.push({ name, replicas: false }))
+  await inspectVolumeClaims(world, left, signal, (name, error) => failures.set(name, errorMessage(error)))
+}
+
 export const previewInspection = ({ members }: { readonly members: readonly string[] }) => ({
   sentence:
     `look at the disks of ${joinTruncated(members)}: ` +
@@ -172,11 +185,7 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
     // A disk that cannot be read does not stop the other inspections: the guard refuses the start of its broker later.
     act: async (world, { members, replicas }, signal) => {
       const inspections = members.map((name) => ({ name, replicas }))
-      // A disk whose replicas cannot be listed may still say whose it is.
-      const left: ClaimInspection[] = replicas ? [] : inspections
-      if (replicas)
-        await inspectVolumeClaims(world, inspections, signal, (name) => left.push({ name, replicas: false }))
-      await inspectVolumeClaims(world, left, signal, (name, error) => failures.set(name, errorMessage(error)))
+      await inspectClaimsWithFallback(world, inspections, signal, failures)
       if (single === undefined && failures.size === members.length) throw new Error([...failures.values()][0])
     },
     expect: (now, { members }) => projectDisksInspected(now, members),

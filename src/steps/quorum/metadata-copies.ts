@@ -26,7 +26,7 @@ import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
+import { inspectClaimsWithFallback, previewInspection } from '../brokers/inspect-disks.ts'
 import { canHoldDown, getNodeState } from '../nodes.ts'
 
 const READ_TIMEOUT_MS = minutes(10)
@@ -242,7 +242,7 @@ export const mountClaims = async (
   const { mountMetadataLog } = world.change.platform
   const nodes = listKraftNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
   const inspections = nodes.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
-  await inspectVolumeClaims(world, inspections, signal, () => {})
+  await inspectClaimsWithFallback(world, inspections, signal)
   await mapConcurrently(nodes.filter(needsLog), PARALLEL_READS, async (node) => {
     const { name } = node
     world.reportProgress({ detail: `reading ${name}` })

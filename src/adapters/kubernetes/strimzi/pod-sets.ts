@@ -26,7 +26,13 @@ export type StrimziNodePool = StrimziResource<
   { readonly roles?: readonly string[]; readonly storage?: StrimziStorage },
   { readonly nodeIds?: readonly number[] }
 >
-type ConfiguredKafka = StrimziResource<{ readonly kafka?: { readonly config?: Readonly<Record<string, unknown>> } }>
+type ConfiguredKafka = StrimziResource<{
+  readonly kafka?: {
+    readonly config?: Readonly<Record<string, unknown>>
+    readonly image?: string
+    readonly version?: string
+  }
+}>
 
 export interface StrimziSnapshot {
   readonly kafkas: Known<readonly ConfiguredKafka[]>
@@ -94,12 +100,29 @@ const parseClaimName = ({ metadata }: V1PersistentVolumeClaim, setName: string) 
   return pod === `${setName}-${parsePodOrdinal(pod)}` ? [{ volume, pod }] : []
 }
 
-/** Image, user and scheduling rules are those of `donor`, another pod of the cluster. */
-const buildTemplate = (name: string, objects: PoolObjects, volumes: readonly string[], donor?: V1Pod): V1Pod => {
+/** The operator has a line `VERSION=IMAGE` for each version of Kafka, the newest last. */
+const findKafkaImage = ({ kafka }: PoolObjects, { operators }: StrimziSnapshot): string | undefined => {
+  const { image, version } = kafka?.spec?.kafka ?? {}
+  const variables = operators
+    .flatMap(({ spec }) => spec?.template.spec?.containers ?? [])
+    .flatMap(({ env = [] }) => env)
+  const lines = variables.find(({ name }) => name === 'STRIMZI_KAFKA_IMAGES')?.value?.match(/[^\s,=]+=[^\s,]+/g) ?? []
+  return image ?? (lines.find((line) => line.startsWith(`${version}=`)) ?? lines.at(-1))?.split('=')[1]
+}
+
+/** User and scheduling rules are those of `donor`, another pod of the cluster. Without `image`, so is the image. */
+const buildTemplate = (
+  name: string,
+  objects: PoolObjects,
+  volumes: readonly string[],
+  donor?: V1Pod,
+  image?: string,
+): V1Pod => {
   const roles = objects.pool?.spec?.roles
   const roleLabels = ['broker', 'controller'].map((role) => [`strimzi.io/${role}-role`, `${roles?.includes(role)}`])
   const container: V1Container = {
     ...findMainContainer(donor?.spec),
+    ...(image !== undefined && { image }),
     name: 'kafka',
     volumeMounts: volumes.map((volume) => ({ name: volume, mountPath: `${DATA_ROOT}/${volume}` })),
   }
@@ -144,14 +167,16 @@ const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): r
   const claims = valueOr(snapshot.claims, []).flatMap((claim) => parseClaimName(claim, setName))
   const pooled = pool?.status?.nodeIds?.map((id) => `${setName}-${id}`)
   const relatives = snapshot.pods.filter(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL] === cluster)
-  const donor = sibling ?? relatives.find(getPodSetName) ?? relatives[0]
+  const nodePod = sibling ?? relatives.find(getPodSetName)
+  // The image of the entity operator may lack the tools that read a disk.
+  const [donor, image] = nodePod ? [nodePod] : [relatives[0], findKafkaImage(objects, snapshot.strimzi)]
   const toNode = (name: string): StrimziNode => {
     const find = (all: readonly V1Pod[]) => all.find((pod) => getPodName(pod) === name)
     const entry = find(listed) ?? find(saved)
     if (entry !== undefined) return { ...objects, name, template: entry, listing: find(listed) ? 'listed' : 'saved' }
     const claimed = claims.filter(({ pod }) => pod === name).map(({ volume }) => volume)
     const declared = [...listPoolVolumes(objects).keys()]
-    const template = find(pods) ?? buildTemplate(name, objects, declared.length > 0 ? declared : claimed, donor)
+    const template = find(pods) ?? buildTemplate(name, objects, declared.length > 0 ? declared : claimed, donor, image)
     return { ...objects, name, template, listing: pooled?.includes(name) ? 'unlisted' : 'unproven' }
   }
   const names = [...[...listed, ...saved, ...pods].map(getPodName), ...(pooled ?? claims.map(({ pod }) => pod))]

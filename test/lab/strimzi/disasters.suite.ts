@@ -102,6 +102,8 @@ export const testNodeDisasters = (): void => {
   })
 
   testDisaster('two brokers starting', async () => {
+    for (const id of [1, 2])
+      lab.kubectl('exec', getBrokerPod(id), '--', 'sh', '-c', ': >/var/lib/kafka/data-0/start-slowly')
     lab.kubectl('delete', 'pods', getBrokerPod(1), getBrokerPod(2), '--grace-period=1', '--wait=false')
     await recoverBrokers([1, 2])
   })

@@ -31,6 +31,8 @@ format() {
 
 # Not verifying the classes saves a part of every start.
 export KAFKA_OPTS='-XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -XX:-UsePerfData'
+# A test asks for one slow start, as after an unclean shutdown.
+! rm /var/lib/kafka/data-0/start-slowly 2>/dev/null || sleep 40
 format
 rm -f "$(setting metadata.log.dir)/__cluster_metadata-0/quorum-state"
 if command -v java >/dev/null; then

@@ -193,7 +193,10 @@ const buildResources = () => {
   const kafka = {
     listeners: [{ name: 'tls', port: 9093, type: 'internal', tls: true, authentication: { type: 'tls' } }],
     authorization: { type: 'simple', superUsers: ['CN=kdr'] },
-    template: { pod: { terminationGracePeriodSeconds: flags['no-kafka'] ? 1 : 15 } },
+    // Only root can read the jars of the lab's image.
+    template: {
+      pod: { terminationGracePeriodSeconds: flags['no-kafka'] ? 1 : 15, securityContext: { runAsUser: 0, fsGroup: 0 } },
+    },
     config: {
       'default.replication.factor': replicas,
       'min.insync.replicas': minIsr,

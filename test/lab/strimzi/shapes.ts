@@ -24,7 +24,9 @@ export type DeclaredKafka = LabObject<
       readonly listeners: readonly DeclaredListener[]
       readonly config?: Readonly<Record<string, unknown>>
       readonly authorization?: { readonly superUsers?: readonly string[] }
-      readonly template?: { readonly pod?: { readonly terminationGracePeriodSeconds?: number } }
+      readonly template?: {
+        readonly pod?: { readonly terminationGracePeriodSeconds?: number; readonly securityContext?: object }
+      }
     }
     readonly entityOperator?: Readonly<Record<string, { readonly reconciliationIntervalMs?: number }>>
   },
@@ -276,8 +278,7 @@ const buildPod = (cluster: ClusterModel, node: PoolNode) => {
     subdomain: `${cluster.name}-kafka-brokers`,
     serviceAccountName: `${cluster.name}-kafka`,
     restartPolicy: 'Always',
-    // Only root can read the jars of the lab's image.
-    securityContext: { runAsUser: 0, fsGroup: 0 },
+    securityContext: template?.pod?.securityContext ?? { fsGroup: 0 },
     terminationGracePeriodSeconds: template?.pod?.terminationGracePeriodSeconds ?? 30,
     containers: [container],
     volumes: mounts.map(({ volume }) => volume),

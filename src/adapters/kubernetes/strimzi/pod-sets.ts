@@ -1,5 +1,12 @@
 // The nodes of a Kafka resource, with or without a pod: from its StrimziPodSets, its node pools and its volume claims.
-import type { V1Container, V1Deployment, V1EnvVar, V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
+import type {
+  V1Container,
+  V1Deployment,
+  V1EnvVar,
+  V1PersistentVolumeClaim,
+  V1Pod,
+  V1PodSpec,
+} from '@kubernetes/client-node'
 import { compact, parseJsonObject, unique } from '../../../collections.ts'
 import { type Known, valueOr } from '../../../model/known.ts'
 import { parsePodOrdinal } from '../../../model/node.ts'
@@ -21,9 +28,14 @@ interface StrimziStorage extends StrimziVolume {
   readonly volumes?: readonly StrimziVolume[]
 }
 
+interface StrimziTemplate {
+  readonly pod?: Partial<V1PodSpec>
+  readonly kafkaContainer?: Partial<V1Container>
+}
+
 export type StrimziPodSet = StrimziResource<{ readonly pods?: readonly V1Pod[] }>
 export type StrimziNodePool = StrimziResource<
-  { readonly roles?: readonly string[]; readonly storage?: StrimziStorage },
+  { readonly roles?: readonly string[]; readonly storage?: StrimziStorage; readonly template?: StrimziTemplate },
   { readonly nodeIds?: readonly number[] }
 >
 type ConfiguredKafka = StrimziResource<{
@@ -31,6 +43,7 @@ type ConfiguredKafka = StrimziResource<{
     readonly config?: Readonly<Record<string, unknown>>
     readonly image?: string
     readonly version?: string
+    readonly template?: StrimziTemplate
   }
 }>
 
@@ -110,26 +123,32 @@ const findKafkaImage = ({ kafka }: PoolObjects, { operators }: StrimziSnapshot):
   return image ?? (lines.find((line) => line.startsWith(`${version}=`)) ?? lines.at(-1))?.split('=')[1]
 }
 
-/** User and scheduling rules are those of `donor`, another pod of the cluster. Without `image`, so is the image. */
-const buildTemplate = (
-  name: string,
-  objects: PoolObjects,
-  volumes: readonly string[],
-  donor?: V1Pod,
-  image?: string,
-): V1Pod => {
+/**
+ * For a cluster without any node's pod. `relative`, such as the entity operator, may have another user, and an image
+ * without the tools that read a disk.
+ */
+const buildDeclaredPod = (objects: PoolObjects, strimzi: StrimziSnapshot, relative?: V1Pod): V1Pod => {
+  const { pod, kafkaContainer } = { ...objects.kafka?.spec?.kafka?.template, ...objects.pool?.spec?.template }
+  const image = findKafkaImage(objects, strimzi)
+  const container = { name: 'kafka', ...findMainContainer(relative?.spec), ...omitUndefined({ image }) }
+  const spec = pick(pod ?? {}, ['securityContext', 'tolerations', 'imagePullSecrets'])
+  const security = pick(kafkaContainer ?? {}, ['securityContext'])
+  return { spec: { ...relative?.spec, ...spec, containers: [{ ...container, ...security }] } }
+}
+
+/** Image, user and scheduling rules are those of `donor`. */
+const buildTemplate = (name: string, objects: PoolObjects, volumes: readonly string[], donor: V1Pod): V1Pod => {
   const roles = objects.pool?.spec?.roles
   const roleLabels = ['broker', 'controller'].map((role) => [`strimzi.io/${role}-role`, `${roles?.includes(role)}`])
   const container: V1Container = {
-    ...findMainContainer(donor?.spec),
-    ...(image !== undefined && { image }),
+    ...findMainContainer(donor.spec),
     name: 'kafka',
     volumeMounts: volumes.map((volume) => ({ name: volume, mountPath: `${DATA_ROOT}/${volume}` })),
   }
   return {
     metadata: { name, labels: { ...objects.labels, ...(roles && Object.fromEntries(roleLabels)) } },
     spec: {
-      ...donor?.spec,
+      ...donor.spec,
       subdomain: `${objects.labels[STRIMZI_CLUSTER_LABEL]}-kafka-brokers`,
       containers: [container],
       volumes: volumes.map((volume) => ({ name: volume, persistentVolumeClaim: { claimName: `${volume}-${name}` } })),
@@ -167,16 +186,14 @@ const listPoolNodes = (setName: string, snapshot: Required<NamespaceObjects>): r
   const claims = valueOr(snapshot.claims, []).flatMap((claim) => parseClaimName(claim, setName))
   const pooled = pool?.status?.nodeIds?.map((id) => `${setName}-${id}`)
   const relatives = snapshot.pods.filter(({ metadata }) => metadata?.labels?.[STRIMZI_CLUSTER_LABEL] === cluster)
-  const nodePod = sibling ?? relatives.find(getPodSetName)
-  // The image of the entity operator may lack the tools that read a disk.
-  const [donor, image] = nodePod ? [nodePod] : [relatives[0], findKafkaImage(objects, snapshot.strimzi)]
+  const donor = sibling ?? relatives.find(getPodSetName) ?? buildDeclaredPod(objects, snapshot.strimzi, relatives[0])
   const toNode = (name: string): StrimziNode => {
     const find = (all: readonly V1Pod[]) => all.find((pod) => getPodName(pod) === name)
     const entry = find(listed) ?? find(saved)
     if (entry !== undefined) return { ...objects, name, template: entry, listing: find(listed) ? 'listed' : 'saved' }
     const claimed = claims.filter(({ pod }) => pod === name).map(({ volume }) => volume)
     const declared = [...listPoolVolumes(objects).keys()]
-    const template = find(pods) ?? buildTemplate(name, objects, declared.length > 0 ? declared : claimed, donor, image)
+    const template = find(pods) ?? buildTemplate(name, objects, declared.length > 0 ? declared : claimed, donor)
     return { ...objects, name, template, listing: pooled?.includes(name) ? 'unlisted' : 'unproven' }
   }
   const names = [...[...listed, ...saved, ...pods].map(getPodName), ...(pooled ?? claims.map(({ pod }) => pod))]

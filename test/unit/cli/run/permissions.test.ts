@@ -7,8 +7,10 @@ import { type Known, known, unknown } from '../../../../src/model/known.ts'
 
 const never = new AbortController().signal
 const asked = (...allowed: readonly Known<boolean>[]) => {
-  const permissions = async () =>
-    allowed.map((each, at) => ({ verb: 'get', resource: `kind${at}`, namespace: 'kafka', allowed: each }))
+  const permissions = async (scope: string) =>
+    scope === 'everything'
+      ? allowed.map((each, at) => ({ verb: 'get', resource: `kind${at}`, namespace: 'kafka', allowed: each }))
+      : []
   return checkPlatformPermissions({ ports: { platform: { permissions } } } as unknown as World, never)
 }
 const silent = unknown<boolean>('connect ECONNREFUSED', 'the API server')

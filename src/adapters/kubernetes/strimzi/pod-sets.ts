@@ -7,7 +7,7 @@ import type {
   V1Pod,
   V1PodSpec,
 } from '@kubernetes/client-node'
-import { compact, parseJsonObject, unique } from '../../../collections.ts'
+import { compact, omitUndefined, parseJsonObject, pick, unique } from '../../../collections.ts'
 import { type Known, valueOr } from '../../../model/known.ts'
 import { parsePodOrdinal } from '../../../model/node.ts'
 import { findMainContainer, getPodName, type PodWaitReason } from '../read/pods.ts'

@@ -140,7 +140,9 @@ export const testNodeDisasters = (): void => {
 }
 
 /** Resolves when the full disk has ended broker 2, and that blocks the operator. */
-const fillDisk = async (file: string): Promise<SmallDisk> => {
+const fillDisk = async (file: string, allowVolumeExpansion: boolean): Promise<SmallDisk> => {
+  // kdr deletes nothing from a volume that can grow.
+  lab.patch(`storageclass/kdr-strimzi-${lab.namespace}`, { allowVolumeExpansion })
   smallDisk ??= await moveToSmallDisk(lab, getBrokerPod(2))
   await setting.waitForHealth()
   expect(smallDisk.fill(file)).toBeGreaterThan(0)
@@ -155,13 +157,13 @@ const LEFTOVER = 'kafka-log2/gone-0.0123456789abcdef0123456789abcdef-delete/0000
 
 export const testFullDisks = (): void => {
   testDisaster('disk full, cleared', async () => {
-    const disk = await fillDisk(LEFTOVER)
+    const disk = await fillDisk(LEFTOVER, false)
     await setting.recover(setting.followAdvice(await diagnoseFullDisk(), 'delete'))
     expect(disk.has(LEFTOVER)).toBe(false)
   })
 
   testDisaster('disk full, grown', async () => {
-    const disk = await fillDisk('not-from-kafka')
+    const disk = await fillDisk('not-from-kafka', true)
     await Promise.all([setting.recover(setting.followAdvice(await diagnoseFullDisk())), disk.growOnRequest()])
     expect(disk.has('not-from-kafka')).toBe(true)
     expect(lab.read('kafkanodepool/broker', '.spec.storage.volumes[0].size')).not.toBe('1Gi')

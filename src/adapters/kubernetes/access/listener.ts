@@ -93,7 +93,7 @@ export const openListenerSource = (client: KubeClient, request: ListenerRequest)
       const clusters = listStrimziClusters(listed)
       if (clusters.length > 1) throw severalKafkasError(clusters)
       roster = listed
-      if (isIncomplete()) suppressUnhandledRejection(refresh(closed.signal))
+      if (isIncomplete()) void suppressUnhandledRejection(refresh(closed.signal))
     },
     arrange: async (listed, signal) => {
       if (isIncomplete()) await raceAbort(reading.done, signal)

@@ -89,6 +89,7 @@ export class MemoryCluster {
   readonly groups = new Map<string, Map<string, TopicPartition & { offset: bigint }>>()
   fetches = 0
   isDown = false
+  isReadDenied = false
   acls: readonly AclBinding[] = []
 
   log(topic: string, partition = 0): MemoryLog {
@@ -150,6 +151,7 @@ export class MemoryCluster {
         })),
       fetchRaw: async ({ topic, partition }, from, { maxBytes }) => {
         this.fetches += 1
+        if (this.isReadDenied) throw new KdrError(`${topic}: not allowed`, { code: 'kafka-denied' })
         const log = this.log(topic, partition)
         const end = log.find({ kind: 'last-stable' })
         const [batches, aborted] = [[] as Buffer[], [] as { producerId: bigint; firstOffset: bigint }[]]

@@ -123,12 +123,12 @@ export const createBookmarkSaver = (
     })
     ;[last, series] = [now, null]
     if (rounds === 0) await createBookmarksTopic(link, write, keep, signal)
-    for (const record of encodeBookmarkRound({ series: id, round: rounds, at }, rows))
+    const [problem] = problems.values()
+    for (const record of encodeBookmarkRound({ series: id, round: rounds, at, problem }, rows))
       await write.kafka.append({ topic: toBookmarksTopic(route), partition: 0 }, [record], signal)
     series = { id, began, rounds: rounds + 1 }
     const positions = mirrored.flatMap(({ row, anchors }) => row.groups.map(({ offset }) => anchors.has(offset)))
     const unanchored = positions.filter((isAnchored) => !isAnchored).length
-    const [problem = null] = problems.values()
-    return { at, partitions, ends: [], positions: positions.length, unanchored, problem }
+    return { at, partitions, ends: [], positions: positions.length, unanchored, problem: problem ?? null }
   }
 }

@@ -141,11 +141,14 @@ const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts, { kdr }: Rea
   if (!mirror.known) return unknownReadiness(mirror.why)
   const age = bookmarks.known ? Math.max(0, at - bookmarks.value.at) : Number.POSITIVE_INFINITY
   const text = bookmarks.known ? `the last bookmarks are ${formatDuration(age)} old` : bookmarks.why
-  if (age <= getBookmarkAgeLimit(pair)) return passReadiness(toEvidence(1, 'round of bookmarks'), text)
   const cost = mirror.value.settings?.isOld === true ? 'whole topics' : 'many records'
-  return failReadiness(`${text}: after a failover, groups read ${cost} again`, 'keep kdr protect running', [
-    kdr('protect'),
-  ])
+  const fail = (because: string, remedy: string) =>
+    failReadiness(`${because}: after a failover, groups read ${cost} again`, remedy, [kdr('protect')])
+  if (!bookmarks.known || age > getBookmarkAgeLimit(pair)) return fail(text, 'keep kdr protect running')
+  const { problem } = bookmarks.value
+  return problem === undefined
+    ? passReadiness(toEvidence(1, 'round of bookmarks'), text)
+    : fail(`kdr protect cannot read the records for its bookmarks (${problem})`, 'let kdr read every mirrored topic')
 }
 
 const defineCheck = (

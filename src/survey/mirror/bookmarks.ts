@@ -132,6 +132,8 @@ interface BookmarkRoundLabel {
   readonly series: string
   readonly round: number
   readonly at: Instant
+  /** Why kdr could not read the records of a partition in this round. */
+  readonly problem?: string | undefined
 }
 
 interface StoredBookmarkPart extends BookmarkRoundLabel {
@@ -191,6 +193,8 @@ type DecodedBookmarkPart = NonNullable<ReturnType<typeof decodeBookmarkPart>>
 export interface BookmarkHistory extends BookmarkRound {
   /** Every row that kdr has read, also those of earlier rounds. */
   readonly earlier: readonly PartitionBookmarks[]
+  /** That of the newest round. */
+  readonly problem?: string | undefined
 }
 
 /**
@@ -198,18 +202,19 @@ export interface BookmarkHistory extends BookmarkRound {
  * not changed since its own last round: so their rounds cannot be mixed.
  */
 const foldBookmarkParts = (parts: readonly DecodedBookmarkPart[]): BookmarkHistory | null => {
-  let newest: { readonly at: Instant; readonly partitions: readonly PartitionBookmarks[] } | null = null
+  let newest: Omit<BookmarkHistory, 'ends' | 'earlier'> | null = null
   for (const series of groupBy(parts, (part) => part.series).values()) {
     const rounds = groupBy(series, ({ round }) => round)
     const state = new PartitionMap<PartitionBookmarks>()
-    let at: Instant | null = null
+    let last: BookmarkRoundLabel | null = null
     for (let round = 0; ; round += 1) {
       const found = rounds.get(round) ?? []
       if (found[0] === undefined || new Set(found.map(({ part }) => part)).size < found[0].parts) break
       for (const row of found.flatMap(({ rows }) => rows)) state.set(row, row)
-      at = found[0].at
+      last = found[0]
     }
-    if (at !== null && at >= (newest?.at ?? 0)) newest = { at, partitions: [...state.values()] }
+    if (last !== null && last.at >= (newest?.at ?? 0))
+      newest = { at: last.at, problem: last.problem, partitions: [...state.values()] }
   }
   return newest && { ...newest, ends: [], earlier: parts.flatMap(({ rows }) => rows) }
 }

@@ -218,6 +218,14 @@ describe('kdr readiness', () => {
     expect(await listIssues()).toEqual({})
   })
 
+  it('does not pass bookmarks whose records kdr protect could not read', async () => {
+    const { a, listIssues, protect } = openPair()
+    a.isReadDenied = true
+    await protect()
+    a.isReadDenied = false
+    expect((await listIssues()).bookmarks).toMatch(/^FAIL .*cannot read the records.*orders: not allowed/)
+  })
+
   it.each<[string, (pair: TestPair) => unknown, string, RegExp]>([
     ['old heartbeats', ({ b }) => beat(b, 'a.heartbeats', MEMORY_EPOCH), 'mirror-lag', /^FAIL high: .* 10 min old/],
     ['no heartbeats', ({ b }) => b.topics.delete('a.heartbeats'), 'mirror-lag', /^UNKNOWN .*not known/],

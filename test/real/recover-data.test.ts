@@ -75,6 +75,8 @@ it('recovers a recreated topic that was backed up again, across a kill -9 after 
   await backUp()
   const plain = await kdr(['backup', 'restore', 'latest', 'all', '--topic', TOPIC, ...getGrants()])
   expect(flattenOutput(expectExit(plain, 20))).toContain(`with 300 records; kdr recover topic ${TOPIC}`)
+  expect(plain.out).toContain('RECOVERED, but the restore is INCOMPLETE')
+  expect((await lab.sandbox.kdr(['runs', 'show'])).out).toContain('RECOVERED, but the restore is INCOMPLETE')
   const env = { KDR_KILL_TYPE: 'step.acted', KDR_KILL_STEP: 'replace-topic' }
   const preload = path.join(import.meta.dirname, 'kill-at.mjs')
   expectExit(await kdr(['recover', 'topic', TOPIC, ...getGrants()], { env, preload }), 'SIGKILL')

@@ -2,6 +2,7 @@
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
+import { EXIT_CODES } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import type { Notifier } from '../../ports/services.ts'
@@ -150,6 +151,8 @@ export const formatResumeCommand = ({
 }
 
 const formatOutcomeHeadline = (finished: RunEventOfType<'run.finished'>, dryRun: boolean, kind: RunKind): string => {
+  if (finished.outcome === 'recovered' && finished.exitCode === EXIT_CODES.backupIncomplete.code)
+    return 'RECOVERED, but the restore is INCOMPLETE'
   const other = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (other !== undefined) return other
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'

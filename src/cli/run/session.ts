@@ -155,16 +155,19 @@ export const openRunSession = async (
   }
   const finish = (result: RunResult): ExitName => {
     renderer.close()
+    const outcome = toRunOutcome(result)
+    // The exit code can differ from that of the journal: see `applyRestoreStatus`.
+    const end: RunEventOfType<'run.finished'> =
+      finished === null
+        ? { type: 'run.finished', at: '', run: result.run, ...outcome }
+        : { ...finished, exitCode: outcome.exitCode }
+    if (result.exit === 'backupIncomplete') junit?.sink({ ...end, why: 'the restore is incomplete' })
     if (junit !== null && file !== undefined) writeJunit(file, terminal.redact(junit.text()))
     if (terminal.format === 'json') terminal.json(report.json(toRunResultJson(result, started)))
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
-      const ending = formatRunEnding(
-        finished ?? { type: 'run.finished', at: '', run: result.run, ...toRunOutcome(result) },
-        started,
-      )
-      for (const line of [...calls, '', ...ending]) printWrapped(terminal, line, 'out')
+      for (const line of [...calls, '', ...formatRunEnding(end, started)]) printWrapped(terminal, line, 'out')
     }
     return result.exit
   }

@@ -1,7 +1,8 @@
 // kdr runs show [run]: prints the timeline of a run from its journal.
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
-import { type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { isRunFinal } from '../../../engine/run-state.ts'
+import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
@@ -10,6 +11,7 @@ import {
   findDrillFailure,
   formatRunOutcome,
   hasRunSucceeded,
+  isIncompleteRestore,
   type JournalLineOf,
 } from '../../../report/journal-summary.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'
@@ -63,10 +65,12 @@ const formatRunSummary = (
 ): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
+  const isIncomplete = finished.outcome === 'recovered' && isRunFinal(finished) && isIncompleteRestore(lines)
+  const end = isIncomplete ? { ...finished, exitCode: EXIT_CODES.backupIncomplete.code } : finished
   return compact([
     '',
     failure !== null && `${describeDrillScore(failure)}. The run itself said:`,
-    ...formatRunEnding(finished, started).map((line) => addStoreToAdvice(line, store)),
+    ...formatRunEnding(end, started).map((line) => addStoreToAdvice(line, store)),
   ])
 }
 

@@ -393,6 +393,7 @@ describe('the ending', () => {
   const begun = started as Extract<RunEvent, { type: 'run.started' }>
   it.each([
     [finished, 'RECOVERED and verified'],
+    [{ ...finished, exitCode: 20 }, 'RECOVERED, but the restore is INCOMPLETE'],
     [{ ...finished, exitCode: 9, rtoSeconds: 700 }, 'RECOVERED and verified, but a target was missed'],
     [
       { ...finished, outcome: 'declined', exitCode: 3, why: 'declined: Start', rtoSeconds: null },

@@ -4,6 +4,7 @@
 // 3. Create the missing objects, with the Kafka paused. If the Kafka was applied again, put the saved CAs back.
 // 4. Under the pause, set the cluster id and the node ids. Else the operator would choose new ones.
 // 5. End the pause, and wait for the brokers and the users.
+import { isDeepStrictEqual } from 'node:util'
 import type { V1PersistentVolume } from '@kubernetes/client-node'
 import { omitUndefined } from '../../../collections.ts'
 import { KdrError, onCode } from '../../../errors.ts'
@@ -182,9 +183,19 @@ const CERTIFICATE_SUFFIXES = [
   'cruise-control-certs',
 ]
 
+/** As `NAME-before-kdr`, or with a number after that if an earlier rebuild has left a different Secret there. */
+const copySecret = async (rebuild: StrimziRebuild, secret: StrimziObject): Promise<void> => {
+  for (let count = 1; ; count += 1) {
+    const copy = { ...secret, metadata: { name: `${secret.metadata.name}-before-kdr${count > 1 ? `-${count}` : ''}` } }
+    const earlier = await findObject(rebuild.client, copy, rebuild.signal)
+    if (earlier === null) return createSaved(rebuild, copy)
+    if (isDeepStrictEqual(earlier.data, secret.data)) return
+  }
+}
+
 /**
  * For a paused Kafka. Stops its pods, puts the saved Secrets back, and deletes the certificates that the other CA has
- * signed. The claims stay. A copy of each replaced Secret stays too, as `NAME-before-kdr`.
+ * signed. The claims stay. A copy of each replaced Secret stays too.
  */
 const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, source, state, signal } = rebuild
@@ -205,7 +216,7 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
   for (const saved of listSavedObjects(source, 'Secret').filter(({ metadata }) => names.includes(metadata.name))) {
     const live = await findObject(client, saved, signal)
     if (live !== null) {
-      await createSaved(rebuild, { ...live, metadata: { name: `${live.metadata.name}-before-kdr` } })
+      if (!isDeepStrictEqual(live.data, saved.data)) await copySecret(rebuild, live)
       await remove(live)
     }
     await createSaved(rebuild, saved)

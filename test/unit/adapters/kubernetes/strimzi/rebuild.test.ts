@@ -277,6 +277,16 @@ describe('after a complete loss', () => {
     expect(values).toEqual(['old-secret', 'old-secret', 'new-secret', 'new-secret', ''])
     expect(server.requests).not.toContainEqual(expect.stringMatching(/^DELETE Persistent/))
   })
+
+  it('keeps a replaced Secret beside the copy from an earlier rebuild', async () => {
+    const saved = await save()
+    putSecrets('new-secret')
+    put('Secret', 'app-before-kdr', { data: { key: 'earlier-secret' } })
+    get('Kafka main')['metadata'].uid = 'applied-again'
+    await rebuild(saved)
+    const copies = ['app-before-kdr', 'app-before-kdr-2'].map((name) => get(`Secret ${name}`)['data'])
+    expect(copies).toEqual([{ key: 'earlier-secret' }, { key: 'new-secret' }])
+  })
 })
 
 describe('with kept volumes', () => {

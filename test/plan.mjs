@@ -26,11 +26,20 @@ const SLOW_FILES = take(
   // They start kdr or other programs many times.
   'bundle/*',
   'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion|*/policies)',
+  'unit/cli/commands/(config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
   'unit/model/memory-heap-growth',
   // They write or damage many archives.
   'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|write/write-archive|format/encryption)',
+  // They search through random histories or damaged input.
+  'unit/backup/(merge/random-histories|merge/merge-archives|create/cut|damaged-parsers)',
+  'unit/(adapters/damaged-answers|config/parse-damaged)',
+  // They wait for real timeouts and worker threads.
+  'unit/adapters/(kafka/connection/link-sessions|kafka/connection/tokens|http/client|kubernetes/disks/claims)',
+  'unit/backup/(verify/worker-results|shards/worker)',
   // They play hundreds of runs.
+  'simulated/(multi-broker|failover-edges|failover-seeds|recover-topic|restore-operators|folders|ordinals)',
+  'simulated/(diagnose-screen|running-brokers|impolite-majorities|power-cut)',
   'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions|restore-backup|complete-loss*)',
 )
 
@@ -42,10 +51,10 @@ const QUICK = [
 ]
 
 const CI = [
-  { name: 'slow', minutes: 6, workers: 2, files: SLOW_FILES },
+  { name: 'slow', minutes: 8, workers: 2, files: SLOW_FILES },
   {
     name: 'real',
-    minutes: 10,
+    minutes: 14,
     workers: 2,
     ...NEEDS_KAFKA,
     files: take(
@@ -61,7 +70,7 @@ const CI_LANES = [
   [
     { name: 'pages', minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
     { name: 'docker', minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
-    { name: 'hosts', minutes: 3, workers: 1, ...HOSTS, files: take('hosts/*') },
+    { name: 'hosts', minutes: 6, workers: 1, ...HOSTS, files: take('hosts/*') },
     {
       name: 'contract',
       minutes: 2,
@@ -73,7 +82,7 @@ const CI_LANES = [
   [
     {
       name: 'kubernetes',
-      minutes: 9,
+      minutes: 12,
       workers: 1,
       ...KUBERNETES,
       files: take(

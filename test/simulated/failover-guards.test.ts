@@ -111,6 +111,18 @@ it('sets no group that has members', async () => {
   expect(report?.open.join()).toContain('audit had members')
 })
 
+it.each([
+  ['waits for the members that a returned primary remembers', true, { exit: 'ok' }],
+  ['refuses a failback while members stay on the primary', false, refusedBy('idle-group')],
+])('%s', async (_, doExpire, expected) => {
+  const pair = await failOver()
+  const group = Object.assign(pair.a.groups.get('audit') ?? {}, { state: 'Stable' })
+  const onEvent = (event: RunEvent) => {
+    if (doExpire && event.type === 'step.progress' && event.detail.includes('old members')) group.state = 'Empty'
+  }
+  expect(await pair.run('failback', { onEvent })).toMatchObject(expected)
+})
+
 it('does not switch after a record has passed the fence, and a new run takes it along', async () => {
   const pair = await openPair()
   const slip = after('record-cut', () => appendRecord(pair.a, 'orders', 0, 'late', 'late'))

@@ -2,6 +2,7 @@
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step } from '../../engine/step.ts'
+import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, hasSwitched, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
@@ -10,7 +11,8 @@ import { toSourceTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
-import type { WriteWorld } from '../../ports/world.ts'
+import { poll } from '../../ports/retry.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { takeBookmarks } from '../../survey/mirror/bookmarks.ts'
 import { findGroupPositions, type GroupPosition, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
@@ -145,6 +147,25 @@ const computeSettleTime = ({ incoming: { source, target } }: PairMove, now: Surv
   return isGone || settings?.syncsGroups === false ? 0 : 2 * (settings?.syncInterval ?? seconds(60))
 }
 
+/** Longer than a consumer's default session timeout, 45 s. */
+const STALE_MEMBERS_TIMEOUT_MS = minutes(1)
+
+/**
+ * A primary that has just come back lists the members from before its failure until their sessions expire. Returns the
+ * groups that still have members after that.
+ */
+const waitForStaleMembers = (world: ReadWorld, groups: readonly string[]): Promise<readonly string[]> => {
+  const signal = startReadDeadline(world)
+  const listRunning = async () =>
+    (await world.backup.groupOffsets(groups, signal)).filter(isGroupRunning).map(({ group }) => group)
+  return poll(world.clock, () => listRunning().catch(onKdrError(signal, () => groups)), {
+    until: (running) => running.length === 0,
+    onWait: (running) => world.reportProgress({ detail: `waiting for old members of ${joinTruncated(running)}` }),
+    every: seconds(1),
+    timeout: STALE_MEMBERS_TIMEOUT_MS,
+  })
+}
+
 const commitUntilSettled = async (
   world: WriteWorld,
   all: readonly GroupPosition[],
@@ -186,10 +207,11 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decisio
     recheckOnResume: true,
     guards: [mirrorStoppedGuard('incoming', () => listWatchedCut(cut.value())), idleGroupGuard],
     budget: { expected: seconds(5), deadline: minutes(20) },
-    resolve: resolveOnPair<SetGroupsTarget>((now) => {
+    resolve: resolveOnPair<SetGroupsTarget>(async (now, world) => {
       const groups = unique(found.value().positions.map(({ group }) => group))
       if (groups.length === 0) return { nothing: 'kdr knows of no group' }
-      const running = groups.filter((group) => hasMembers(now, group))
+      const listed = groups.filter((group) => hasMembers(now, group))
+      const running = move.kind === 'failback' && listed.length > 0 ? await waitForStaleMembers(world, listed) : listed
       return { target: { running, settle: computeSettleTime(move, now) } }
     }),
     preview: (target, commands) => {

@@ -96,6 +96,8 @@ const testMoreDamage = (getLab: () => ProcessTestLab): void => {
       expect(flattenOutput(expectExit(refused, 5))).toMatch(/last-copy refuses.*"topic_id: ID"/)
       expect(readFileSync(file)).toHaveLength(0)
       writeFileSync(file, intact)
+      // Until its session expires, the broker is still the leader of that partition.
+      await waitUntil('it has no leader', async () => (await lab.clients.rows()).some(({ leader }) => leader < 0))
       const result = await runRecover(lab, 'multi-broker', ...grantRecovery(lab.name, 'delete'))
       // The only replica has crashed, so kdr may not be able to prove that nothing was lost.
       expect([0, 9], flattenOutput(result)).toContain(result.code)

@@ -208,9 +208,14 @@ const waitForWorkloads = async (
 const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
   const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
   const request = { verb: 'delete', resource: 'namespaces', name: namespace }
+  // The controllers end first, and each broker would then wait for them for its whole grace period.
+  const killPods = () =>
+    call(signal, { verb: 'deletecollection', resource: 'pods' }, (options) =>
+      core.deleteCollectionNamespacedPod({ namespace, body: { gracePeriodSeconds: 1 } }, options),
+    ).catch(onCode(null, 'forbidden', 'not-found'))
   const isGone = () =>
     call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options)).then(
-      () => false,
+      () => killPods().then(() => false),
       onCode(true, 'not-found'),
     )
   await pollUntilTrue(isGone, { every: POLL_INTERVAL_MS, signal }).catch((cause: unknown) => {

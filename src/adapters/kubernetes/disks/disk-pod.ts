@@ -40,6 +40,8 @@ import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
 const POLL_INTERVAL_MS: Millis = 300
 /** With the image on the Kubernetes node and a volume that attaches, this takes seconds. */
 const START_TIMEOUT_MS: Millis = 60_000
+/** A new volume has to be provisioned first, and the scheduler may try a waiting pod again only after 5 min. */
+const NEW_VOLUME_TIMEOUT_MS: Millis = 360_000
 const DELETE_TIMEOUT_MS: Millis = 60_000
 /** After this time the kubelet ends the pod, even if kdr was killed. */
 const MAX_LIFETIME_MS: Millis = 900_000
@@ -194,9 +196,14 @@ const createPod = (client: KubeClient, body: V1Pod, signal: AbortSignal): Promis
     client.core.createNamespacedPod({ namespace: client.namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
   )
 
-const waitForRunning = async (client: KubeClient, name: string, signal: AbortSignal): Promise<void> => {
+const waitForRunning = async (
+  client: KubeClient,
+  name: string,
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<void> => {
   const runsOrRan = (pod: V1Pod | null) => pod !== null && (pod.status?.phase === 'Running' || hasPodEnded(pod))
-  const last = await pollPod(client, name, runsOrRan, { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal })
+  const last = await pollPod(client, name, runsOrRan, { every: POLL_INTERVAL_MS, timeout, signal })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} runs`, last.waited, last.error)
   if (last.pod?.status?.phase === 'Running') return
   const { waits } = getPodStartProgress(last.pod, null)
@@ -239,7 +246,8 @@ export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
       spared.add(name)
     })
     try {
-      await waitForRunning(client, name, signal)
+      const timeout = request.purpose === 'place-copy' ? NEW_VOLUME_TIMEOUT_MS : START_TIMEOUT_MS
+      await waitForRunning(client, name, timeout, signal)
       return await work((argv, input) => execInPodRaw(client, name, KDR_CONTAINER_NAME, argv, signal, input))
     } finally {
       await deletePodAndWait(client, name).finally(() => spared.delete(name))

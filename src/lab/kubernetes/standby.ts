@@ -54,7 +54,9 @@ const buildBrokerPatch = ({ kafka }: NamespacePairOptions, hosts: readonly strin
     `export KAFKA_ADVERTISED_LISTENERS=${listeners.replaceAll('kafka-0', () => '$HOSTNAME')}`,
     'exec /etc/kafka/docker/run',
   ]
-  const container = { name: 'kafka', command: ['bash', '-c', script.join('\n')], env: toEnvList(shared) }
+  // The manifest sets snappy, which the drill's consumers cannot read.
+  const variables = toEnvList({ ...shared, KAFKA_COMPRESSION_TYPE: 'producer' })
+  const container = { name: 'kafka', command: ['bash', '-c', script.join('\n')], env: variables }
   return {
     spec: { replicas: hosts.length, podManagementPolicy: 'Parallel', template: { spec: { containers: [container] } } },
   }

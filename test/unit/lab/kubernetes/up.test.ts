@@ -111,6 +111,7 @@ describe('the namespace of a drill', () => {
     }
     let left = 2
     answer = (method, url) => {
+      if (method === 'DELETE' && url.endsWith('/pods')) return { status: 200, body: {} }
       if (method === 'DELETE') {
         left -= 1
         return left > 0 ? { status: 200, body: {} } : { status: 404, body: { kind: 'Status', message: 'not found' } }
@@ -132,7 +133,7 @@ describe('the namespace of a drill', () => {
     // The namespace first, then everything else in it.
     expect([made[0], new Set(made.slice(1)).size]).toEqual([undefined, 1])
     expect(asked.filter((each) => each.startsWith('DELETE'))).toEqual(
-      Array(2).fill(`DELETE /api/v1/namespaces/${made[1]}`),
+      ['', '/pods', ''].map((rest) => `DELETE /api/v1/namespaces/${made[1]}${rest}`),
     )
   })
 })

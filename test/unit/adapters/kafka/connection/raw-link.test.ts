@@ -165,20 +165,16 @@ describe('a connection', () => {
   })
 
   test('stays open after an aborted request', async () => {
-    let first: (() => void) | null = null
+    const gone = new AbortController()
     const link = open(
       await serve(({ body, correlation }, socket) => {
-        if (first !== null) return Buffer.from(body)
-        first = () => socket.write(framed(correlation, Buffer.from('late')))
-        setTimeout(first, 100)
+        if (gone.signal.aborted) return Buffer.from(body)
+        gone.abort(new Error('enough'))
+        socket.write(framed(correlation, Buffer.from('late')))
         return null
       }),
     )
-    const gone = new AbortController()
-    const abandoned = link.request(ECHO, [Buffer.from('a')], 2000, gone.signal)
-    setTimeout(() => gone.abort(new Error('enough')), 20)
-    await expect(abandoned).rejects.toThrow('enough')
-    await new Promise((resolve) => setTimeout(resolve, 120))
+    await expect(link.request(ECHO, [Buffer.from('a')], 2000, gone.signal)).rejects.toThrow('enough')
     expect((await ask(link, Buffer.from('next'))).toString()).toBe('next')
     link.destroy(closed)
   })

@@ -160,7 +160,8 @@ const waitForStaleMembers = (world: ReadWorld, groups: readonly string[]): Promi
     (await world.backup.groupOffsets(groups, signal)).filter(isGroupRunning).map(({ group }) => group)
   return poll(world.clock, () => listRunning().catch(onKdrError(signal, () => groups)), {
     until: (running) => running.length === 0,
-    onWait: (running) => world.reportProgress({ detail: `waiting for old members of ${joinTruncated(running)}` }),
+    onWait: (running) =>
+      world.reportProgress({ detail: `waiting for the old members of ${joinTruncated(running)} to time out` }),
     every: seconds(1),
     timeout: STALE_MEMBERS_TIMEOUT_MS,
   })

@@ -1,4 +1,5 @@
 // kdr recover topic and kdr recover offsets on real brokers, with only --bootstrap and --store.
+import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
@@ -73,8 +74,10 @@ it('recovers a recreated topic that was backed up again, across a kill -9 after 
   await send(NEW, 1)
   await commit([15])
   await backUp()
-  const plain = await kdr(['backup', 'restore', 'latest', 'all', '--topic', TOPIC, ...getGrants()])
+  const junit = path.join(lab.sandbox.home, 'restore.xml')
+  const plain = await kdr(['backup', 'restore', 'latest', 'all', '--topic', TOPIC, '--junit', junit, ...getGrants()])
   expect(flattenOutput(expectExit(plain, 20))).toContain(`with 300 records; kdr recover topic ${TOPIC}`)
+  expect(readFileSync(junit, 'utf8')).toContain('<failure message="the restore is incomplete"/>')
   expect(plain.out).toContain('RECOVERED, but the restore is INCOMPLETE')
   expect((await lab.sandbox.kdr(['runs', 'show'])).out).toContain('RECOVERED, but the restore is INCOMPLETE')
   const env = { KDR_KILL_TYPE: 'step.acted', KDR_KILL_STEP: 'replace-topic' }

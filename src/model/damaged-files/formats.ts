@@ -65,6 +65,12 @@ const isValidCheckpoint = (content: Buffer, entry: RegExp): boolean => {
   return version === '0' && count === String(entries.length) && entries.every((line) => entry.test(line))
 }
 
+/** The fields of each entry of a valid checkpoint. */
+export const listCheckpointEntries = (content: Buffer): readonly (readonly string[])[] =>
+  splitLines(content)
+    .slice(2)
+    .map((line) => line.split(/\s+/))
+
 export const OFFSET_ENTRY_PATTERN = /^\S+\s+\d+\s+-?\d+\s*$/
 export const EPOCH_ENTRY_PATTERN = /^-?\d+\s+-?\d+\s*$/
 
@@ -118,10 +124,13 @@ export const isValidTransactionIndex = (content: Buffer): boolean => {
 /** The folder of a partition that Kafka deletes, copies between directories, or has set aside. */
 const INACTIVE_FOLDER_PATTERN = /^\S+-\d+\.[^\s.]+-(?:delete|future|stray)$/
 
+/** A broker with tiered storage creates it in its first log directory (RemoteIndexCache). */
+export const REMOTE_INDEX_CACHE_DIR = 'remote-log-index-cache'
+
 /** `active`: Kafka serves a partition from it. `ignored`: Kafka does not load it as one (LogManager.loadLogs). */
 export const classifyFolderName = (name: string): 'active' | 'inactive' | 'ignored' | 'foreign' => {
   const isInactive = INACTIVE_FOLDER_PATTERN.test(name)
-  if (name === 'remote-log-index-cache') return 'ignored'
+  if (name === REMOTE_INDEX_CACHE_DIR) return 'ignored'
   if (!isInactive && !/^.+-\d{1,9}$/.test(name)) return 'foreign'
   if (/^(?:__cluster_metadata|@metadata)-\d+(?:\.|$)/.test(name)) return 'ignored'
   return isInactive ? 'inactive' : 'active'

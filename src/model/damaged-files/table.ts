@@ -24,6 +24,7 @@ import {
   listSegments,
   parseFileOffset,
 } from './formats.ts'
+import { EPOCH_CHECKPOINT, listTieredFoldersWithoutEpochs } from './tiering.ts'
 
 /**
  * When kdr may move it.
@@ -214,7 +215,7 @@ const RESTORE_QUORUM_FIRST =
   'bring the other controllers back first: kdr recover quorum. If most of them are damaged, ' +
   `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run kdr diagnose`
 
-/** A log line stands for the first row whose signature it has. */
+/** A log line stands for the first row whose signature it has, and a file for the last row that finds it. */
 export const FILE_DAMAGES: readonly FileDamage[] = [
   buildCheckpointRow('replication-offset-checkpoint', 'the broker learns the high watermarks again from the replicas'),
   buildCheckpointRow(
@@ -235,6 +236,18 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
       'Kafka writes it again, but only for the segments that it recovers. ' +
       'If this replica leads next, a follower may keep records that were never acknowledged',
     find: inFolders(listAllLogFolders, 'leader-epoch-checkpoint', isValidEpochCheckpoint),
+  },
+  {
+    id: 'tiered-epochs',
+    signature: buildCheckpointSignature(EPOCH_CHECKPOINT),
+    cause: `${EPOCH_CHECKPOINT} is damaged on a broker with tiered storage`,
+    condition: 'other-replica',
+    cure: 'the whole folder goes, and the broker copies the partition from its leader',
+    byHand:
+      `put back ${EPOCH_CHECKPOINT} from another replica, or from the newest segment in the remote store. ` +
+      'Do not remove it if the topic is tiered: Kafka then deletes the remote segments',
+    find: ({ dir, dirs }) =>
+      listTieredFoldersWithoutEpochs(dir, dirs).map(({ name }) => toFolderSite(name, EPOCH_CHECKPOINT)),
   },
   {
     id: 'metadata-topic-id',

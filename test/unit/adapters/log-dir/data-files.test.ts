@@ -47,6 +47,14 @@ const INTACT: Files = {
   [SNAPSHOT]: INTACT_SNAPSHOT,
 }
 
+const NO_INDEX_CACHE: Files = { 'remote-log-index-cache/x.index': null }
+/** The records before offset 200 are only in the remote store. */
+const TIERED: Files = {
+  'log-start-offset-checkpoint': '0\n1\norders 0 0\n',
+  [`orders-0/${ZERO}.log`]: null,
+  'orders-0/00000000000000000200.log': 'records',
+}
+
 /** A mount with one log directory below it. null removes a file. */
 const createMount = (changes: Files): string => {
   const mount = mkdtempSync(path.join(root, 'a disk '))
@@ -67,6 +75,7 @@ const check = async (mount: string, log: readonly string[] = [], now = kraft) =>
 describe('the check of files', () => {
   it('finds nothing in an intact directory, or in a missing one', async () => {
     expect(await check(createMount({}))).toEqual([])
+    expect(await check(createMount(TIERED))).toEqual([])
     expect(await readDataFilesByShell(shell, [path.join(root, 'missing')])).toEqual([])
   })
 
@@ -80,9 +89,18 @@ describe('the check of files', () => {
     ['cleaner-offset-checkpoint', { 'cleaner-offset-checkpoint': '0\n2\norders 0 1\n' }, ['cleaner-offset-checkpoint']],
     [
       'leader-epoch-checkpoint',
-      { 'orders-0/leader-epoch-checkpoint': '0\n1\n3' },
+      { 'orders-0/leader-epoch-checkpoint': '0\n1\n3', ...NO_INDEX_CACHE },
       ['orders-0/leader-epoch-checkpoint'],
     ],
+    [
+      'leader-epoch-checkpoint',
+      { '__consumer_offsets-0/leader-epoch-checkpoint': 'x' },
+      ['__consumer_offsets-0/leader-epoch-checkpoint'],
+    ],
+    ['tiered-epochs', { 'orders-0/leader-epoch-checkpoint': '0\n1\n3' }, ['orders-0']],
+    ['tiered-epochs', { ...TIERED, ...NO_INDEX_CACHE, 'orders-0/leader-epoch-checkpoint': 'x' }, ['orders-0']],
+    ['tiered-epochs', { ...TIERED, 'orders-0/leader-epoch-checkpoint': '' }, ['orders-0']],
+    ['tiered-epochs', { ...TIERED, 'orders-0/leader-epoch-checkpoint': null }, ['orders-0']],
     ['replica-without-id', { 'orders-0/partition.metadata': '' }, ['orders-0']],
     [
       'replica-without-id',
@@ -161,6 +179,7 @@ describe('a move', () => {
     const mount = createMount({
       'orders-0/partition.metadata': '',
       'orders-0/leader-epoch-checkpoint': 'x',
+      ...NO_INDEX_CACHE,
       '-old/a': 'b',
     })
     const entries = listEntriesToMove(await check(mount))

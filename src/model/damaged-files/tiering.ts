@@ -1,0 +1,47 @@
+// What the files of a broker say about tiered storage. A leader finds remote segments by its leader-epoch-checkpoint,
+// and deletes those before its first epoch (RemoteLogManager, 3.6 to 4.3). All replicas share these segments.
+import {
+  classifyFolderName,
+  type DataSubfolder,
+  findFile,
+  isValidEpochCheckpoint,
+  isValidOffsetCheckpoint,
+  type LogDirFiles,
+  listCheckpointEntries,
+  listSegments,
+  parseFileOffset,
+  REMOTE_INDEX_CACHE_DIR,
+} from './formats.ts'
+
+export const EPOCH_CHECKPOINT = 'leader-epoch-checkpoint'
+
+const NEVER_TIERED_PATTERN = /^__(?:consumer_offsets|transaction_state|remote_log_metadata)-\d+$/
+
+/** By folder. Kafka lists every tiered partition here, and others only after kafka-delete-records. */
+const readLogStarts = (dir: LogDirFiles): ReadonlyMap<string, number> => {
+  const content = findFile(dir, 'log-start-offset-checkpoint')?.content
+  const entries = content != null && isValidOffsetCheckpoint(content) ? listCheckpointEntries(content) : []
+  return new Map(entries.map(([topic, partition, offset]) => [`${topic}-${partition}`, Number(offset)]))
+}
+
+/**
+ * The partitions that may be tiered, and whose epochs do not reach back to their log start. `dirs`: all log directories
+ * of the broker.
+ */
+export const listTieredFoldersWithoutEpochs = (
+  dir: LogDirFiles,
+  dirs: readonly LogDirFiles[],
+): readonly DataSubfolder[] => {
+  const hasTiering = dirs.some(({ folders }) => folders.some(({ name }) => name === REMOTE_INDEX_CACHE_DIR))
+  const logStarts = readLogStarts(dir)
+  return dir.folders.filter((folder) => {
+    if (classifyFolderName(folder.name) !== 'active' || NEVER_TIERED_PATTERN.test(folder.name)) return false
+    const { content = Buffer.alloc(0) } = findFile(folder, EPOCH_CHECKPOINT) ?? {}
+    if (content === null) return false
+    const [first] = listSegments(folder)
+    const beginsRemotely = first !== undefined && (logStarts.get(folder.name) ?? Infinity) < parseFileOffset(first)
+    if (!isValidEpochCheckpoint(content)) return hasTiering || beginsRemotely
+    // The saved log start lags behind retention, so only a file without any epoch is certain to be too short.
+    return hasTiering && beginsRemotely && listCheckpointEntries(content).length === 0
+  })
+}

@@ -3,7 +3,8 @@
 import { unique } from '../collections.ts'
 import { type FileDamage, listFileDamages } from '../model/damaged-files/table.ts'
 import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, type LogSignal } from '../model/node.ts'
+import { shortenLogLine } from '../model/log-lines.ts'
+import { type ClusterNode, filterNodesByRole, getFullLine, type LogSignal } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -74,10 +75,10 @@ const UNOPENED_FILE_PATTERN = /AccessDeniedException|Too many open files/
 export const hasDied = (signals: readonly LogSignal[]): boolean =>
   signals
     .slice(signals.findLastIndex(({ kind }) => kind === 'started') + 1)
-    .some(({ kind, line }) => kind === 'fatal' || ALL_DIRS_FAILED_PATTERN.test(line))
+    .some((signal) => signal.kind === 'fatal' || ALL_DIRS_FAILED_PATTERN.test(getFullLine(signal)))
 
 export const listDamageLines = (signals: readonly LogSignal[]): readonly string[] =>
-  signals.flatMap(({ kind, line }) => (kind === 'corrupt-data' ? [line] : []))
+  signals.filter(({ kind }) => kind === 'corrupt-data').map(getFullLine)
 
 interface LoggedDamage {
   readonly damage: FileDamage
@@ -89,11 +90,11 @@ interface LoggedDamage {
  * can provoke such lines, so they count only if the node died.
  */
 export const findLoggedDamage = (now: Survey, signals: readonly LogSignal[]): LoggedDamage | null => {
-  if (!hasDied(signals) || signals.some(({ line }) => UNOPENED_FILE_PATTERN.test(line))) return null
+  if (!hasDied(signals) || signals.map(getFullLine).some((line) => UNOPENED_FILE_PATTERN.test(line))) return null
   const lines = listDamageLines(signals)
   for (const damage of listFileDamages(getKraftView(now) !== null)) {
     const line = lines.findLast((each) => damage.signature.test(each))
-    if (line !== undefined) return { damage, line }
+    if (line !== undefined) return { damage, line: shortenLogLine(line) }
   }
   return null
 }

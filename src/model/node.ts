@@ -158,8 +158,13 @@ export interface LogSignal {
     | 'controlled-shutdown'
     | 'started'
     | 'fatal'
+  /** Shortened for display. Match patterns against `getFullLine`. */
   readonly line: string
+  /** Only if `line` is shortened. */
+  readonly fullLine?: string
 }
+
+export const getFullLine = ({ line, fullLine }: LogSignal): string => fullLine ?? line
 
 /** What the log of a running broker says about one of its replicas, or about its log cleaner. */
 export interface ReplicaLogEvent {

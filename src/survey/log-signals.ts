@@ -3,7 +3,8 @@
 import { groupBy } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOr } from '../model/known.ts'
-import { type ClusterNode, isNodeDown, type LogSignal, OPEN_FILES_PATTERN } from '../model/node.ts'
+import { shortenLogLine } from '../model/log-lines.ts'
+import { type ClusterNode, getFullLine, isNodeDown, type LogSignal, OPEN_FILES_PATTERN } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, minutes, parseInstant, seconds } from '../units.ts'
@@ -44,7 +45,7 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])
   ['corrupt-data', { test: hasDamageSignature }],
   [
     'log-dir-failure',
-    /all log dirs in .{0,400} have failed|LogDirFailureChannel\)|Too many open files|Failed to acquire lock on file \.lock|AccessDeniedException/,
+    /all log dirs in .{0,400} have failed|LogDirFailureChannel(?:\)|(?::\d+)? +- )|Too many open files|Failed to acquire lock on file \.lock|AccessDeniedException/,
   ],
   [
     'log-recovery',
@@ -68,20 +69,19 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])
 
 /** First lines of a new process: lines before them come from an earlier incarnation. */
 const PROCESS_START_PATTERN =
-  /Registered `?kafka:type=kafka\.Log4jController`? MBean|Registered signal handlers for |^===> User$|\bstarting \(kafka\.server\.KafkaServer\)|Starting quorum peer/
+  /Registered `?kafka:type=kafka\.Log4jController`? MBean|Registered signal handlers for |^===> User$|\bstarting \(kafka\.server\.KafkaServer\)|\bKafkaServer(?::\d+)? +- starting$|Starting quorum peer/
 const INVALID_FETCH_PATTERN = /\[ReplicaFetcher [^\]]*\] (?:Found invalid messages during fetch|Error) for partition /
 const RECOVERY_DONE_PATTERN = /Loaded \d+ logs in \d+ ?ms/
 const STACK_FRAME_PATTERN = /^\s+(?:at |\.\.\. \d+ more)/
 /** The lines after a fatal line name its cause, the root cause last. */
 const CAUSE_PATTERN = /^(?:Caused by: )?(?:[a-z][\w$]*\.)+[A-Z][\w$]*(?:Exception|Error|Throwable|Fault)\b/
-/** Enough to read. A line may have megabytes. */
-const MAX_LINE_CHARS = 400
+/** Room for a message with two paths of the greatest length. A line may have megabytes. */
+const MAX_MATCHED_CHARS = 10_000
 
-/** Cuts between words, because redaction would not recognise half a secret. */
-const truncateLine = (line: string): string =>
-  line.length <= MAX_LINE_CHARS
-    ? line
-    : line.slice(0, Math.max(0, line.lastIndexOf(' ', MAX_LINE_CHARS)) || MAX_LINE_CHARS)
+const toSignal = (kind: LogSignalKind, fullLine: string): LogSignal => {
+  const line = shortenLogLine(fullLine)
+  return line === fullLine ? { kind, line } : { kind, line, fullLine }
+}
 
 const classifyLine = (line: string): LogSignalKind | null =>
   SIGNAL_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
@@ -90,14 +90,14 @@ const classifyLine = (line: string): LogSignalKind | null =>
 const METADATA_ERROR_PATTERN = /Got exception while starting SharedServer|Unexpected error in raft IO thread/
 
 const joinHeading = (heading: string | undefined, line: string): string =>
-  heading !== undefined && hasDamageSignature(`${heading}: ${line}`) ? truncateLine(`${heading}: ${line}`) : line
+  heading !== undefined && hasDamageSignature(`${heading}: ${line}`) ? `${heading}: ${line}` : line
 
 /** Kafka repeats a damaged file for every partition. */
 const MAX_DAMAGE_SIGNALS = 50
 
 const isNewDamage = (signals: readonly LogSignal[], line: string): boolean => {
   const own = signals.filter(({ kind }) => kind === 'corrupt-data')
-  return own.length < MAX_DAMAGE_SIGNALS && own.every((signal) => signal.line !== line)
+  return own.length < MAX_DAMAGE_SIGNALS && own.every((signal) => getFullLine(signal) !== line)
 }
 
 /**
@@ -112,8 +112,9 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
   let afterFetch = false
   for (const full of lines) {
     // A line may quote a file of zeros.
-    const line = joinHeading(heading, truncateLine(full).replaceAll('\0', ''))
-    heading = METADATA_ERROR_PATTERN.exec(truncateLine(full))?.[0]
+    const text = shortenLogLine(full.replaceAll('\0', ''), MAX_MATCHED_CHARS)
+    const line = joinHeading(heading, text)
+    heading = METADATA_ERROR_PATTERN.exec(text)?.[0]
     if (PROCESS_START_PATTERN.test(line)) signals = []
     if (RECOVERY_DONE_PATTERN.test(line)) signals = signals.filter((signal) => signal.kind !== 'log-recovery')
     if (STACK_FRAME_PATTERN.test(line)) continue
@@ -124,9 +125,9 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
     afterFetch = INVALID_FETCH_PATTERN.test(line)
     if (kind === null || isOfLeader || (afterFetch && kind === 'corrupt-data')) continue
     const last = signals.at(-1)
-    if (last?.kind !== kind || (kind === 'fatal' && last.line !== line)) signals.push({ kind, line })
-    else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push({ kind, line })
-    else if (kind === 'log-recovery') signals[signals.length - 1] = { kind, line }
+    if (last?.kind !== kind || (kind === 'fatal' && getFullLine(last) !== line)) signals.push(toSignal(kind, line))
+    else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push(toSignal(kind, line))
+    else if (kind === 'log-recovery') signals[signals.length - 1] = toSignal(kind, line)
   }
   return signals
 }

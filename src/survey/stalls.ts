@@ -35,8 +35,7 @@ const EVENT_PATTERNS = (
 ).map(([kind, text]) => [kind, new RegExp(String.raw`^(?:\[[\w-]+\] )?${text}`)] as const)
 /** Up to the first level in the line, and the thread and the logger where the layout has them next. */
 const HEADER_PATTERN = /^.{0,120}?\b(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\]?:? +(?:(?:\[[^\]]*\] +)?[\w.$:]+ +- )?/
-const JSON_MESSAGE_PATTERN = /"(?:message|msg)": ?"((?:[^"\\]|\\.)*)/
-const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: ([^"\\]{1,120}))?/g
+const EXCEPTION_PATTERN = /\b([A-Z]\w*(?:Exception|Error))\b(?:: (.{1,120}))?/
 /** A line of the stack trace that follows an event. */
 const TRACE_PATTERN = /^(?:\s|Caused by: |(?:[a-z][\w$]*\.)+[A-Z])/
 const FOLDER_REPLACED_PATTERN = /(?:Created log|Log) for partition ([\w.-]+) (?:in|is renamed to) /
@@ -44,16 +43,15 @@ const FETCHER_ADDED_PATTERN = /Added fetcher to broker \d+ for partitions /
 /** From Kafka 3.5 to 3.9 the thread logs its start and its death to the main log, and the rest to the cleaner's. */
 const CLEANER_STARTED_PATTERN = /Starting the log cleaner|\[kafka-log-cleaner-thread-0\]:? Starting/
 
-/** A line of a stack trace begins with its exception. A line of JSON has the whole trace, with the root cause last. */
+/** A line of a stack trace begins with its exception. */
 const findException = (line: string): string | null => {
-  const [, name, message] = [...line.matchAll(EXCEPTION_PATTERN)].at(line.startsWith('{') ? -1 : 0) ?? []
+  const [, name, message] = EXCEPTION_PATTERN.exec(line) ?? []
   if (name === undefined || name === 'Error') return null
   return message === undefined ? name : `${name}: ${message.trim()}`
 }
 
 const matchEvent = (line: string): ReplicaLogEvent | null => {
-  const isJson = line.startsWith('{')
-  const message = isJson ? (JSON_MESSAGE_PATTERN.exec(line)?.[1] ?? '') : line.replace(HEADER_PATTERN, '')
+  const message = line.replace(HEADER_PATTERN, '')
   for (const [kind, pattern] of EVENT_PATTERNS) {
     const match = pattern.exec(message)
     if (match === null) continue
@@ -63,7 +61,7 @@ const matchEvent = (line: string): ReplicaLogEvent | null => {
       partition,
       leader: leader === undefined ? null : Number(leader),
       offset: offset === undefined ? null : Number(offset),
-      error: isJson ? findException(line) : null,
+      error: null,
       repeated: false,
     }
   }

@@ -1,6 +1,7 @@
 // Splits each adapter into a read half and a write half, so that a step that only reads has no object that could write.
 // `pick` does not bind methods: an adapter must be an object of functions that do not use `this`.
 import { pick } from '../../collections.ts'
+import { unfoldLogLine } from '../../model/log-lines.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
@@ -12,8 +13,8 @@ import type {
 } from '../../ports/services.ts'
 
 /**
- * Replaces the platform's name for the cluster by the operator's: prompts and hints show that name. Hides secrets in
- * log lines as soon as they are read, before the lines are cut: half a secret would no longer be recognised.
+ * Replaces the platform's name for the cluster by the operator's: prompts and hints show that name. Every log is read
+ * through here: entries in JSON become plain lines, and secrets are hidden before any line is shortened.
  */
 export const pickPlatformReader = (
   platform: PlatformReader,
@@ -40,8 +41,10 @@ export const pickPlatformReader = (
     'close',
   ]),
   identity: async (signal) => ({ ...(await platform.identity(signal)), cluster }),
-  logs: async (node, options, signal) => (await platform.logs(node, options, signal)).map(redact),
-  cleanerLog: async (node, tail, signal) => ((await platform.cleanerLog?.(node, tail, signal)) ?? []).map(redact),
+  logs: async (node, options, signal) =>
+    (await platform.logs(node, options, signal)).flatMap(unfoldLogLine).map(redact),
+  cleanerLog: async (node, tail, signal) =>
+    ((await platform.cleanerLog?.(node, tail, signal)) ?? []).flatMap(unfoldLogLine).map(redact),
 })
 
 export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({

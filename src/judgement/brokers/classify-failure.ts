@@ -3,7 +3,7 @@
 import { compact } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { type ClusterNode, getFullLine } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import {
   type BrokerFailure,
@@ -254,7 +254,7 @@ const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register wi
 const classifyByExit: FailureRule = (facts) => {
   const { node } = facts
   const exit = valueOr(node.lastExit, null)
-  const quorum = facts.signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(signal.line))
+  const quorum = facts.signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(getFullLine(signal)))
   if (quorum !== undefined)
     return hasQuorum(facts.survey)
       ? buildFailure('fatal-start-up', 'yes', quorum.line, 'there is a quorum again', getLogSource(facts))

@@ -1,7 +1,7 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
 import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, mapKnown } from '../../model/known.ts'
-import { type ClusterNode, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
@@ -299,7 +299,7 @@ const checkPort = (facts: FailureFacts, line: string): RepairStatus => {
 /** The platform would have reported locks and missing permissions on this machine. */
 const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {
   // Open files were closed when the process ended.
-  if (facts.signals.some((signal) => OPEN_FILES_PATTERN.test(signal.line)))
+  if (facts.signals.some((signal) => OPEN_FILES_PATTERN.test(getFullLine(signal))))
     return {
       repaired: true,
       detail: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again',

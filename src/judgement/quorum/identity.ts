@@ -6,6 +6,7 @@ import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
   filterNodesByRole,
+  getFullLine,
   isNodeDown,
   isScaleDownLeftover,
   parsePodOrdinal,
@@ -49,7 +50,7 @@ const listDetachedBrokers = (now: Survey): readonly number[] => {
 const TRUNCATION_PATTERN = /requested truncation to offset \d+, which is below the current high watermark/
 
 const describeTruncationExit = ({ name, signals }: ClusterNode): string | null =>
-  signals.known && signals.value.some(({ line }) => TRUNCATION_PATTERN.test(line))
+  signals.known && signals.value.map(getFullLine).some((line) => TRUNCATION_PATTERN.test(line))
     ? `${name} exited because its metadata log is longer`
     : null
 

@@ -8,6 +8,7 @@ import { readCleanerLogByShell } from '../../../src/adapters/log-dir/cleaner-log
 import { openLocalShell } from '../../../src/adapters/log-dir/data-files.ts'
 import { formatReplicaRemovedLog, formatUncleanableLog } from '../../../src/adapters/simulated/log-lines.ts'
 import { planThrottleRemoval } from '../../../src/judgement/plans/stalled-replicas.ts'
+import { unfoldLogLine } from '../../../src/model/log-lines.ts'
 import type { ReplicationThrottle } from '../../../src/model/survey.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'
 import { checkLeaderRecords, mergeCleanerLog, parseReplicaEvents } from '../../../src/survey/stalls.ts'
@@ -47,7 +48,9 @@ describe('the log of a running broker', () => {
       message: 'Unexpected exception thrown when cleaning log. Marking its partition (pay-0) as uncleanable',
       stack: 'kafka.log.LogCleaningException: x\nCaused by: org.apache.kafka.common.errors.CorruptRecordException: bad',
     })
-    expect(parseReplicaEvents([line])).toMatchObject([{ kind: 'uncleanable', error: 'CorruptRecordException: bad' }])
+    expect(parseReplicaEvents(unfoldLogLine(line))).toMatchObject([
+      { kind: 'uncleanable', error: 'CorruptRecordException: bad' },
+    ])
   })
 
   it.each([
@@ -70,7 +73,9 @@ describe('the log of a running broker', () => {
 describe('the words of an event', () => {
   it.each([...DIED.slice(0, 1), ...FAILED, ...formatUncleanableLog('pay-0')])('in a group id are none: %s', (text) => {
     const message = `[GroupCoordinator 1]: Preparing to rebalance group ${text}`
-    expect(parseReplicaEvents([`[2026-01-15 03:00:00,000] INFO ${message}`, JSON.stringify({ message })])).toEqual([])
+    expect(
+      parseReplicaEvents([`[2026-01-15 03:00:00,000] INFO ${message}`, ...unfoldLogLine(JSON.stringify({ message }))]),
+    ).toEqual([])
   })
 
   it.each(['2026-01-15 03:00:00,000 ERROR', '2026-01-15 03:00:00 ERROR [thread-0] LogCleaner$CleanerThread:138 -'])(

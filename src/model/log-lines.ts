@@ -1,0 +1,79 @@
+// Turns log entries in JSON into the lines of Kafka's default layout, so that every parser reads one format. It knows
+// the templates of Log4j 2 (ECS, Logstash, GELF, GCP), its JsonLayout, and Logback's Logstash encoder.
+import { formatInstant, isInstant, parseInstant } from '../units.ts'
+
+const FIELDS = {
+  message: ['message', 'msg', 'short_message', '@message'],
+  time: ['@timestamp', 'timestamp', 'time', 'ts', 'timeMillis', 'instant.epochSecond', 'timestampSeconds'],
+  level: ['log.level', 'level', 'severity'],
+  logger: ['log.logger', 'logger_name', 'loggerName', 'logger', '_logger'],
+} as const
+
+const STACK_TRACE_PATTERN = /\n(?:\s+at |Caused by: )|^(?:[a-z][\w$]*\.)+[A-Z][\w$]*(?:Exception|Error)(?:: |\n)/
+const LEVEL_PATTERN = /^(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)/
+/** GELF has the numbers of syslog. */
+const SYSLOG_LEVELS = ['FATAL', 'FATAL', 'FATAL', 'ERROR', 'WARN', 'INFO', 'INFO', 'DEBUG']
+/** A larger time counts milliseconds. */
+const MAX_EPOCH_SECONDS = 1e11
+const MAX_DEPTH = 12
+
+type Fields = ReadonlyMap<string, unknown>
+
+/** `{ log: { level } }` and `{ "log.level" }` give the same key. */
+const flatten = (value: unknown, path: readonly string[] = []): readonly (readonly [string, unknown])[] =>
+  typeof value === 'object' && value !== null
+    ? Object.entries(path.length < MAX_DEPTH ? value : {}).flatMap(([key, inner]) => flatten(inner, [...path, key]))
+    : [[path.join('.'), value]]
+
+const parseFields = (line: string): Fields => {
+  try {
+    return new Map(flatten(JSON.parse(line)))
+  } catch {
+    return new Map()
+  }
+}
+
+/** In UTC. A time without a zone stays as it is written. */
+const formatTime = (time: unknown): string => {
+  const unit = Number(time) < MAX_EPOCH_SECONDS ? 1000 : 1
+  const text = String(time).replace(',', '.')
+  const at = typeof time === 'number' ? time * unit : parseInstant(text.replace(/[T ]([\d:.]+)$/, 'T$1Z'))
+  return isInstant(at) ? `[${formatInstant(at).replace(/T(.*)\.(\d+)Z/, ' $1,$2')}] ` : ''
+}
+
+const formatLevel = (level: unknown): string =>
+  (typeof level === 'number' ? SYSLOG_LEVELS[level] : LEVEL_PATTERN.exec(String(level).toUpperCase())?.[0]) ?? 'INFO'
+
+/** JsonLayout has an exception as an object, with its cause inside. */
+const formatThrown = (fields: Fields, key: string): readonly string[] =>
+  fields.has(`${key}.name`)
+    ? [
+        [fields.get(`${key}.name`), fields.get(`${key}.message`)].filter(Boolean).join(': '),
+        ...formatThrown(fields, `${key}.cause`),
+      ]
+    : []
+
+/** Templates name the field freely, so kdr recognises a stack trace by its text. The longest is the whole one. */
+const findStackTrace = (fields: Fields, message: string): string =>
+  [...fields.values(), formatThrown(fields, 'thrown').join('\nCaused by: ')]
+    .filter((value) => typeof value === 'string')
+    .filter((text) => text !== message && STACK_TRACE_PATTERN.test(text))
+    .sort((a, b) => b.length - a.length)[0] ?? ''
+
+/** One entry as `[time] LEVEL message (logger)` and its stack trace. Any other line is returned as it is. */
+export const unfoldLogLine = (line: string): readonly string[] => {
+  if (!line.startsWith('{')) return [line]
+  const fields = parseFields(line)
+  const get = (name: keyof typeof FIELDS) => FIELDS[name].map((key) => fields.get(key)).find(Boolean)
+  const [message, logger] = [get('message'), get('logger')]
+  if (typeof message !== 'string') return [line]
+  const entry = `${formatTime(get('time'))}${formatLevel(get('level'))} ${message}${logger ? ` (${logger})` : ''}`
+  return `${entry}\n${findStackTrace(fields, message)}`.trimEnd().split(/\r?\n/)
+}
+
+/** Enough to read. */
+const MAX_SHOWN_CHARS = 400
+
+/** Cuts between words, because redaction would not recognise half a secret. */
+export const shortenLogLine = (line: string, max = MAX_SHOWN_CHARS): string =>
+  line.length <= max ? line : line.slice(0, Math.max(0, line.lastIndexOf(' ', max)) || max)

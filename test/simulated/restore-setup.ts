@@ -1,6 +1,7 @@
 // A simulated cluster with some topics and a group, its backup, and a restore that is composed as src/cli does it.
 import { expect } from 'vitest'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
+import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../src/backup/restore/options.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
@@ -78,6 +79,7 @@ export const backUpSimulation = async (
   store: MemoryStore,
   type: 'full' | 'incremental' = 'full',
   topics: readonly string[] = [],
+  encryption: ArchiveEncrypter | null = null,
 ): Promise<string> => {
   const { name } = await createBackup(
     {
@@ -85,7 +87,7 @@ export const backUpSimulation = async (
       topics,
       schemasTopic: '_schemas',
       compression: 'none',
-      encryption: null,
+      encryption,
       bytesPerSecond: null,
       rack: null,
       parallel: 2,
@@ -120,9 +122,14 @@ export const DEFAULT_RESTORE_OPTIONS: RestoreOptions = {
   groups: true,
 }
 
-export const composeRestore = (simulation: Simulation, store: MemoryStore, options: Partial<RestoreOptions>) => {
+export const composeRestore = (
+  simulation: Simulation,
+  store: MemoryStore,
+  options: Partial<RestoreOptions>,
+  keyring: ArchiveKeyring | null = null,
+) => {
   const scenario = buildRestoreRunbook({
-    open: async (name) => ({ archives: await openBackupChain(store, name, null, signal), lossy: null }),
+    open: async (name) => ({ archives: await openBackupChain(store, name, keyring, signal), lossy: null }),
   })
   const { deps, events } = composeRun(simulation)
   return {

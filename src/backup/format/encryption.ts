@@ -75,7 +75,7 @@ const wrongKeyError = (
   hint = 'kdr backup show names the right keys; set one with backup: { encryption: { identity: … } } or passphrase',
 ): KdrError => new KdrError(message, { code: 'wrong-key', exit: 'wrongKey', hint })
 
-const formatRecipients = (recipients: readonly string[]): string =>
+export const formatRecipients = (recipients: readonly string[]): string =>
   recipients.map((recipient) => (recipient === 'passphrase' ? 'a passphrase' : recipient)).join(', ')
 
 export const missingArchiveKeyError = (name: string, recipients: readonly string[]): KdrError =>
@@ -142,11 +142,12 @@ export const createArchiveKeyring = async (
     return own.trim()
   }
   /** The archives that one process writes share their identity, and unwrapping it takes 1 s. */
-  const unwrapped = new Map<string, string | null>()
-  const unwrapOnce = async (identity: Uint8Array): Promise<string | null> => {
+  const unwrapped = new Map<string, Promise<string | null>>()
+  const unwrapOnce = (identity: Uint8Array): Promise<string | null> => {
     const key = toBuffer(identity).toString('base64')
-    if (!unwrapped.has(key)) unwrapped.set(key, await unwrapIdentity(identity))
-    return unwrapped.get(key) ?? null
+    const unwrapping = unwrapped.get(key) ?? unwrapIdentity(identity)
+    unwrapped.set(key, unwrapping)
+    return unwrapping
   }
   return {
     unlock: async (identity) => {

@@ -11,9 +11,11 @@ import { parseStrictJson, rfc3339TimeSchema } from '../format/json.ts'
 import { CUT_ENTRY_PATH } from '../format/layout.ts'
 import type { ArchiveReference, PartitionBackup } from '../format/manifest.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { tryKeys } from '../read/try-keys.ts'
 import { createTopicMatcher, isChangelogTopic, isRepartitionTopic, selectTopicsToRestore } from '../topic-selection.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import { pinTopics, type TopicPins } from './pin-topics.ts'
+import { indexArchivePartitions, iterateSegments } from './stored-partitions.ts'
 
 type Archives = RestoreChain['archives']
 
@@ -187,7 +189,20 @@ export const limitChainToTime = async (
 
 type ArchiveReferences = readonly ArchiveReference[]
 
-/** Opens what a restore with these options reads. `chosen`: the archives that an earlier call has returned. */
+/** The archives from which a restore with these options loads records. */
+const listLoadedArchives = async (archives: Archives, options: RestoreOptions, signal: AbortSignal) => {
+  const metadata = await (archives.at(-1) as RestoreArchive).metadata(signal)
+  const { topics } = selectTopicsToRestore(options.what === 'metadata' ? [] : metadata.topics, options)
+  const loaded = new Set<RestoreArchive>()
+  for (const rows of indexArchivePartitions(archives, new Set(topics.map(({ source }) => source.name))).values())
+    for (const parts of rows.values()) for (const { archive } of iterateSegments(parts)) loaded.add(archive)
+  return [...loaded]
+}
+
+/**
+ * Opens what a restore with these options reads, and tries the keys on it. `chosen`: the archives that an earlier call
+ * has returned.
+ */
 export const openRestoreChain = async (
   open: (name: string, chosen: ArchiveReferences) => Promise<RestoreChain>,
   options: RestoreOptions,
@@ -196,5 +211,8 @@ export const openRestoreChain = async (
 ): Promise<RestoreChain> => {
   const split = chosen.findIndex(({ name }) => name === options.earlier) + 1
   const earlier = options.earlier === undefined ? [] : (await open(options.earlier, chosen.slice(0, split))).archives
-  return limitChainToTime(await open(options.name, chosen.slice(split)), earlier, options, signal)
+  const chain = await limitChainToTime(await open(options.name, chosen.slice(split)), earlier, options, signal)
+  if (chain.archives.some(({ manifest }) => manifest.encryption !== null))
+    await tryKeys(await listLoadedArchives(chain.archives, options, signal), signal)
+  return chain
 }

@@ -21,7 +21,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
-import { getAccessPart, type RestoreContext } from '../restore/context.ts'
+import { getAccessPart, type RestoreContext, requireReadableChain } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { toNewTopics } from '../restore/topics.ts'
 import type { TargetTrial } from '../restore/trial.ts'
@@ -309,6 +309,7 @@ export const replaceLiveTopic = (
     budget: { expected: seconds(10), deadline: minutes(15) },
     challenge: ({ topic }) => topic,
     resolve: async (world) => {
+      await requireReadableChain(restore, world)
       const { topic, live: first } = incident.value()
       const found = findLiveTopic(await world.survey(LIVE_TOPIC_ASPECTS), topic)
       if (!('target' in found)) return found

@@ -30,7 +30,7 @@ import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
-import { formatBytes, MIB, minutes, plural } from '../../units.ts'
+import { formatBytes, hours, MIB, minutes, plural } from '../../units.ts'
 
 export interface ChosenBackup {
   readonly name: string
@@ -132,6 +132,10 @@ export const openChosenChain = async (
     exit: 'refused',
   })
 }
+
+/** For steps that delete: a resumed run has not read the backup yet, and may have other keys or another store. */
+export const requireReadableChain = (restore: Pick<RestoreContext, 'open' | 'chosen'>, world: ProgressWorld) =>
+  openChosenChain(restore, world, world.clock.deadline(hours(24)))
 
 export const readChosenMetadata = async (
   restore: Pick<RestoreContext, 'open' | 'chosen'>,

@@ -13,7 +13,14 @@ import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
-import { indexTopicPlans, type RestoreContext, restoresData, TOPICS_UNREADABLE, toTopicShapes } from './context.ts'
+import {
+  indexTopicPlans,
+  type RestoreContext,
+  requireReadableChain,
+  restoresData,
+  TOPICS_UNREADABLE,
+  toTopicShapes,
+} from './context.ts'
 
 export interface RestoreTopicsTarget {
   readonly topics: readonly string[]
@@ -89,6 +96,7 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
     resolve: async (world) => {
       const replaced = restore.plan.value().topics.flatMap(({ was, target }) => (was === 'replace' ? [target] : []))
       if (replaced.length === 0) return { nothing: 'no topic has to be replaced' }
+      await requireReadableChain(restore, world)
       const left = filterExistingTopics(await world.survey(['contents']), replaced)
       if (left === null) return { unknown: TOPICS_UNREADABLE }
       return left.length === 0 ? { nothing: 'they are already deleted' } : { target: { topics: left } }

@@ -1,0 +1,34 @@
+// Tries the configured keys on archives. Checksums do not need a key, and the keys may have changed within a chain.
+import { hasCode, KdrError } from '../../errors.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import { formatRecipients } from '../format/encryption.ts'
+import type { ManifestEntry } from '../format/manifest.ts'
+import type { BackupArchive } from './read-archive.ts'
+
+const PARALLEL_ARCHIVES = 8
+
+/** Decrypts the smallest entry of each part, because each worker of a backup writes its parts with its own settings. */
+const tryArchiveKeys = async ({ manifest, entry: read }: BackupArchive, signal: AbortSignal): Promise<void> => {
+  if (manifest.encryption === null) return
+  const smallest = new Map<ManifestEntry['part'], ManifestEntry>()
+  for (const entry of manifest.entries)
+    if (entry.encrypted && entry.bytes < (smallest.get(entry.part)?.bytes ?? Number.POSITIVE_INFINITY))
+      smallest.set(entry.part, entry)
+  try {
+    for (const { path } of smallest.values()) await read(path, signal)
+  } catch (cause) {
+    if (!hasCode(cause, 'wrong-key')) throw cause
+    const recipients = formatRecipients(manifest.encryption.recipients)
+    throw new KdrError(`${manifest.name} is encrypted for ${recipients}, and no configured key opens it`, {
+      code: 'wrong-key',
+      exit: 'wrongKey',
+      hint: 'add its key to backup: { encryption: { identity: { file: … } } }, one key a line, or set the passphrase',
+      cause,
+    })
+  }
+}
+
+/** Throws `wrong-key` (exit 22) with the name of the archive, `archive-corrupt`, and the store's errors. */
+export const tryKeys = async (archives: readonly BackupArchive[], signal: AbortSignal): Promise<void> => {
+  await mapConcurrently(archives, PARALLEL_ARCHIVES, (archive) => tryArchiveKeys(archive, signal))
+}

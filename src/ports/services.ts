@@ -72,6 +72,8 @@ export interface ConnectorOffset {
 
 /** `url` is a worker. Errors: as for `ConnectReader`. */
 export interface ConnectorReader {
+  /** Of the Kafka cluster that the worker is connected to; null: it does not say. */
+  clusterId(url: string, signal: AbortSignal): Promise<string | null>
   /** null: there is no such connector. */
   describe(
     url: string,

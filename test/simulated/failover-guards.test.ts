@@ -169,3 +169,17 @@ it('locks both clusters', async () => {
   await expect(pair.run('failover')).rejects.toMatchObject({ code: 'locked' })
   expect(await pair.sims.b.lock.inspect(pair.sims.b.identity)).toBeNull()
 })
+
+it.each([
+  ['no override', undefined, 'refused'],
+  ['an override that names its source', 'b:9092', 'refused'],
+  ['an override that names neither cluster', 'proxy:9092', 'refused'],
+  ['an override that names its target', 'PLAINTEXT://A:9092, a2:9092', 'ok'],
+])('a reverse connector on the worker of the standby, with %s', async (_, servers, exit) => {
+  const reverse = { ...REPLAY_FILTER, ...(servers && { 'producer.override.bootstrap.servers': servers }) }
+  const pair = await openPair({ mirror: 'connect', reverse })
+  pair.reverse.workerCluster = pair.b
+  expect(await pair.run('failover-planned')).toMatchObject({ exit })
+  expect(pair.reverse.state).toBe(exit === 'ok' ? 'RUNNING' : 'STOPPED')
+  expect(pair.canWrite('a')).toBe(exit === 'refused')
+})

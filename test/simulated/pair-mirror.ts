@@ -92,6 +92,8 @@ export class SimMirror {
   /** On Connect: what the operator has asked for, and how long its tasks go on after a stop. */
   state: 'RUNNING' | 'STOPPED' = 'STOPPED'
   lingers = 0
+  /** The cluster that its Connect worker is connected to. */
+  workerCluster: SimCluster
   /** The process of the other direction runs this one with its stored configuration until then. */
   borrowedUntil = 0
   #stoppedAt = Number.NEGATIVE_INFINITY
@@ -107,9 +109,12 @@ export class SimMirror {
     this.source = source
     this.target = target
     this.isOnConnect = isOnConnect
+    this.workerCluster = target.cluster
     this.config = {
       'source.cluster.alias': source.alias,
       'target.cluster.alias': target.alias,
+      'source.cluster.bootstrap.servers': `${source.alias}:9092`,
+      'target.cluster.bootstrap.servers': `${target.alias}:9092`,
       'topics.exclude': 'mm2.*, __.*, connect-.*',
       'consumer.isolation.level': 'read_committed',
       'sync.group.offsets.enabled': 'true',

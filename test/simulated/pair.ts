@@ -298,6 +298,7 @@ export class SimPair {
       return work()
     }
     return {
+      clusterId: () => call(() => mirror.workerCluster.clusterId),
       describe: (_, name) =>
         call(() => {
           const tasks =

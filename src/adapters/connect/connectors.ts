@@ -42,6 +42,11 @@ export const openConnectors = (connection: HttpConnection): ConnectorReader & Co
     return parsed.output
   }
   return {
+    clusterId: async (url, signal) => {
+      const request = { method: 'GET', path: '/', accept: 'application/json' } as const
+      const answer = parseResponseJson((await sendHttpRequest('connect', url, request, connection, signal)).text)
+      return v.is(v.object({ kafka_cluster_id: v.string() }), answer) ? answer.kafka_cluster_id : null
+    },
     describe: async (url, name, signal) => {
       const [status, config] = await Promise.all(['status', 'config'].map((at) => send(url, 'GET', [name, at], signal)))
       if (config === null) return null

@@ -90,14 +90,14 @@ export const openPair = async (
   const open = async (member: PairMember) => {
     const world = await openSideWorld(invocation, member, access, labs)
     const { connect, platform } = world.settings
-    const { describe, ...connectors } = openConnectors({
+    const { describe, clusterId, ...connectors } = openConnectors({
       dial: world.ports.platform.dial,
       ca: connect?.ca ?? null,
       auth: connect?.auth ?? null,
       timeout: computeRequestTimeout(platform.kind, world.timeout),
     })
     const connectUrls = connect?.urls ?? []
-    const side: PairSide = { ...member, ports: world.ports, connectors: { describe }, connectUrls }
+    const side: PairSide = { ...member, ports: world.ports, connectors: { describe, clusterId }, connectUrls }
     return { world, side, write: world.write && { ...world.write, connectors } }
   }
   const results = await Promise.allSettled([open(settings.primary), open(settings.standby)])

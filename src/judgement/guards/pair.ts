@@ -5,7 +5,7 @@ import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { GuardId } from '../../model/guards.ts'
 import { valueOr } from '../../model/known.ts'
-import { isTopicMirrored, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
+import { isTopicMirrored, PRODUCER_SERVERS_KEY, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { MirrorView, Survey } from '../../model/survey.ts'
@@ -238,6 +238,26 @@ const explainMissingFilter = (now: Survey, { settings, control }: MirrorView): G
 
 export const replayFilterGuard = buildPairGuard('no-loop', (now) => explainMissingFilter(now, getPair(now).incoming))
 
+/** A connector writes to the cluster of its worker, and ignores `target.cluster.bootstrap.servers` for that. */
+export const refuseWrongDestination = (now: Survey, which: 'incoming' | 'outgoing'): GuardRefusal | null => {
+  const pair = getPair(now)
+  const { control, settings, workerClusterId = null } = pair[which]
+  if (control !== 'connect' || settings === null) return null
+  const [target, { cluster }] = which === 'incoming' ? [now, pair.to] : [pair.source, pair.from]
+  const id = findClusterId(target)
+  const areIdsKnown = id !== null && workerClusterId !== null
+  const doubtful = settings.destinations.filter(
+    (each) => each !== 'target' && !(each === 'worker' && areIdsKnown && id === workerClusterId),
+  )
+  if (doubtful.length === 0) return null
+  const isWrong = doubtful.includes('source') || (doubtful.includes('worker') && areIdsKnown)
+  const because =
+    `the connector ${settings.connectors.join(', ')} ${isWrong ? 'does' : 'may'} not write to ${cluster}, ` +
+    'and could copy its source into itself without end'
+  const instead = `set its ${PRODUCER_SERVERS_KEY} to the value of its target.cluster.bootstrap.servers`
+  return buildRefusal('no-loop', because, [nameMirror(pair[which])], instead, isWrong ? {} : FORCIBLE)
+}
+
 /** Before a mirror starts. */
 export const noLoopGuard = (which: 'incoming' | 'outgoing') =>
   buildPairGuard('no-loop', (now) => {
@@ -263,7 +283,8 @@ export const noLoopGuard = (which: 'incoming' | 'outgoing') =>
       )
     if (!seeded)
       return buildRefusal('no-loop', 'the mirror is not seeded, and would copy every record back', [nameMirror(mirror)])
-    if (route.source === pair.settings.primary.alias) return null
+    const misdirected = refuseWrongDestination(now, which)
+    if (misdirected?.force === null || route.source === pair.settings.primary.alias) return misdirected
     if (settings !== null && settings.policy !== policy)
       return refuse(`the reverse mirror has the ${settings.policy} policy`, `give it the ${policy} policy`)
     if (opposite.settings !== null && opposite.settings.syncsOnTarget !== (settings?.syncsOnTarget ?? false))
@@ -272,7 +293,8 @@ export const noLoopGuard = (which: 'incoming' | 'outgoing') =>
         'give both the same offset-syncs.topic.location',
         settings === null ? FORCIBLE : {},
       )
-    return which === 'incoming' && replay.length > 0 && settings !== null ? explainMissingFilter(now, mirror) : null
+    const needsFilter = which === 'incoming' && replay.length > 0 && settings !== null
+    return (needsFilter ? explainMissingFilter(now, mirror) : null) ?? misdirected
   })
 
 export const strandedSavedGuard = (getSaved: () => { readonly records: number; readonly archive: string | null }) =>

@@ -46,6 +46,11 @@ interface MirrorNameFilter {
   readonly exclude: readonly string[]
 }
 
+export const PRODUCER_SERVERS_KEY = 'producer.override.bootstrap.servers'
+
+/** `other`: servers that the connector names for neither cluster. */
+type MirrorDestination = 'worker' | 'source' | 'target' | 'other'
+
 export interface MirrorSettings extends MirrorRoute {
   /** The names of the source connectors. */
   readonly connectors: readonly string[]
@@ -67,6 +72,8 @@ export interface MirrorSettings extends MirrorRoute {
   readonly dropsReplayed: boolean
   /** It copies `max.message.bytes` of a topic to the target. */
   readonly copiesSizeLimit: boolean
+  /** Where the producer of each source connector writes. Without an override, that is the cluster of its worker. */
+  readonly destinations: readonly MirrorDestination[]
   /** It is older than 3.5, so its checkpoints can skip records (KAFKA-12468); null: not known. */
   readonly isOld: boolean | null
 }
@@ -119,6 +126,14 @@ const hasReplayFilter = (config: MirrorConnectorConfig['config']): boolean =>
     )
   })
 
+const findDestination = (config: MirrorConnectorConfig['config']): MirrorDestination => {
+  const listServers = (key: string) => splitList(config[key]?.toLowerCase().replaceAll(/\w+:\/\//g, '') ?? '')
+  const servers = listServers(PRODUCER_SERVERS_KEY)
+  if (servers.length === 0) return 'worker'
+  const isOf = (side: string) => listServers(`${side}.cluster.bootstrap.servers`).some((at) => servers.includes(at))
+  return (['source', 'target'] as const).find(isOf) ?? 'other'
+}
+
 /** Of the source connectors and the checkpoint connectors of one direction; null: it has no source connector. */
 export const toMirrorSettings = (
   connectors: readonly MirrorConnectorConfig[],
@@ -166,6 +181,7 @@ export const toMirrorSettings = (
         isOn(config['sync.topic.configs.enabled']) &&
         !matchesAny(splitList(config['config.properties.exclude'] ?? ''), 'max.message.bytes', false),
     ),
+    destinations: configs.map(findDestination),
     // Tasks have an index since 3.5 (KAFKA-14838).
     isOld: tasks.length === 0 ? null : tasks.some((task) => task['task.index'] === undefined),
   }

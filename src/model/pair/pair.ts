@@ -164,6 +164,8 @@ export interface MirrorStatus {
   readonly place: { readonly cluster: string; readonly address: string } | null
   /** As Connect has them, with logins: never part of a target. Empty for any other mirror. */
   readonly connectors: readonly { readonly name: string; readonly config: Readonly<Record<string, string>> }[]
+  /** On Connect: the id of the Kafka cluster of its worker; null: the worker does not say. */
+  readonly workerClusterId?: string | null
   /** Whether the stored state of a dedicated MirrorMaker pauses its connectors; omitted: kdr found no stored state. */
   readonly isPaused?: boolean
 }

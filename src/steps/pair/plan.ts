@@ -1,9 +1,9 @@
 // The first steps of a move between the clusters of a pair: whether there is anything to do, and what an unplanned
 // failover loses.
-import { compact, unique } from '../../collections.ts'
+import { compact, omitUndefined, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { primaryLostGuard } from '../../judgement/guards/pair.ts'
+import { primaryLostGuard, refuseWrongDestination } from '../../judgement/guards/pair.ts'
 import {
   getPair,
   getPairRecord,
@@ -25,6 +25,7 @@ import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { formatDuration, formatInstant, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { explainNoAcls } from '../restore/permissions.ts'
 import { type PairMove, resolveOnPair, SHORT_BUDGET, startReadDeadline } from './context.ts'
+import { explainNoOutgoingMirror } from './mirror.ts'
 import type { SourceSettingsReader } from './settings.ts'
 
 export interface MovePlan {
@@ -41,7 +42,8 @@ const explainSilence = (side: Survey, cluster: string, hint: string): StepResolu
   return { blocked: why, hint }
 }
 
-const findObstacle = ({ kind, settings }: PairMove, now: Survey): StepResolution<never> | null => {
+const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null => {
+  const { kind, settings } = move
   const { source, from, to, isPlanned, incoming } = getPair(now)
   const { movingTo, policy } = getPairRecord(now)
   if (hasSwitched(now)) {
@@ -63,6 +65,12 @@ const findObstacle = ({ kind, settings }: PairMove, now: Survey): StepResolution
   const noAcls = settings.fence.kind === 'acl' && isPlanned ? (explainNoAcls(source) ?? explainNoAcls(now)) : null
   if (noAcls !== null)
     return { blocked: `kdr cannot fence by ACLs: ${noAcls}`, hint: `change pairs.${settings.name}.fence` }
+  const misdirected = compact([
+    isPlanned && refuseWrongDestination(now, 'incoming'),
+    explainNoOutgoingMirror(move, now) === null && refuseWrongDestination(now, 'outgoing'),
+  ]).find(({ force }) => force === null)
+  if (misdirected !== undefined)
+    return { blocked: misdirected.because, ...omitUndefined({ hint: misdirected.instead }) }
   if (listMovedTopics(now).length > 0) return null
   return {
     blocked: `kdr finds no topic that the mirror copies from ${from.cluster} under the ${incoming.route.policy} policy`,

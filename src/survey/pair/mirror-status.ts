@@ -70,6 +70,7 @@ const readConnectors = async (side: PairSide, url: string, names: readonly strin
     detail: all.map(describe).join(', '),
     place: { cluster: side.cluster, address: url },
     connectors: all,
+    workerClusterId: await side.connectors.clusterId(url, signal),
   } as const
 }
 

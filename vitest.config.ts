@@ -1,14 +1,18 @@
 // One project per tier: what is real differs, and so does how long it may take.
 import { defineConfig } from 'vitest/config'
 
+// Every tier is a new process, and would compile the whole source again.
+const experimental = { fsModuleCache: true, fsModuleCachePath: '.cache/vitest' }
+
 const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({
-  test: { name, include, ...test },
+  test: { name, include, experimental, ...test },
 })
 
 // Tests without real servers share the modules of their worker: loading the source for each file took longer than the
 // tests.
 export default defineConfig({
   test: {
+    experimental,
     projects: [
       tier(
         'unit',

@@ -7,6 +7,8 @@ export interface StoredObject {
   readonly name: string
   readonly bytes: number
   readonly modified: Instant
+  /** Set if the object cannot be read now: it is in an archive class and not thawed. Reads throw `object-archived`. */
+  readonly archived?: { readonly storageClass: string; readonly isThawing: boolean }
 }
 
 /** Bytes from `start` up to, not including, `end`. */
@@ -23,7 +25,7 @@ export const PAGE_PADDING_BYTES = 8192
 
 /**
  * Errors: `no-such-store`, `no-such-object` (both exit `noSuchStore`), `store-denied`, `store-unreachable`,
- * `store-failed`.
+ * `store-failed`, `object-archived`.
  */
 export interface BackupStoreReader {
   /** The location as people write it: `/var/kafka-backups`, `s3://bucket/prefix`. */

@@ -1,7 +1,8 @@
 // kdr recover topic: every record comes back once, in its order and partition, and no group skips one.
 import { crc32 } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { findBackup, isSavedCopy, scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { findBackup, scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { isSavedCopy } from '../../src/backup/read/chain-ids.ts'
 import { loadManifestPair } from '../../src/backup/read/read-archive.ts'
 import { findEarlierIncarnations } from '../../src/backup/recover/earlier-incarnations.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'

@@ -17,6 +17,7 @@ import { BACKUP_NAME_PATTERN, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '.
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { listStoredNames, listStoredObjects, readWholeObject } from '../small-objects.ts'
 import { findCorruptBackups, listVerifications } from '../verify/results.ts'
+import { isSavedCopy } from './chain-ids.ts'
 import {
   type BackupDamage,
   type BackupListing,
@@ -30,13 +31,6 @@ import {
   listChain,
 } from './links.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
-
-/** The beginning of the chain id of a topic that kdr recover topic has saved before it deleted it. */
-export const SAVED_COPY_CHAIN_PREFIX = 'saved-'
-
-/** Such a copy has one topic that no longer exists: it is not `latest`, and no backup continues it. */
-export const isSavedCopy = ({ chain }: Pick<BackupManifest, 'chain'>): boolean =>
-  chain.sequence === 0 && chain.id.startsWith(SAVED_COPY_CHAIN_PREFIX)
 
 // Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with
 // a missing or damaged backup, which would fail only at a restore.

@@ -202,7 +202,7 @@ export const createArchiveSource = async (
 ): Promise<ArchiveSource> => {
   const opener = await loadDecryptionKeys(chosen)
   const { findChainRoute, openBackupChain, verifyChainBytes } = await import('../../backup/read/chain.ts')
-  const { openIfLegacyArchive } = await import('./legacy-archives.ts')
+  const { openIfLegacyArchive } = await import('../../backup/legacy/loose-archives.ts')
   const lease = (await import('../../backup/read/read-leases.ts')).createReadLease(store, systemClock)
   return {
     open: async (name, progress, signal, before) => {

@@ -7,7 +7,7 @@ import {
   listGroupsWithOffsets,
   type TopicBackup,
 } from '../../backup/format/manifest.ts'
-import { isSavedCopy } from '../../backup/read/catalog.ts'
+import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { loadManifestPair, openArchive } from '../../backup/read/read-archive.ts'
 import {
   type CombinedTopic,

@@ -3,7 +3,7 @@
 import { createBackup } from '../../backup/create/create-backup.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
 import { maxOffset } from '../../backup/offsets.ts'
-import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/catalog.ts'
+import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Decision, decide, type GuardRefusal, type Step, type StepProgress } from '../../engine/step.ts'

@@ -3,7 +3,8 @@
 
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata, GroupBackup } from '../../backup/format/manifest.ts'
-import { isSavedCopy, scanBackupStore } from '../../backup/read/catalog.ts'
+import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
 import { compact, groupBy, isPlainObject, parseJsonObject, unique } from '../../collections.ts'
 import { act, inspect, type Step } from '../../engine/step.ts'

@@ -22,13 +22,13 @@ import { decodeSavedSurvey, manifestToSavedSurvey } from '../../../src/backup/sa
 import { planShardedBackup } from '../../../src/backup/shards/plan-shards.ts'
 import { backUpShard } from '../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../src/backup/shards/seal.ts'
+import { checkBackupChain, readChainLinks } from '../../../src/backup/verify/check-chain.ts'
 import { SINGLE_VERIFY_SHARD } from '../../../src/backup/verify/results.ts'
 import {
   agreeOnBackupToVerify,
   collectVerifyFindings,
   submitVerifyFindings,
 } from '../../../src/backup/verify/worker-results.ts'
-import { checkBackupChain, readChainLinks } from '../../../src/cli/commands/backup/verify/chain.ts'
 import { readVerifyBaseline, writeVerifyBaseline } from '../../../src/cli/commands/verify/verify.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { serializeSavedSurvey } from '../../../src/model/saved-survey.ts'

@@ -1,5 +1,6 @@
 // kdr backup list: prints the backups of a store, oldest first, with those of the old script.
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
+import type { ClassifiedArchives } from '../../../backup/legacy/loose-archives.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup/read/links.ts'
 import type { UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
@@ -10,7 +11,6 @@ import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
-import type { ClassifiedArchives } from '../../wiring/legacy-archives.ts'
 import { type BackupListRow, formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
 
 export const spec = defineCommand({
@@ -60,13 +60,13 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     const { legacy, own, foreign } =
       loose.length === 0
         ? NO_LOOSE_ARCHIVES
-        : await (await import('../../wiring/legacy-archives.ts')).classifyLooseArchives(
+        : await (await import('../../../backup/legacy/loose-archives.ts')).classifyLooseArchives(
             store,
             loose,
             interruption.signal,
           )
     const backups = [
-      ...legacy,
+      ...legacy.map((one) => ({ ...toBareListRow(one.name, 'lossy'), ...one, encrypted: false })),
       ...readable
         .filter(({ name }) => !broken.has(name) || corrupt.has(name))
         .map((manifest): BackupListRow => {

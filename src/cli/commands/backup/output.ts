@@ -4,7 +4,6 @@ import {
   type BackupStatus,
   type BlockingTransaction,
   getBackupStatus,
-  type PartitionBackup,
 } from '../../../backup/format/manifest.ts'
 import type { RestoreReport } from '../../../backup/restore/options.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
@@ -120,16 +119,6 @@ export const formatBackupList = (
   })
   return formatTable([['NAME', ...(wide ? ['TYPE', 'DATE'] : []), 'STATUS', 'AGE', 'CHAIN', 'SIZE'], ...rows])
 }
-
-type BackupGapRow = Pick<PartitionBackup, 'topic' | 'partition'> & PartitionBackup['gaps'][number]
-
-export const listBackupGaps = (partitions: readonly PartitionBackup[]): readonly BackupGapRow[] =>
-  partitions.flatMap(({ topic, partition, gaps }) => gaps.map((gap) => ({ topic, partition, ...gap })))
-
-export const formatBackupGap = ({ topic, partition, from, to, why }: BackupGapRow): string =>
-  from === to
-    ? `${topic}-${partition} at offset ${from}: ${why}`
-    : `${topic}-${partition} offsets ${from} to ${BigInt(to) - 1n}: ${why}`
 
 /** Records of an open transaction are not a gap: the next backup has them. */
 export const formatOpenTransactionNote = ({

@@ -1,5 +1,7 @@
 // kdr backup show NAME: prints the contents of a backup, the offsets of its groups, and which records Kafka would
 // delete right after a restore.
+
+import { formatBackupGap, listBackupGaps } from '../../../backup/format/gaps.ts'
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import {
   type ArchivedGroupOffset,
@@ -11,9 +13,11 @@ import {
   listGroupsWithOffsets,
   type PartitionBackup,
 } from '../../../backup/format/manifest.ts'
+import { openIfLegacyArchive } from '../../../backup/legacy/loose-archives.ts'
 import { compareByPartition } from '../../../backup/offsets.ts'
 import { describeKnownDamage } from '../../../backup/read/catalog.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
+import { readChainLinks } from '../../../backup/verify/check-chain.ts'
 import { compact, groupBy, omitUndefined, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { type DeploymentSummary, summarizeDeployment } from '../../../model/rebuild.ts'
@@ -30,17 +34,8 @@ import {
   wrapText,
 } from '../../output/text.ts'
 import { chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
-import { openIfLegacyArchive } from '../../wiring/legacy-archives.ts'
 import { BACKUP_ARGUMENT } from './flags.ts'
-import {
-  formatBackupGap,
-  formatBackupStatus,
-  formatDeploymentLacks,
-  formatDeploymentObjects,
-  formatRecordTimestamp,
-  listBackupGaps,
-} from './output.ts'
-import { readChainLinks } from './verify/chain.ts'
+import { formatBackupStatus, formatDeploymentLacks, formatDeploymentObjects, formatRecordTimestamp } from './output.ts'
 
 export const spec = defineCommand({
   arguments: BACKUP_ARGUMENT,

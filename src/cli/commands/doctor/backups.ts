@@ -1,6 +1,8 @@
 // Checks the backups: the store must answer and accept writes, and a recovery from complete loss needs a complete,
 // recent backup and the deployment. Writes nothing.
 import fs, { existsSync } from 'node:fs'
+import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
+import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/choose/rebuild.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
@@ -11,8 +13,7 @@ import { formatDuration, type Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world-type.ts'
-import { type BackupCriteria, listOwnBrokerAddresses } from '../recover/backup-candidates.ts'
-import { chooseRebuildBackup, computeBackupLossWindow } from '../recover/choose-backup.ts'
+import { listOwnBrokerAddresses } from '../recover/choose-backup.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const STORE = defineDoctorCheck('backup-store', 'Backup store', 'optional')

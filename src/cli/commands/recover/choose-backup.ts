@@ -1,13 +1,9 @@
-// Chooses the backup to restore a lost cluster from, before the run begins. If the newest backup cannot be used, kdr
-// does not silently take an older one. It lists the others with the loss of each, and prints the command for the next
-// best. It does the same if a backup proves unreadable during the restore.
-import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
+import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
+import { explainReadFailure } from '../../../backup/choose/rebuild.ts'
 import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
-import { compact, omitUndefined } from '../../../collections.ts'
-import { type ExitName, KdrError, onCode } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
-import type { BackupStoreReader } from '../../../ports/backup-store.ts'
-import { formatDuration, type Millis, seconds } from '../../../units.ts'
+import { omitUndefined } from '../../../collections.ts'
+import { KdrError } from '../../../errors.ts'
+import { type Millis, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import {
   type ChosenStore,
@@ -18,18 +14,6 @@ import {
 } from '../../wiring/backup-store.ts'
 import { formatClusterCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world-type.ts'
-import {
-  type BackupCandidate,
-  type BackupCriteria,
-  type BackupDefect,
-  type BackupSearch,
-  checkForPartialBackup,
-  filterOwnBackups,
-  findDefectiveLink,
-  inspectCandidate,
-  listOwnBrokerAddresses,
-  listRebuildCandidates,
-} from './backup-candidates.ts'
 
 /** A lost cluster gives no answer. */
 const CLUSTER_ID_TIMEOUT_MS: Millis = seconds(5)
@@ -48,6 +32,24 @@ const findAnsweringCluster = async (
     startedAt.known && startedAt.value !== null ? [startedAt.value] : [],
   )
   return { id: metadata.clusterId, since: Math.min(clock.now(), ...starts) }
+}
+
+const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)
+
+/**
+ * The configured addresses, which may be a load balancer, and those of the platform's nodes, even if they do not run.
+ */
+export const listOwnBrokerAddresses = async (
+  { ports, settings, endpoints }: World,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
+  signal.throwIfAborted()
+  return [
+    ...settings.bootstrap,
+    ...endpoints,
+    ...nodes.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : [])),
+  ]
 }
 
 interface CriteriaRequest extends Pick<BackupCriteria, 'name' | 'toTime'> {
@@ -78,215 +80,6 @@ export const buildBackupCriteria = async (
     now: ports.clock.now(),
     command,
   }
-}
-
-interface BackupChoice {
-  /** null if there is none. */
-  readonly selected: BackupCandidate | null
-  /** Newest first, with the chosen one. */
-  readonly all: readonly BackupCandidate[]
-}
-
-/** The search ends after this many unusable chains: a wrong key would fit none of thousands. */
-const MAX_UNUSABLE_CHAINS = 12
-
-/** The search ends after this many backups of some topics only: kdr must read the manifest of each. */
-const MAX_PARTIAL_BACKUPS = 500
-
-interface BackupSearchResult extends BackupChoice {
-  /** The first unchecked backup if the search ended early, else null. */
-  readonly next: BackupCandidate | null
-}
-
-/** The defect that a backup inherits from an earlier backup of its chain. */
-const findInheritedDefect = (
-  { name, links }: BackupCandidate,
-  bad: ReadonlyMap<string, BackupDefect>,
-): BackupDefect | null => {
-  const link = links.find((each) => bad.has(each))
-  const fault = link === undefined ? undefined : bad.get(link)
-  if (link === undefined || fault === undefined) return null
-  return { kind: fault.kind, why: link === name ? fault.why : `it continues ${link}: ${fault.why}`, link }
-}
-
-/**
- * The newest backup that is good and has every topic. The newer ones come back with their defects. Counts chains, not
- * single backups, so that one long broken chain does not end the search.
- */
-const findNewestUsableBackup = async (
-  search: BackupSearch,
-  all: readonly BackupCandidate[],
-): Promise<BackupSearchResult> => {
-  const checked: BackupCandidate[] = []
-  const bad = new Map<string, BackupDefect>()
-  const chains = new Set<string | undefined>()
-  let partials = 0
-  for (const candidate of all) {
-    const knownDefect = candidate.defect ?? findInheritedDefect(candidate, bad)
-    const chain = candidate.links.at(-1)
-    if (
-      knownDefect === null &&
-      (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain)))
-    )
-      return { selected: null, all: [...checked, ...all.slice(checked.length)], next: candidate }
-    const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
-    const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
-    checked.push(inspected)
-    if (inspected.defect === null)
-      return { selected: inspected, all: [...checked, ...all.slice(checked.length)], next: null }
-    if (knownDefect !== null) continue
-    if (inspected.defect.kind === 'partial') partials += 1
-    else {
-      bad.set(findDefectiveLink(inspected), inspected.defect)
-      chains.add(chain)
-    }
-  }
-  return { selected: null, all: checked, next: null }
-}
-
-const EXIT_BY_DEFECT: Readonly<Record<BackupDefect['kind'], ExitName>> = {
-  incomplete: 'backupIncomplete',
-  partial: 'backupIncomplete',
-  damaged: 'corrupt',
-  'wrong-key': 'wrongKey',
-  'old-script': 'refused',
-}
-
-/** kdr can restore a part of a backup with one of these defects, if the operator names the backup. */
-const RESTORABLE_DEFECTS: readonly BackupDefect['kind'][] = ['incomplete', 'partial', 'old-script']
-
-/**
- * The records of at most this time would be lost: those written since the backup began, or since the time to restore
- * to.
- */
-export const computeBackupLossWindow = (
-  { at }: Pick<BackupCandidate, 'at'>,
-  { now, toTime }: Pick<BackupCriteria, 'now' | 'toTime'>,
-): Millis => (Number.isNaN(at) ? Number.NaN : Math.max(0, now - Math.min(at, toTime ?? at)))
-
-const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string =>
-  unchecked === null
-    ? 'there is no complete backup'
-    : `none of the newest ${all.indexOf(unchecked)} can be used; ` +
-      `kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
-
-type DefectiveBackup = BackupCandidate & { readonly defect: BackupDefect }
-
-/**
- * Says why the newest or the named backup cannot be used, and what to do. `all` has the rows of the table that kdr
- * prints with it.
- */
-export class UnusableBackupError extends KdrError {
-  readonly all: readonly BackupCandidate[]
-
-  constructor(
-    named: DefectiveBackup,
-    { selected: best, all, next: unchecked }: BackupSearchResult,
-    criteria: BackupCriteria,
-  ) {
-    const what =
-      criteria.name === null ? `the newest backup, ${named.name}, is not good` : `kdr cannot restore ${named.name}`
-    const next =
-      best === null
-        ? describeNoUsableBackup(all, unchecked)
-        : `the next best is ${best.name}; ` +
-          `it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
-    const isRestorable = criteria.name === null && RESTORABLE_DEFECTS.includes(named.defect.kind)
-    const commands = compact([
-      best !== null && criteria.command(best.name),
-      unchecked !== null && `to check ${unchecked.name}: ${criteria.command(unchecked.name)}`,
-      isRestorable && `to use ${named.name} despite that: ${criteria.command(named.name)}`,
-    ])
-    super(`${what}: ${named.defect.why}; ${next}`, {
-      code: 'backup-not-usable',
-      exit: EXIT_BY_DEFECT[named.defect.kind],
-      hint: commands.length === 0 ? 'repair the backup, or name another store with --store' : commands.join('; '),
-    })
-    this.all = all
-  }
-}
-
-const hasDefect = (candidate: BackupCandidate): candidate is DefectiveBackup => candidate.defect !== null
-
-/**
- * Throws `backup-not-usable` (the defect decides the exit), `several-clusters` (exit 2), `no-such-backup` (exit 23),
- * and the store's errors.
- */
-export const chooseRebuildBackup = async (
-  store: BackupStoreReader,
-  criteria: BackupCriteria,
-  opener: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<BackupChoice> => {
-  const search = { store, criteria, opener, signal }
-  const listed = await listRebuildCandidates(store, signal)
-  if (criteria.name !== null) return chooseNamedBackup(search, listed, criteria.name)
-  const found = await findNewestUsableBackup(search, await filterOwnBackups(search, listed))
-  const { selected, all } = found
-  const newer = selected === null ? all : all.slice(0, all.indexOf(selected))
-  // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups
-  // of some topics only are skipped unless there is nothing else; the table shows them.
-  const defective = newer.filter(hasDefect)
-  const whole = defective.filter(({ defect }) => defect.kind !== 'partial')
-  const better =
-    selected === null
-      ? (whole[0] ?? defective[0])
-      : whole.find(
-          (candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(selected, criteria)),
-        )
-  if (better !== undefined) throw new UnusableBackupError(better, found, criteria)
-  return { selected, all }
-}
-
-/** The backup that the operator names, even if it is incomplete. Throws if it is damaged or the key does not fit. */
-const chooseNamedBackup = async (
-  search: BackupSearch,
-  listed: readonly BackupCandidate[],
-  name: string,
-): Promise<BackupChoice> => {
-  const { location } = search.store
-  const found = listed.find((candidate) => candidate.name === name)
-  const hint = `kdr backup list --store ${shellQuote(location)}`
-  if (found === undefined)
-    throw new KdrError(`there is no backup ${name} in ${location}`, {
-      code: 'no-such-backup',
-      exit: 'noSuchStore',
-      hint,
-    })
-  const isReadable = found.defect === null || found.defect.kind === 'incomplete'
-  const inspected = isReadable ? await inspectCandidate(search, found) : found
-  if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
-    throw await buildUnusableBackupError(search, listed, inspected)
-  return { selected: inspected, all: listed.map((each) => (each === found ? inspected : each)) }
-}
-
-/**
- * The error for a bad backup, with the next best one: of the same cluster, and without the damaged link in its chain.
- */
-const buildUnusableBackupError = async (
-  search: BackupSearch,
-  listed: readonly BackupCandidate[],
-  bad: DefectiveBackup,
-): Promise<UnusableBackupError> => {
-  const culprit = findDefectiveLink(bad)
-  // Without a cluster id, the broker addresses tell the cluster's backups; there are none if the addresses do not
-  // decide.
-  const same =
-    bad.clusterId === null
-      ? await filterOwnBackups(search, listed).catch(onCode([], 'several-clusters'))
-      : listed.filter(({ clusterId }) => clusterId === bad.clusterId)
-  const others = same.filter(({ links }) => !links.includes(culprit))
-  const found = await findNewestUsableBackup(search, others)
-  return new UnusableBackupError(bad, { ...found, all: [bad, ...found.all] }, search.criteria)
-}
-
-/** The error for a backup that a run could not read to the end, with the next best backup. */
-const explainReadFailure = async (search: BackupSearch, error: KdrError): Promise<KdrError> => {
-  const listed = await listRebuildCandidates(search.store, search.signal)
-  const found = listed.find(({ name }) => name === search.criteria.name)
-  if (found === undefined) return error
-  const kind = error.exit === 'wrongKey' ? 'wrong-key' : 'damaged'
-  return buildUnusableBackupError(search, listed, { ...found, defect: { kind, why: error.message } })
 }
 
 /** Opens archives. The error for a damaged backup or a wrong key names the next best backup. */

@@ -2,6 +2,8 @@
 // name of the backup, so that a resumed run restores the same backup even if `latest` has changed.
 import { existsSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
+import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../../backup/choose/candidates.ts'
+import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../../backup/choose/rebuild.ts'
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../backup/restore/options.ts'
@@ -34,13 +36,7 @@ import {
   withStore,
 } from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world-type.ts'
-import type { BackupCandidate, BackupCriteria, BackupDefect } from './backup-candidates.ts'
-import {
-  buildBackupCriteria,
-  chooseRebuildBackup,
-  computeBackupLossWindow,
-  UnusableBackupError,
-} from './choose-backup.ts'
+import { buildBackupCriteria } from './choose-backup.ts'
 
 interface RebuildFlags extends CommonOptions {
   readonly backup?: string

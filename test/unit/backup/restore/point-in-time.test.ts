@@ -7,6 +7,7 @@ import {
   ProcessLife,
   VirtualTime,
 } from '../../../../src/adapters/simulated/clock.ts'
+import { withEarlierChain } from '../../../../src/backup/choose/earlier-chain.ts'
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import { CUT_ENTRY_PATH } from '../../../../src/backup/format/layout.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
@@ -20,7 +21,6 @@ import type { RestorePlan } from '../../../../src/backup/restore/plan.ts'
 import { openRestoreChain } from '../../../../src/backup/restore/point-in-time.ts'
 import { listStoredPartitions } from '../../../../src/backup/restore/stored-partitions.ts'
 import { findMetadataProblems } from '../../../../src/backup/verify/check-manifest.ts'
-import { withEarlierChain } from '../../../../src/cli/commands/backup/restore/earlier-chain.ts'
 import { judgeRestoreConsistency } from '../../../../src/steps/restore/consistency.ts'
 import {
   FakeCluster,

@@ -3,6 +3,7 @@
 import { beforeEach, describe, expect, it } from 'vitest'
 import { METADATA_ENTRY_PATHS } from '../../../../src/backup/format/layout.ts'
 import { loadManifestPair } from '../../../../src/backup/read/read-archive.ts'
+import { checkBackupChain, readChainLinks } from '../../../../src/backup/verify/check-chain.ts'
 import {
   type BackupVerifyResult,
   mergeVerifyFindings,
@@ -16,7 +17,6 @@ import {
   hasSubmittedFindings,
   submitVerifyFindings,
 } from '../../../../src/backup/verify/worker-results.ts'
-import { checkBackupChain, readChainLinks } from '../../../../src/cli/commands/backup/verify/chain.ts'
 import { VerifyWorkersProgress } from '../../../../src/cli/commands/backup/verify/in-cluster.ts'
 import type { PlainWord } from '../../../../src/model/evidence.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'

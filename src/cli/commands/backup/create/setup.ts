@@ -7,6 +7,7 @@ import type {
   CreateBackupPorts,
   CreateBackupResult,
 } from '../../../../backup/create/options.ts'
+import { formatBackupGap } from '../../../../backup/format/gaps.ts'
 import { compact, omitUndefined, pick } from '../../../../collections.ts'
 import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
 import type { SavedDeployment } from '../../../../model/rebuild.ts'
@@ -27,7 +28,6 @@ import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wirin
 import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
 import {
-  formatBackupGap,
   formatBackupStatus,
   formatDeploymentLacks,
   formatDeploymentObjects,

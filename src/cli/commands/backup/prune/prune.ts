@@ -1,13 +1,8 @@
-// kdr backup prune: deletes whole chains that the retention rule no longer keeps, and unfinished archives. It first
-// prints the plan with its reasons, as text or as JSON (docs/json.md). Then the operator approves it by typing the
-// store's name, or with --allow delete --confirm.
-import { listReplacedArchives } from '../../../../backup/merge/replaced-archives.ts'
-import { readStoreInventory } from '../../../../backup/prune/inventory.ts'
-import { type ForgottenTopic, type PrunePlan, planPrune } from '../../../../backup/prune/plan.ts'
+import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts'
+import { planStorePrune } from '../../../../backup/prune/plan-store.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
 import { type CatalogCache, createCatalogCache } from '../../../../backup/read/catalog.ts'
-import { listLeasedArchives } from '../../../../backup/read/read-leases.ts'
 import { withStoreLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
@@ -209,12 +204,13 @@ interface PruneTask {
 }
 
 /** Makes a plan from the current files of the store. */
-const makePrunePlan = async ({ localState, store, policy, now, cache, signal }: PruneTask): Promise<PrunePlan> => {
-  const inUse = listBackupsInUse(localState.store, store.location, now)
-  const replaced = await listReplacedArchives(store, { now, inUse, cache }, signal)
-  const inventory = await readStoreInventory(store, signal, replaced, cache)
-  return planPrune(inventory, { ...policy, inUse, leased: await listLeasedArchives(store, now, signal) }, now)
-}
+const makePrunePlan = ({ localState, store, policy, now, cache, signal }: PruneTask): Promise<PrunePlan> =>
+  planStorePrune(
+    store,
+    { ...policy, inUse: listBackupsInUse(localState.store, store.location, now) },
+    { now, cache },
+    signal,
+  )
 
 const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation

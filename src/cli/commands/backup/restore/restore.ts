@@ -4,6 +4,7 @@
 // A killed restore still holds its lock. If the operator repeats the same command, kdr resumes that restore, without
 // a run id or --take-over. kdr does not touch the lock of any other run.
 import { isDeepStrictEqual } from 'node:util'
+import { withEarlierChain } from '../../../../backup/choose/earlier-chain.ts'
 import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../../../backup/read/catalog.ts'
 import { findEarlierIncarnations } from '../../../../backup/recover/earlier-incarnations.ts'
@@ -58,7 +59,6 @@ import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/
 import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
-import { withEarlierChain } from './earlier-chain.ts'
 
 export const spec = defineCommand({
   arguments: {

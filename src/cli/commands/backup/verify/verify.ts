@@ -1,8 +1,11 @@
 // kdr backup verify NAME: reads the whole chain that a restore would need and names every problem. A backup is intact
 // only if kdr has read and checked every byte. The exit code tells incomplete from corrupt.
+
+import { openIfLegacyArchive } from '../../../../backup/legacy/loose-archives.ts'
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
 import { createReadLease } from '../../../../backup/read/read-leases.ts'
 import { overlayManifestFile, rebuildManifestFile, relistBackup } from '../../../../backup/read/unlisted-archives.ts'
+import { checkBackupChain, listMissingContent, readChainLinks } from '../../../../backup/verify/check-chain.ts'
 import {
   type BackupVerifyResult,
   mergeVerifyFindings,
@@ -36,10 +39,8 @@ import {
   resolveBackupName,
   withStore,
 } from '../../../wiring/backup-store.ts'
-import { openIfLegacyArchive } from '../../../wiring/legacy-archives.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { BACKUP_ARGUMENT, WORKERS_FLAG } from '../flags.ts'
-import { checkBackupChain, listMissingContent, readChainLinks } from './chain.ts'
 import { type BackupVerificationJson, printBackupVerification } from './output.ts'
 
 export const spec = defineCommand({

@@ -1,14 +1,14 @@
 // Chooses the backup for a lost cluster: the newest complete one, and never silently an older one.
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
-import { createArchiveEncrypter, createArchiveKeyring } from '../../../../../src/backup/format/encryption.ts'
-import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
-import type { BackupCriteria } from '../../../../../src/cli/commands/recover/backup-candidates.ts'
+import type { BackupCriteria } from '../../../../../src/backup/choose/candidates.ts'
 import {
   chooseRebuildBackup,
   computeBackupLossWindow,
   UnusableBackupError,
-} from '../../../../../src/cli/commands/recover/choose-backup.ts'
+} from '../../../../../src/backup/choose/rebuild.ts'
+import { createArchiveEncrypter, createArchiveKeyring } from '../../../../../src/backup/format/encryption.ts'
+import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
 import { formatCandidateTable } from '../../../../../src/cli/commands/recover/rebuild-options.ts'
 import { hours, minutes } from '../../../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../../../helpers/memory-store.ts'

@@ -1,24 +1,18 @@
 // Finds the chain of a backup in the store, with the archives that are missing or unreadable. Reads the chain, or the
 // share of one of several workers, and notes every problem.
-import type { ArchiveKeyring } from '../../../../backup/format/encryption.ts'
-import { type ArchiveProblem, CorruptArchiveError } from '../../../../backup/format/errors.ts'
-import type { BackupManifest } from '../../../../backup/format/manifest.ts'
-import { type ChainRoute, findChainRoute, openBackupChain } from '../../../../backup/read/chain.ts'
-import { isMendedBy } from '../../../../backup/read/links.ts'
-import { type BackupArchive, loadManifestPair, openArchive } from '../../../../backup/read/read-archive.ts'
-import { assignShardsBySize } from '../../../../backup/shards/balance.ts'
-import type {
-  BackupVerifyResult,
-  PartitionFindings,
-  VerifyCoverage,
-  VerifyFindings,
-  VerifyShard,
-} from '../../../../backup/verify/results.ts'
-import { sumBy } from '../../../../collections.ts'
-import { KdrError, onCode } from '../../../../errors.ts'
-import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
-import type { TransferLine } from '../../../output/progress.ts'
-import { formatBackupGap, listBackupGaps } from '../output.ts'
+
+import { sumBy } from '../../collections.ts'
+import { KdrError, onCode } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { ArchiveKeyring } from '../format/encryption.ts'
+import { type ArchiveProblem, CorruptArchiveError } from '../format/errors.ts'
+import { formatBackupGap, listBackupGaps } from '../format/gaps.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { type ChainRoute, findChainRoute, openBackupChain } from '../read/chain.ts'
+import { isMendedBy } from '../read/links.ts'
+import { type BackupArchive, loadManifestPair, openArchive } from '../read/read-archive.ts'
+import { assignShardsBySize } from '../shards/balance.ts'
+import type { BackupVerifyResult, PartitionFindings, VerifyCoverage, VerifyFindings, VerifyShard } from './results.ts'
 
 interface ChainLinkStatus {
   readonly name: string
@@ -76,7 +70,7 @@ interface ChainCheckTask {
   readonly opener: ArchiveKeyring | null
   readonly level: BackupVerifyResult['level']
   readonly share: VerifyShard
-  readonly line: Pick<TransferLine, 'update'>
+  readonly line: { update(now: { doing: string; bytes: number; records: number | null; share: number }): void }
   readonly signal: AbortSignal
 }
 
@@ -105,7 +99,7 @@ const checkFiles = async (
   links: readonly ChainLinkStatus[],
 ): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
   const { store, opener, level, share, line, signal } = task
-  const { countVerifiableBytes, verifyArchiveFiles } = await import('../../../../backup/verify/verify-file.ts')
+  const { countVerifiableBytes, verifyArchiveFiles } = await import('./verify-file.ts')
   const found = links.flatMap(({ problem }) => problem ?? [])
   const whole = sumBy(links, ({ backupManifest }) =>
     backupManifest === null ? 0 : countVerifiableBytes(backupManifest),
@@ -167,7 +161,7 @@ const checkTopicLists = async (
   const { name, encryption } = archive.manifest
   if (encryption !== null && opener === null)
     return [{ at: -1, problems: [], warnings: [{ what: NO_KEY_WARNING, where: name }] }]
-  const { findMetadataProblems } = await import('../../../../backup/verify/check-manifest.ts')
+  const { findMetadataProblems } = await import('./check-manifest.ts')
   return [
     {
       at: -1,
@@ -183,7 +177,7 @@ const checkTopicLists = async (
 /** Decodes every batch. A partition belongs to one share. */
 const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheckTask, already: number) => {
   const { share, line, signal } = task
-  const { verifyArchiveRecords } = await import('../../../../backup/verify/verify-records.ts')
+  const { verifyArchiveRecords } = await import('./verify-records.ts')
   const sizes = archives.flatMap(({ manifest }) => Array.from(manifest.partitions, ({ bytes }) => ({ bytes })))
   const shareOf = assignShardsBySize(sizes, share.of)
   const own = sizes.reduce((sum, { bytes }, at) => sum + (shareOf[at] === share.index ? bytes : 0), 0)
@@ -262,7 +256,7 @@ export const checkBackupChain = async (
   }, last)
   if (damaged.length > 0) return { ...findings, files: damaged }
   if (!isFirstShare) return read
-  const { findRestartsInChain } = await import('../../../../backup/restore/stored-partitions.ts')
+  const { findRestartsInChain } = await import('../restore/stored-partitions.ts')
   const recreated = findRestartsInChain(archives, archives.at(-1)?.manifest.topics ?? []).map(({ why, archive }) => ({
     what: `${why} within the chain: a restore brings back the topic that begins here`,
     where: archive,

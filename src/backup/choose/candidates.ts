@@ -1,22 +1,23 @@
 // Lists the backups that could restore a lost cluster, and the defect of each unusable one. The listing of the store
 // shows most defects. For a backup without one, kdr also reads the manifests and tries the key. A store may have
 // backups of other clusters, too: cluster ids and broker addresses tell them apart.
-import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
-import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../../../backup/format/manifest.ts'
-import { scanBackupStore } from '../../../backup/read/catalog.ts'
-import { openBackupChain } from '../../../backup/read/chain.ts'
-import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../../../backup/read/links.ts'
-import { loadManifestPair, openArchive } from '../../../backup/read/read-archive.ts'
-import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
-import { KdrError, onCode, usageError } from '../../../errors.ts'
-import { joinTruncated } from '../../../judgement/findings.ts'
-import { isInfrastructureTopic } from '../../../judgement/loss/complete-loss.ts'
-import { shellQuote } from '../../../model/escaping.ts'
-import type { BackupStoreReader } from '../../../ports/backup-store.ts'
-import type { SavedDeploymentAccess } from '../../../ports/platform.ts'
-import { type Instant, type Millis, parseInstant, plural, seconds } from '../../../units.ts'
-import { classifyLooseArchives } from '../../wiring/legacy-archives.ts'
-import type { World } from '../../wiring/world-type.ts'
+
+import { KdrError, onCode, usageError } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { isInfrastructureTopic } from '../../judgement/loss/complete-loss.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { SavedDeploymentAccess } from '../../ports/platform.ts'
+import { type Instant, parseInstant, plural } from '../../units.ts'
+import type { ArchiveKeyring } from '../format/encryption.ts'
+import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { classifyLooseArchives } from '../legacy/loose-archives.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { openBackupChain } from '../read/chain.ts'
+import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
+import { loadManifestPair, openArchive } from '../read/read-archive.ts'
+import { tryKeys } from '../read/try-keys.ts'
+import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 
 export interface BackupDefect {
   /** `findLeftOutTopics`: the backup has only some topics. */
@@ -169,11 +170,7 @@ export const inspectCandidate = async (
     const chain = await openBackupChain(store, candidate.name, opener, signal)
     for (const archive of chain) {
       link = archive.manifest.name
-      const sealed = archive.manifest.entries
-        .filter(({ encrypted }) => encrypted)
-        .sort((one, other) => one.bytes - other.bytes)
-      const [smallest] = sealed
-      if (smallest !== undefined) await archive.entry(smallest.path, signal)
+      await tryKeys([archive], signal)
     }
     return { ...candidate, defect: candidate.defect ?? findLeftOutTopics(chain.at(-1)?.manifest) }
   } catch (error) {
@@ -335,22 +332,4 @@ export const filterOwnBackups = async (
   if (lost === null) throw severalClustersError(clusters, store.location, criteria)
   const own = listed.filter(({ clusterId }) => clusterId === null || lost.some(({ id }) => id === clusterId))
   return omitBackupsAfterLoss(search, own)
-}
-
-const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)
-
-/**
- * The configured addresses, which may be a load balancer, and those of the platform's nodes, even if they do not run.
- */
-export const listOwnBrokerAddresses = async (
-  { ports, settings, endpoints }: World,
-  signal: AbortSignal,
-): Promise<readonly string[]> => {
-  const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
-  signal.throwIfAborted()
-  return [
-    ...settings.bootstrap,
-    ...endpoints,
-    ...nodes.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : [])),
-  ]
 }

@@ -1,28 +1,22 @@
 // Archives of the runbook's old script, beside those of kdr. kdr lists, shows, verifies and restores them as LOSSY.
-import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
-import { STORE_READ_CONCURRENCY } from '../../backup/read/catalog.ts'
-import { classifyUnlistedArchives, type UnlistedArchive } from '../../backup/read/unlisted-archives.ts'
+
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import { type BackupListRow, toBareListRow } from '../commands/backup/output.ts'
+import { STORE_READ_CONCURRENCY } from '../read/catalog.ts'
+import { classifyUnlistedArchives, type UnlistedArchive } from '../read/unlisted-archives.ts'
+import { isLegacyArchive } from './read-legacy.ts'
 
 const LEGACY_ARCHIVE_PATTERN = /^((?:full|incremental)_backup_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d))\.tar\.gz$/
 
 /** The old script wrote its host's local time into the name, without the zone. kdr reads that time as UTC. */
-const toLegacyListRow = ({ name, bytes }: StoredObject): BackupListRow => {
+const describeLegacyArchive = ({ name, bytes }: StoredObject) => {
   const [, backup = name, year, month, day, hour, minute, second] = LEGACY_ARCHIVE_PATTERN.exec(name) ?? []
   const date = `${year}-${month}-${day}T${hour}:${minute}:${second}Z`
-  return {
-    ...toBareListRow(backup, 'lossy'),
-    type: name.startsWith('full') ? 'full' : 'incremental',
-    date,
-    bytes,
-    encrypted: false,
-  }
+  return { name: backup, type: name.startsWith('full') ? 'full' : 'incremental', date, bytes } as const
 }
 
 export interface ClassifiedArchives {
-  readonly legacy: readonly BackupListRow[]
+  readonly legacy: readonly ReturnType<typeof describeLegacyArchive>[]
   /** Archives of kdr. */
   readonly own: readonly UnlistedArchive[]
   readonly foreign: readonly StoredObject[]
@@ -43,7 +37,7 @@ export const classifyLooseArchives = async (
       LEGACY_ARCHIVE_PATTERN.test(name) && (await isLegacyArchive(store, name.replace(/\.tar\.gz$/, ''), signal)),
   )
   return {
-    legacy: others.filter((_, at) => legacy[at] === true).map(toLegacyListRow),
+    legacy: others.filter((_, at) => legacy[at] === true).map(describeLegacyArchive),
     own: archives.filter(({ kind }) => kind !== 'foreign'),
     foreign: others.filter((_, at) => legacy[at] !== true),
   }
@@ -55,6 +49,6 @@ export const classifyLooseArchives = async (
  */
 export const openIfLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
   if (!(await isLegacyArchive(store, name, signal))) return null
-  const { openLegacyArchive } = await import('../../backup/legacy/legacy-archive.ts')
+  const { openLegacyArchive } = await import('./legacy-archive.ts')
   return openLegacyArchive(store, name, signal)
 }

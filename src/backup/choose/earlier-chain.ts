@@ -1,13 +1,15 @@
 // Finds a backup of an earlier chain for --to-time. A chain that begins after that time cannot bring back transactions,
 // state or deleted topics.
-import { isSavedCopy, scanBackupStore } from '../../../../backup/read/catalog.ts'
-import { linkBackups } from '../../../../backup/read/links.ts'
-import type { ArchiveSource, RestoreOptions } from '../../../../backup/restore/options.ts'
-import { limitChainToTime, readCutTime } from '../../../../backup/restore/point-in-time.ts'
-import { groupBy } from '../../../../collections.ts'
-import { onKdrError } from '../../../../errors.ts'
-import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
-import { type Instant, parseInstant } from '../../../../units.ts'
+
+import { groupBy } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
+import { linkBackups } from '../read/links.ts'
+import type { ArchiveSource, RestoreOptions } from '../restore/options.ts'
+import { limitChainToTime, readCutTime } from '../restore/point-in-time.ts'
 
 /** Each one costs the manifests of its chain. */
 const MAX_CHAINS_TRIED = 4

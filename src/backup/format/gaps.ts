@@ -1,0 +1,12 @@
+// The gaps of a backup as one list.
+import type { PartitionBackup } from './manifest.ts'
+
+type BackupGapRow = Pick<PartitionBackup, 'topic' | 'partition'> & PartitionBackup['gaps'][number]
+
+export const listBackupGaps = (partitions: readonly PartitionBackup[]): readonly BackupGapRow[] =>
+  partitions.flatMap(({ topic, partition, gaps }) => gaps.map((gap) => ({ topic, partition, ...gap })))
+
+export const formatBackupGap = ({ topic, partition, from, to, why }: BackupGapRow): string =>
+  from === to
+    ? `${topic}-${partition} at offset ${from}: ${why}`
+    : `${topic}-${partition} offsets ${from} to ${BigInt(to) - 1n}: ${why}`

@@ -1,0 +1,19 @@
+// The plan of a prune for a store as it is now: the same for kdr backup prune and kdr protect.
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { listReplacedArchives, type ReplacedQuery } from '../merge/replaced-archives.ts'
+import { listLeasedArchives } from '../read/read-leases.ts'
+import { readStoreInventory } from './inventory.ts'
+import { type PrunePlan, planPrune } from './plan.ts'
+import type { PrunePolicy } from './retention-rules.ts'
+
+/** Reads the manifest of every archive. Throws the errors of `planPrune` and of the store. */
+export const planStorePrune = async (
+  store: BackupStoreReader,
+  policy: PrunePolicy,
+  { now, cache }: Pick<ReplacedQuery, 'now' | 'cache'>,
+  signal: AbortSignal,
+): Promise<PrunePlan> => {
+  const replaced = await listReplacedArchives(store, { now, inUse: policy.inUse ?? [], cache }, signal)
+  const inventory = await readStoreInventory(store, signal, replaced, cache)
+  return planPrune(inventory, { ...policy, leased: await listLeasedArchives(store, now, signal) }, now)
+}

@@ -2,6 +2,7 @@
 // (its action).
 import type { Command } from 'commander'
 import type { ExitName } from '../errors.ts'
+import type { CommandSelection } from '../model/kdr-command.ts'
 import type { CommonOptions, Flag, FlagTable, OptionsOf } from './flags.ts'
 import type { Interruption } from './signals.ts'
 import type { GlobalOptions, OutputFormat, Terminal } from './terminal.ts'
@@ -16,6 +17,8 @@ export interface Invocation<Options = CommonOptions> {
   readonly interruption: Interruption
   /** The root of the command tree, for help and completion. */
   readonly program: Command
+  /** It names a second cluster, beside the one that the operator's command is about. */
+  readonly isOtherCluster?: boolean
 }
 
 export interface CommandSpec {
@@ -48,4 +51,20 @@ export interface CommandModule {
   readonly spec: CommandSpec
   /** main.ts prints its errors, each once. */
   run(invocation: Invocation): Promise<ExitName>
+}
+
+/** The cluster as the command names it, before kdr has looked it up. */
+export const readRequestedCluster = ({ globals, options }: Invocation): CommandSelection['cluster'] => {
+  const { cluster: name, config } = globals
+  const { context, namespace, project, bootstrap, commandConfig, kafkaUser } = options
+  const given = {
+    cluster: name,
+    context,
+    namespace,
+    project,
+    bootstrap,
+    'command-config': commandConfig,
+    'kafka-user': kafkaUser,
+  }
+  return { name, config, flags: Object.entries(given).flatMap(([flag, value]) => (value ? [`--${flag}`, value] : [])) }
 }

@@ -2,8 +2,10 @@
 import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, type KdrError, usageError } from '../errors.ts'
+import { setCommandSelection } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
+import { readRequestedCluster } from './invocation.ts'
 import { getSignalExitCode, type Interruption, listenForSignals } from './signals.ts'
 import {
   flushOutput,
@@ -78,7 +80,6 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
   let exitCode = 0
   /** Open once a command runs or an error is printed. */
   let terminal = null as Terminal | null
-  let store: string | undefined
   // A bug in kdr, outside of what the command awaits. Node prints the error and exits.
   host.once('uncaughtExceptionMonitor', (error) => {
     error.stack = mapStackToSource(error.stack ?? '')
@@ -95,9 +96,10 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
       ...pick(options, ['cluster', 'config', 'output', 'timeout', 'color', 'quiet', 'verbose']),
     }
     terminal = openTerminal(globals, resolveOutputFormat(globals, formats, getCommandPath(command), host.env), host)
-    store = options.store
     const args = command.processedArgs.map(joinArgument)
-    exitCode = EXIT_CODES[await run({ args, options, globals, terminal, env: host.env, interruption, program })].code
+    const invocation = { args, options, globals, terminal, env: host.env, interruption, program }
+    setCommandSelection({ ...pick(options, ['config', 'store', 'timeout']), cluster: readRequestedCluster(invocation) })
+    exitCode = EXIT_CODES[await run(invocation)].code
   })
   // The subcommands of a group are made later, and inherit this.
   for (const command of [program, ...program.commands])
@@ -113,18 +115,18 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
     // kdr has only printed help: no handle is open, so Node ends by itself after the output.
     if (hasCode(error, 'commander.helpDisplayed', 'commander.version')) return
     terminal ??= openTerminal({ color: true, quiet: false, verbose: false }, guessOutputFormat(argv, host.env), host)
-    exitCode = reportFailure(terminal, error, interruption, store)
+    exitCode = reportFailure(terminal, error, interruption)
   }
   await flushOutput(host)
   host.exit(exitCode)
 }
 
 /** Prints the error, or that a signal ended the command. Returns the exit code. */
-const reportFailure = (terminal: Terminal, error: unknown, interruption: Interruption, store?: string): number => {
+const reportFailure = (terminal: Terminal, error: unknown, interruption: Interruption): number => {
   if (error instanceof CommanderError)
     return error.code === 'commander.help' ? EXIT_CODES.usage.code : printError(terminal, fromCommanderError(error))
   const cause = interruption.cause()
-  if (cause === null) return printError(terminal, error, store)
+  if (cause === null) return printError(terminal, error)
   terminal.err(cause === 'SIGINT' ? 'kdr: interrupted' : 'kdr: terminated')
   return getSignalExitCode(cause, interruption.acted())
 }

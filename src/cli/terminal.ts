@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url'
 import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets } from '../engine/redact.ts'
 import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError } from '../errors.ts'
-import { escapeControlChars, shellQuote } from '../model/escaping.ts'
+import { escapeControlChars } from '../model/escaping.ts'
 import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
@@ -213,25 +213,15 @@ const getErrorHint = (error: unknown): string | null => {
   return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT
 }
 
-/** With the id of its run, if it has one. */
-const STORE_ADVICE_PATTERN =
-  /\bkdr (?:backup (?:create|list|show|verify|restore|prune|seal)|assess|runs (?:list|show|report|resume)(?: \d{8}-[\w-]+)?)\b/g
-
-/** After --store, a command of the advice would find no store or another one without the flag. */
-export const addStoreToAdvice = (advice: string | null, store: string | undefined): string | null =>
-  advice === null || store === undefined || advice.includes('--store')
-    ? advice
-    : advice.replaceAll(STORE_ADVICE_PATTERN, (command) => `${command} --store ${shellQuote(store)}`)
-
 /**
  * Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns
- * the exit code. `store` is the value of --store.
+ * the exit code.
  */
-export const printError = (terminal: Terminal, error: unknown, store?: string): number => {
+export const printError = (terminal: Terminal, error: unknown): number => {
   const exit: ExitName = error instanceof KdrError ? error.exit : 'failed'
   const exitCode = EXIT_CODES[exit].code
   const code = error instanceof KdrError ? error.code : 'internal'
-  const hint = addStoreToAdvice(getErrorHint(error), store)
+  const hint = getErrorHint(error)
   if (terminal.format === 'json' || terminal.format === 'ndjson') {
     terminal.err(
       toTerminalJson(

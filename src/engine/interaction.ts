@@ -90,6 +90,8 @@ export interface ApprovalGrants {
 export type SurveyTaker = ReturnType<typeof createSurveyTaker>
 
 export interface RehearsalDeps<Options> {
+  /** The operator reads the end of this rehearsal: after a refusal, the diagnosis gives the advice. */
+  readonly isDryRun?: boolean
   readonly scenario: Runbook<Options>
   readonly options: Options
   readonly ports: ReadPorts
@@ -126,8 +128,6 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly config?: string | null
   /** The flags that name a cluster without a configuration. */
   readonly clusterFlags?: readonly string[] | undefined
-  /** A command of the diagnosis as the operator types it here; omitted: as the diagnosis has it. */
-  readonly formatCommand?: (words: readonly string[]) => string
   /** The operator's reason for the run, for the journal. */
   readonly reason?: string | null
   /**

@@ -2,10 +2,8 @@
 // One exception type, `RunHalt`, carries the outcome of an early end, so that every way out is journalled and mapped
 // to an exit code in one place.
 import { type ExitName, errorMessage, hasCode, KdrError } from '../errors.ts'
-import { shellQuote } from '../model/escaping.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
-import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { BadOutcome, JournalEntry } from './events.ts'
@@ -138,7 +136,7 @@ export const withLoginFailure = (failure: StepFailure, login: KdrError | null = 
 export const isFatalRunError = (error: unknown): boolean =>
   error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')
 
-type RunEnd = Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>
+export type RunEnd = Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>
 
 interface MeasuredRunEnd extends RunEnd, Pick<RunResult, 'rtoSeconds' | 'rpoRecords' | 'rpoSeconds' | 'lossAccepted'> {
   /** What the outcome `recovered` rests on; null for any other. */
@@ -256,45 +254,4 @@ const judgeFailedRun = (context: RunContext, error: unknown): RunEnd => {
       : { outcome: 'failed', exit: 'failed', why, hint }
   }
   return { outcome: 'failed', exit: error.exit, why, hint }
-}
-
-// What to do after a run. A resume is advised alone only where it can end differently: after an interruption, a timeout
-// or missing information, and not twice for the same reason. Otherwise the diagnosis names the next command.
-
-/** Times and counts differ between two endings of the same kind. */
-const stripNumbers = (text: string): string => text.replaceAll(/[\d.]+(?: ?(?:ms|s|min|h)\b ?)?/g, '')
-
-const adviseResume = ({ past, failure }: RunContext, { exit, why }: RunEnd): string | null => {
-  if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
-  const resume = `kdr runs resume ${shellQuote(past.run)}`
-  if (failure === null) return resume
-  if (past.endedBecause !== null && stripNumbers(past.endedBecause).startsWith(stripNumbers(why)))
-    return `this run has ended like this before: repair the cause above by hand, then ${resume}`
-  return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
-}
-
-/** After a second failure it reads as much as `kdr diagnose`; null: the cluster could not be surveyed. */
-const surveyAfterFailure = ({ world, failure }: RunContext): Promise<Survey | null> =>
-  world.survey(failure?.isSecondFailure === true ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
-
-/** The line after `Next:`; null: there is nothing to say. */
-export const adviseAfterRun = async (context: RunContext, end: RunEnd): Promise<string | null> => {
-  const { deps, failure, surveyMemory } = context
-  const { scenario, options, formatCommand = (words) => ['kdr', ...words].map(shellQuote).join(' ') } = deps
-  const fallback = end.hint ?? adviseResume(context, end)
-  const isOwnAdvice = end.hint !== null && end.hint !== 'kdr diagnose'
-  if (scenario.isOwnCommand === undefined || isOwnAdvice || deps.interrupt.signal.aborted) return fallback
-  const isRecovered = end.exit === 'ok' || end.exit === 'breached'
-  if (!isRecovered && failure === null && end.outcome !== 'refused') return fallback
-  // The last step of a recovery has just surveyed the cluster.
-  const now = isRecovered ? surveyMemory.last : await surveyAfterFailure(context)
-  if (now === null) return fallback
-  const { next, instead, verdict } = deps.diagnose(now)
-  const command = formatCommand(nameNextCommand(next, now))
-  if (next.length > 0 && (failure?.isSecondFailure === true || !scenario.isOwnCommand(next, options))) return command
-  if (next.length === 0 && verdict !== 'unknown' && instead !== null && !isRecovered) return instead
-  if (failure?.isSecondFailure === true) return formatCommand(['diagnose', '--cluster', context.cluster])
-  // The diagnosis would only name this command again.
-  if (next.length > 0 && !isRecovered) return adviseResume(context, end) ?? `repair the cause above, then ${command}`
-  return fallback
 }

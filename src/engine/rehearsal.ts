@@ -6,6 +6,7 @@ import type { Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
+import { adviseAfterRefusal } from './advice.ts'
 import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
 import { buildReadPreview, buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
 import type { JournalEntry, RunEvent, TransientEntry } from './events.ts'
@@ -103,7 +104,8 @@ export const rehearse = async <Options>(
   const parts = withOwnSteps(deps.scenario.steps(deps.options as never), deps.ownSteps)
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
   const { halt, lacksData, changes, endsAt } = rehearsal
-  const { outcome, exit, message: why, hint } = halt ?? REHEARSED
+  const { outcome, exit, message: why, hint: own } = halt ?? REHEARSED
+  const hint = deps.isDryRun && outcome === 'refused' ? await adviseAfterRefusal(deps, live, own) : own
   show({ type: 'run.finished', run: 'dry-run', outcome, exitCode: EXIT_CODES[exit].code, ...NOT_MEASURED, why, hint })
   return {
     run: 'dry-run',

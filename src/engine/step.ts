@@ -279,6 +279,8 @@ export interface Runbook<Options> {
   readonly amendSurvey?: (now: Survey, options: Options) => Survey
   /** Whether a command of the diagnosis is that of this run. Omitted: the end of the run does not ask the diagnosis. */
   readonly isOwnCommand?: (words: readonly string[], options: Options) => boolean
+  /** No diagnosis shows that its restore is unfinished, so only a resume can go on with it. */
+  readonly restoresData?: boolean
   readonly steps: (options: Options) => readonly RunbookPart[]
 }
 

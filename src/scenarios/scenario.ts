@@ -189,7 +189,8 @@ export const loadRunbook = async (
     ...(aspects && { aspects }),
     ...(rebuildQuery && { rebuildQuery }),
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
-    ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, isOwnCommand: isCommandOf(id) }),
+    ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers }),
+    ...(!subject && { isOwnCommand: isCommandOf(id), restoresData: rebuilds === true }),
     steps,
   }
 }

@@ -50,7 +50,6 @@ export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessF
       kafka: (tool: string, args: readonly string[], input?: KafkaToolInput) =>
         pipeToolInput([tool, ...args].join(' '), input),
     } as unknown as ReadinessFacts['commands'],
-    kdr: (...words) => `kdr ${words.join(' ')}`,
     precautions: asKnown(valueOr(survey.members, []).map(({ name }) => makePrecautions(name))),
     settings: new Map(),
     servers: asKnown(new Map()),

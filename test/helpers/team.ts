@@ -119,7 +119,6 @@ export const createTeamMachine = (
       process: worker.own,
       takeOver: takeOver ?? null,
       isSilent: false,
-      format: (...words) => `kdr ${words.join(' ')}`,
       warn: (text) => state.warnings.push(text),
     })
     const { deps: plain, events } = prepareLampRun(room, runbook, options)

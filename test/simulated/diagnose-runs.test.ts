@@ -8,6 +8,7 @@ import { createDrillApprover } from '../../src/engine/approval.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { hours, seconds } from '../../src/units.ts'
+import { selectForTest } from '../helpers/selection.ts'
 import { formatScreen, readDiagnosisView } from './diagnose-screen.ts'
 import { runCommand } from './follow-next.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -137,7 +138,8 @@ it('leaves it to the operator whether a run on another host has ended', async ()
   const held = await simulation.lock.inspect(survey.target)
   const now = simulation.clock.now()
   const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey.target, now)
-  const cluster = { cluster: 'prod', config: 'my.yaml', hasPlatform: true }
+  selectForTest({ config: 'my.yaml' })
+  const cluster = { cluster: 'prod', hasPlatform: true }
   expect(buildDiagnosisView(cluster, survey, diagnosis, open && adviseWithRun(diagnosis, open, now))).toMatchObject({
     next: [],
     instead: expect.stringMatching(

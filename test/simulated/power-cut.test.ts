@@ -66,7 +66,10 @@ it('one dead combined node of three is a broker: its quorum is held, and the rec
     verdict: 'single-broker',
     next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'simulated'],
   })
-  expect(await startRun(deps)).toMatchObject({ exit: 'refused', hint: 'kdr recover single-broker --broker 2' })
+  expect(await startRun(deps)).toMatchObject({
+    exit: 'refused',
+    hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+  })
 })
 
 it.each(['zookeeper', 'kraft'] as const)(

@@ -18,6 +18,7 @@ import {
 } from '../../engine/step.ts'
 import { type ExitName, errorMessage, KdrError, onCode, usageError } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
@@ -39,7 +40,6 @@ import {
   validateScenarioFlags,
   withClusterTitle,
 } from '../run/scenario.ts'
-import { formatKdrCommand } from '../wiring/cluster-names.ts'
 import { openSimulatedWorld } from '../wiring/labs.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
 import { openPair, selectPair } from '../wiring/pair.ts'
@@ -468,8 +468,5 @@ export const printManualRecovery = async (invocation: Invocation, world: World, 
     const page = await renderClusterPage(invocation, world, entry).catch(onCode(null, 'nothing-seen'))
     terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, entry, true)), terminal), '')
   }
-  throw noPlatformError(
-    world.name,
-    `do the steps by hand, then run ${formatKdrCommand(['diagnose', ...(world.flags ?? ['--cluster', world.name])])}`,
-  )
+  throw noPlatformError(world.name, `do the steps by hand, then run ${kdr('diagnose')}`)
 }

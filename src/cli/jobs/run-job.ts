@@ -4,13 +4,14 @@
 import { randomBytes } from 'node:crypto'
 import type { JournalOutcome } from '../../engine/events.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../errors.ts'
+import { formatKdrCommand } from '../../model/kdr-command.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { plural } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { getFollowJobCommand } from '../output/run-messages.ts'
 import { createCommandRunId, openCommandJournal } from '../run/command-journal.ts'
 import { listRunsOf } from '../run/history.ts'
-import { type ChosenCluster, formatKdrCommand } from '../wiring/cluster-names.ts'
+import type { ChosenCluster } from '../wiring/cluster-names.ts'
 import { type LocalState, openLocalState, resolveChosenCluster } from '../wiring/world.ts'
 import { detachOrDeleteJob, type JobTask } from './follow-job.ts'
 import type { PodInvocation } from './job-spec.ts'
@@ -101,25 +102,8 @@ export const listLeftoverJobs = (store: RunStore, cluster: string): readonly Rec
   return [...left.values()].filter(({ job }) => !gone.has(job))
 }
 
-const formatFollowCommand = (
-  { globals: { config }, options: { store } }: Invocation,
-  words: readonly string[],
-  chosen: ChosenCluster,
-  job: string,
-): string => {
-  const cluster = [
-    ...(config === undefined ? [] : ['--config', config]),
-    ...(chosen.flags ?? ['--cluster', chosen.name]),
-  ]
-  return formatKdrCommand([
-    ...words,
-    ...cluster,
-    ...(store === undefined ? [] : ['--store', store]),
-    '--in-cluster',
-    '--follow',
-    job,
-  ])
-}
+const formatFollowCommand = (words: readonly string[], { name }: ChosenCluster, job: string): string =>
+  formatKdrCommand([...words, '--cluster', name, '--in-cluster', '--follow', job])
 
 /**
  * The name of the Job, new or given by --follow. Throws `usageError` for one that does something else: kdr removes a
@@ -176,9 +160,9 @@ export const startAndFollowJob = async <T>(
   const { job, jobs, localState, chosen } = context
   const { namespace } = jobs.settings
   const command = `kdr ${task.commandPath.slice(0, 2).join(' ')}`
-  const follow = formatFollowCommand(invocation, task.commandPath, chosen, job)
+  const follow = formatFollowCommand(task.commandPath, chosen, job)
   if (options.follow === undefined)
-    await reportOtherJobs(context, (other) => formatFollowCommand(invocation, task.commandPath, chosen, other), signal)
+    await reportOtherJobs(context, (other) => formatFollowCommand(task.commandPath, chosen, other), signal)
   const endRun = openJobJournal(invocation, localState, {
     job,
     follow,

@@ -3,8 +3,8 @@ import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import type { PlainWord } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
   describePageDelivery,
@@ -127,7 +127,7 @@ export const formatRunObjectives = ({
 
 /** A prune cannot be resumed: kdr decides from the current files of the store what to delete. */
 export const formatPruneAgainHint = (store: string): string =>
-  `kdr backup prune --store ${shellQuote(store)} makes a new plan`
+  `${kdr('backup', 'prune', '--store', store)} makes a new plan`
 
 /** The command that follows the Job of a run, from the run's options; null: it has none. */
 export const getFollowJobCommand = (options: unknown): string | null =>
@@ -146,8 +146,8 @@ export const formatResumeCommand = ({
   options,
 }: RunEventOfType<'run.started'>): string => {
   if (platform === 'store') return getFollowJobCommand(options) ?? formatPruneAgainHint(cluster)
-  if (platform === 'simulated') return `kdr drill ${shellQuote(scenario)} --simulated`
-  return scenario === VERIFY_RUNBOOK_ID ? 'kdr verify' : `kdr runs resume ${shellQuote(run)}`
+  if (platform === 'simulated') return kdr('drill', scenario, '--simulated')
+  return scenario === VERIFY_RUNBOOK_ID ? kdr('verify') : kdr('runs', 'resume', run)
 }
 
 const formatOutcomeHeadline = (finished: RunEventOfType<'run.finished'>, dryRun: boolean, kind: RunKind): string => {
@@ -240,12 +240,8 @@ const describeLoss = (finished: RunEventOfType<'run.finished'>, started: RunEven
 
 /** For a run that has no advice of its own. */
 const formatUsualNext = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'>): string => {
-  if (isRunFinal(finished)) return `kdr runs report ${shellQuote(finished.run)}`
-  if (finished.outcome !== 'refused') return formatResumeCommand(started)
-  const config = started.config === undefined ? [] : ['--config', started.config]
-  return ['kdr', 'diagnose', ...(started.clusterFlags ?? ['--cluster', started.cluster]), ...config]
-    .map(shellQuote)
-    .join(' ')
+  if (isRunFinal(finished)) return kdr('runs', 'report', finished.run)
+  return finished.outcome === 'refused' ? kdr('diagnose') : formatResumeCommand(started)
 }
 
 /** The result of a run for a person: outcome, time, loss and next command, once each. */
@@ -265,7 +261,7 @@ export const formatRunEnding = (
     ...ownSteps,
     isMeasured && formatTimeResult(finished, started),
     isMeasured && `Loss: ${describeLoss(finished, started)}`,
-    !dryRun && !isReportNext && finished.run !== '' && `Record: kdr runs show ${shellQuote(finished.run)}`,
+    !dryRun && !isReportNext && finished.run !== '' && `Record: ${kdr('runs', 'show', finished.run)}`,
     next !== null && `Next: ${next}`,
   ])
 }

@@ -1,6 +1,7 @@
 // Text layout for a terminal: wrapping, tables, Markdown pages, symbols with an ASCII fallback. Every status is a word
 // or a symbol; colour only repeats it.
 import { escapeControlChars } from '../../model/escaping.ts'
+import { splitOutsideCommands } from '../../model/kdr-command.ts'
 import { formatInstant, type Instant } from '../../units.ts'
 import { countColumns } from '../screen.ts'
 import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
@@ -54,7 +55,7 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
 export const measureColumns = (text: string): number => countColumns(stripColours(text))
 
 /**
- * Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line
+ * Breaks lines at blanks. A word or a command of kdr stays whole, so that it can be copied. `hang` indents every line
  * after the first.
  */
 export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
@@ -62,7 +63,7 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   let line = indent
   let used = measureColumns(indent)
   let empty = true
-  for (const word of sanitiseText(text).split(' ')) {
+  for (const word of splitOutsideCommands(sanitiseText(text))) {
     const more = measureColumns(word)
     if (!empty && used + 1 + more > width) {
       lines.push(line)

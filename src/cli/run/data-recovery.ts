@@ -6,6 +6,7 @@ import type { EventSink } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Scenario } from '../../scenarios/scenario.ts'
 import {
@@ -23,7 +24,6 @@ import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatLabelledValues, joinWithLimit, wrapListItem } from '../output/text.ts'
-import { addStoreToAdvice } from '../terminal.ts'
 import {
   chooseBackupStore,
   chooseStoreByLocation,
@@ -51,7 +51,7 @@ export const buildDataOptions = (
 ): DataRecoveryOptions => {
   const { group, backup, toTime = null } = invocation.options
   const name = subject === 'group' ? group : invocation.args[1]
-  const usage = subject === 'group' ? `kdr recover ${id} --group billing` : `kdr recover ${id} orders`
+  const usage = subject === 'group' ? kdr('recover', id, '--group', 'billing') : kdr('recover', id, 'orders')
   if (name === undefined || name === '') throw usageError(`the name of the ${subject} is missing`, usage)
   if (subject === 'topic' && !TOPIC_NAME_PATTERN.test(name))
     throw usageError(`${name} is not the name of a topic`, `name one topic, without wildcards: ${usage}`)
@@ -102,13 +102,23 @@ const describeGroups = ({ groups }: TopicReport): string =>
     ),
   )
 
-const listTopicRows = (report: TopicReport, store: string | undefined): ReportRows => {
+const listTopicRows = (report: TopicReport): ReportRows => {
   const { topic, backups, saved, restored, appended, removed, unsaved, groups } = report
-  const readCopy = `kdr backup restore ${saved} all --topic ${topic} --topic-prefix saved. --no-groups`
+  const readCopy = kdr(
+    'backup',
+    'restore',
+    `${saved}`,
+    'all',
+    '--topic',
+    topic,
+    '--topic-prefix',
+    'saved.',
+    '--no-groups',
+  )
   return compact<ReportRows[number]>([
     ['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`],
     appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
-    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${addStoreToAdvice(readCopy, store)}`],
+    removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${readCopy}`],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],
     ...unsaved.map((period) => ['lost', describeUnsavedPeriod(period)] as const),
     ['groups', groups.length === 0 ? 'none has an offset in the backups' : describeGroups(report)],
@@ -121,7 +131,7 @@ const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
 ]
 
 /** Collects the report from the events of a run, also from those of its journal before a resume. */
-export const createDataRecoveryReporter = (columns: number, store?: string) => {
+export const createDataRecoveryReporter = (columns: number) => {
   let own: TopicReport | OffsetsReport | null = null
   let restore: RestoreReport | null = null
   const sink: EventSink = (event) => {
@@ -142,7 +152,7 @@ export const createDataRecoveryReporter = (columns: number, store?: string) => {
     if (report === null) return []
     const [title, rows] =
       'topic' in report
-        ? [`Topic ${report.topic}`, listTopicRows(report, store)]
+        ? [`Topic ${report.topic}`, listTopicRows(report)]
         : [`Offsets of group ${report.group}`, listOffsetRows(report)]
     const remarks = [...report.warnings, ...(restore?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`)]
     return [

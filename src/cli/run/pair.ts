@@ -9,6 +9,7 @@ import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, errorMessage, hasCode } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { getPair, getPairRecord, judgeWriteAccess, listMovedTopics, type WriteAccess } from '../../judgement/pair.ts'
+import { refineCommandSelection } from '../../model/kdr-command.ts'
 import type { PairRunKind, PairSettings } from '../../model/pair/pair.ts'
 import type { Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -144,7 +145,7 @@ export const withPairRun = async <T>(
   { kind, replay = true, store: given }: PairRunRequest,
   use: (run: PairRun) => Promise<T>,
 ): Promise<T> => {
-  const { name, primary } = pair.ports.settings
+  const { name, primary, standby } = pair.ports.settings
   const ofPrimary = withClusterName(invocation, primary.cluster)
   const isChosenNow = given === undefined || invocation.options.store !== undefined
   const store = isChosenNow ? (findBackupStore(ofPrimary)?.where ?? null) : given
@@ -157,6 +158,8 @@ export const withPairRun = async <T>(
     openStranded: (create) => ((create ? created : existing) as NonNullable<typeof created>).openStore(),
   }
   const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
+  const target = kind === 'failback' ? primary : standby
+  refineCommandSelection({ cluster: { name: target.cluster, config: invocation.globals.config } })
   const configured = Object.entries(run.world.settings.thresholds).filter(([, value]) => value !== undefined)
   const thresholds = { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) }
   try {

@@ -103,9 +103,9 @@ export const buildResumedOptions = async (
 }
 
 /** The report that a scenario adds to the result of its run; undefined: it has none. */
-export const openScenarioReport = async ({ terminal, options }: Invocation, { subject, rebuilds }: Scenario) => {
+export const openScenarioReport = async ({ terminal }: Invocation, { subject, rebuilds }: Scenario) => {
   if (rebuilds === true) return (await import('./data-recovery.ts')).createRebuildReporter(terminal.columns)
-  return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns, options.store)
+  return subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(terminal.columns)
 }
 
 /** A run on a KRaft cluster does not speak of ZooKeeper. */

@@ -24,7 +24,7 @@ import {
 } from '../output/renderers.ts'
 import { formatPlannedCalls, formatRunEnding, type RunEventOfType } from '../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
-import { addClusterArgs, formatKdrCommand, loadCommandConfig } from '../wiring/cluster-names.ts'
+import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
 import {
   inspectStateFolder,
@@ -211,6 +211,7 @@ export const buildRehearsalDeps = <Options>(
   ports: world.ports,
   observe: session.observe,
   diagnose: diagnoseCluster,
+  isDryRun: world.write === null,
   events: session.events,
   interrupt: invocation.interruption,
   redact: invocation.terminal.redact,
@@ -276,14 +277,6 @@ export const buildRunDeps = async <Options>(
     takeOver: invocation.options.takeOver ?? null,
     config: world.kind === 'lab' && team.sharing === undefined ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
-    formatCommand: (words) =>
-      formatKdrCommand(
-        addClusterArgs(words, {
-          flags: world.flags,
-          config: invocation.globals.config,
-          store: invocation.options.store,
-        }),
-      ),
     reason: invocation.options.reason ?? null,
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, identity),
     pace: RUN_PACE,

@@ -6,6 +6,7 @@ import type { RunConflict } from '../../backup/runs/shared-run.ts'
 import { describeTeamLock } from '../../backup/runs/team-lock.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { createSharedSignal, raceAbort } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { poll } from '../../ports/retry.ts'
@@ -35,35 +36,29 @@ export const endsWithin = (
     () => false,
   )
 
-export type CommandFormatter = (...words: readonly string[]) => string
-
 /** Without --take-over, a run gets only the lock of a process that is proven gone. */
-export const listResumeWords = (run: string, lock: Pick<TeamLock, 'alive'> | null | undefined): readonly string[] => [
-  'runs',
-  'resume',
-  run,
-  ...(lock?.alive === 'unknown' ? ['--take-over', run] : []),
-]
+export const formatResumeWithLock = (run: string, lock: Pick<TeamLock, 'alive'> | null | undefined): string =>
+  kdr('runs', 'resume', run, ...(lock?.alive === 'unknown' ? ['--take-over', run] : []))
 
-export const teamLockedError = (lock: TeamLock, format: CommandFormatter, code = 'locked'): KdrError => {
+export const teamLockedError = (lock: TeamLock, code = 'locked'): KdrError => {
   const { run, user } = lock.holder
   const takeOver = `--take-over ${shellQuote(run)}`
   const verb = lock.alive === false ? 'continue that run' : `make sure that the kdr of ${user} has stopped, then`
   const hint =
     lock.alive === true
-      ? `follow it: ${format('runs', 'show', run, '--follow')}; to stop it instead, repeat your command with ${takeOver}`
-      : `${verb}: ${format(...listResumeWords(run, lock))}; or start a new run with ${takeOver}`
+      ? `follow it: ${kdr('runs', 'show', run, '--follow')}; to stop it instead, repeat your command with ${takeOver}`
+      : `${verb}: ${formatResumeWithLock(run, lock)}; or start a new run with ${takeOver}`
   return new KdrError(describeTeamLock(lock), { code, exit: 'locked', hint })
 }
 
-const toLostError = (conflict: RunConflict, run: string, format: CommandFormatter): KdrError => {
-  if ('lock' in conflict) return teamLockedError(conflict.lock, format, 'lock-lost')
+const toLostError = (conflict: RunConflict, run: string): KdrError => {
+  if ('lock' in conflict) return teamLockedError(conflict.lock, 'lock-lost')
   const other = conflict.kind === 'taken-over' ? conflict.run : run
   const why =
     other === run
       ? `${conflict.by} has taken this run over`
       : `run ${other} (${conflict.by}) has taken the cluster over`
-  return new KdrError(why, { code: 'lock-lost', hint: format('runs', 'show', other, '--follow') })
+  return new KdrError(why, { code: 'lock-lost', hint: kdr('runs', 'show', other, '--follow') })
 }
 
 interface RunSharingSetup {
@@ -74,13 +69,12 @@ interface RunSharingSetup {
   readonly takeOver: string | null
   /** The store has already failed to answer this command. */
   readonly isSilent: boolean
-  readonly format: CommandFormatter
   /** Prints a note after the last line of the journal. */
   readonly warn: (text: string) => void
 }
 
 export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
-  const { team, worker, clock, format } = setup
+  const { team, worker, clock } = setup
   const { calls } = worker
   const [lost, ended] = [new AbortController(), new AbortController()]
   const stopped = AbortSignal.any([lost.signal, ended.signal])
@@ -105,7 +99,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
 
   const onConflict = (conflict: RunConflict | null): void => {
     if (conflict === null || begun === null || stopped.aborted) return
-    if (conflict.kind !== 'stale-lock' || !isChanging) lost.abort(toLostError(conflict, begun.run, format))
+    if (conflict.kind !== 'stale-lock' || !isChanging) lost.abort(toLostError(conflict, begun.run))
     else if (staleRun !== conflict.lock.holder.run) {
       staleRun = conflict.lock.holder.run
       begun.note(`${describeTeamLock(conflict.lock)}; this run goes on without the lock in ${team.where}`)
@@ -191,7 +185,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
       worker.close()
       if (begun !== null && !isSent && !lost.signal.aborted)
         setup.warn(
-          `${team.where} lacks the end of this run. kdr keeps trying for 30 s; later, ${format('runs', 'sync')} sends it`,
+          `${team.where} lacks the end of this run. kdr keeps trying for 30 s; later, ${kdr('runs', 'sync')} sends it`,
         )
     },
   }

@@ -11,7 +11,7 @@ import type { World } from '../wiring/world-type.ts'
 import type { ApprovalInvocation } from './approval.ts'
 import type { RunSummary } from './history.ts'
 import { createRunSharing } from './sharing.ts'
-import { createRunsCommandFormatter, isContinuedElsewhere, openRunHistory, type RunHistory } from './team-history.ts'
+import { isContinuedElsewhere, openRunHistory, type RunHistory } from './team-history.ts'
 
 /** A run to resume, and the history that has it. */
 export interface ResumedRun {
@@ -75,7 +75,6 @@ export const buildTeamDeps = async (
     process: (await loadLocalProcesses()).own,
     takeOver: invocation.options.takeOver ?? null,
     isSilent: views.some((view) => view.team.folder === team.folder && view.problem !== null),
-    format: createRunsCommandFormatter(invocation),
     warn,
   })
   return {

@@ -5,19 +5,23 @@ import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import type { CachedJournal } from '../../backup/runs/team-store.ts'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { kdr, refineCommandSelection } from '../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../model/node.ts'
+import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunFolder, RunLock, RunStore, SharedRunInfo, TeamLock } from '../../ports/run-store.ts'
+import { reprintStoredAdvice } from '../../report/stored-advice.ts'
 import { type Millis, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
+import { readRequestedCluster } from '../invocation.ts'
 import { openBusyLine } from '../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
-import { addClusterArgs, formatKdrCommand, hasClusterFlags, withClusterOfRun } from '../wiring/cluster-names.ts'
+import { hasClusterFlags, withClusterOfRun } from '../wiring/cluster-names.ts'
 import { openTeams, type Team } from '../wiring/team.ts'
 import type { TeamWorker } from '../wiring/team-worker.ts'
 import { openLocalState } from '../wiring/world.ts'
 import type { RunSummary } from './history.ts'
-import { type CommandFormatter, endsWithin, listResumeWords } from './sharing.ts'
+import { endsWithin, formatResumeWithLock } from './sharing.ts'
 
 /** How long kdr waits for the first answer of a store, and then for its journals. */
 const PATIENCE_MS = {
@@ -47,12 +51,6 @@ export interface RunHistory {
   /** The holder of a cluster by its own lock or by the store's. Throws what `lock` throws. */
   inspectLock(lock: RunLock, target: TargetIdentity): ReturnType<RunLock['inspect']>
 }
-
-/** A `kdr runs` command that sees the same runs as this one. */
-export const createRunsCommandFormatter =
-  ({ globals: { config }, options: { store } }: Invocation): CommandFormatter =>
-  (...words) =>
-    formatKdrCommand(addClusterArgs(words, { config, store }))
 
 const toKdrError = (error: unknown): KdrError =>
   error instanceof KdrError ? error : new KdrError(errorMessage(error), { code: 'store-failed' })
@@ -240,11 +238,11 @@ export const openRunHistory = async (invocation: Invocation, options: RunHistory
 }
 
 /** What to do about a run that can be resumed, as a line. */
-export const formatOpenRun = ({ run, shared }: RunSummary, format: CommandFormatter): string => {
+export const formatOpenRun = ({ run, shared }: RunSummary): string => {
   const lock = shared?.lock
   return lock?.alive === true
-    ? `Under way, by ${lock.holder.user}@${lock.holder.host}: ${format('runs', 'show', run, '--follow')}`
-    : `Unfinished: ${format(...listResumeWords(run, lock))}`
+    ? `Under way, by ${lock.holder.user}@${lock.holder.host}: ${kdr('runs', 'show', run, '--follow')}`
+    : `Unfinished: ${formatResumeWithLock(run, lock)}`
 }
 
 /** The run was begun on another machine, or has been there since. */
@@ -265,4 +263,13 @@ export const withClusterOfSummary = <Options extends Invocation['options']>(
   if (!isFromColleague(summary)) return withClusterOfRun(invocation, { cluster, clusterFlags, config })
   if (invocation.globals.cluster !== undefined || hasClusterFlags(invocation)) return invocation
   return withClusterOfRun(invocation, { cluster, clusterFlags })
+}
+
+/** The run for a command that shows it. Its own advice, and all advice from now on, selects the cluster of the run. */
+export const adoptClusterOfRun = (invocation: Invocation, summary: RunSummary): RunSummary => {
+  const { started, finished } = summary
+  // The advice of a move names either side of its pair.
+  if (started === null || started.platform === 'store' || isPairRunKind(started.scenario)) return summary
+  refineCommandSelection({ cluster: readRequestedCluster(withClusterOfSummary(invocation, summary)) })
+  return { ...summary, finished: finished && { ...finished, hint: reprintStoredAdvice(finished.hint) } }
 }

@@ -222,66 +222,10 @@ export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlag
 export const hasClusterFlags = ({ options }: Pick<Invocation, 'options'>): boolean =>
   CLUSTER_FLAG_NAMES.some((name) => options[name] !== undefined)
 
-/** Arguments of a suggested command, with the flags that name the cluster on this machine instead of `--cluster`. */
-export const substituteClusterFlags = (
-  flags: readonly string[] | undefined,
-  words: readonly string[],
-): readonly string[] => {
-  const at = words.indexOf('--cluster')
-  return flags === undefined || at < 0 ? words : [...words.slice(0, at), ...flags, ...words.slice(at + 2)]
-}
-
-const STORE_COMMANDS = [
-  'diagnose',
-  'recover',
-  'failover',
-  'verify',
-  'assess',
-  'drill',
-  'protect',
-  'backup',
-  'doctor',
-  'readiness',
-  'runs',
-  'failover',
-  'failback',
-]
-
-/** `config` and `store` are the values of --config and --store. */
-interface ClusterArgs {
-  readonly flags?: readonly string[] | undefined
-  readonly config: string | undefined
-  readonly store?: string | undefined
-}
-
-/**
- * Arguments of a suggested command with everything that names the cluster and its store on this machine. No arguments
- * stay none.
- */
-export const addClusterArgs = (words: readonly string[], { flags, config, store }: ClusterArgs): readonly string[] => {
-  const [command] = words
-  if (command === undefined) return words
-  const needsStore = store !== undefined && STORE_COMMANDS.includes(command) && !words.includes('--store')
-  return [
-    ...substituteClusterFlags(flags, words),
-    ...(config === undefined ? [] : ['--config', config]),
-    ...(needsStore ? ['--store', store] : []),
-  ]
-}
-
-export const formatKdrCommand = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
-
-/** A command for this cluster, as the operator can type it here. */
-export const formatClusterCommand = (
-  { globals: { config }, options: { store } }: Invocation,
-  { name, flags }: ChosenCluster,
-  ...words: readonly string[]
-): string => formatKdrCommand(addClusterArgs([...words, '--cluster', name], { flags, config, store }))
-
 /** The same command for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {
   const { bootstrap, namespace, context, project, commandConfig, kafkaUser, ...options } = invocation.options
-  return { ...invocation, options, globals: { ...invocation.globals, cluster } }
+  return { ...invocation, options, globals: { ...invocation.globals, cluster }, isOtherCluster: true }
 }
 
 /** These names cannot change during a run; addresses can. */

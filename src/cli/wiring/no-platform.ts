@@ -5,12 +5,12 @@ import { buildOnReadOptions } from '../../adapters/system/streams.ts'
 import { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
+import { formatKdrCommand } from '../../model/kdr-command.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import { formatKdrCommand, substituteClusterFlags } from './cluster-names.ts'
 
 /** `hint` says what to do meanwhile. */
 export const noPlatformError = (
@@ -108,22 +108,20 @@ export const withKafkaNodeList = (
 })
 
 /** `next` is a `kdr recover`, which kdr would refuse; `kdr show` takes the same arguments. */
-const toManualAdvice =
-  (flags: readonly string[] | undefined) =>
-  <T extends DiagnosisAdvice>(advice: T): T => {
-    if (advice.next.length === 0) return advice
-    const show = formatKdrCommand(['show', ...substituteClusterFlags(flags, advice.next).slice(1)])
-    return {
-      ...advice,
-      next: [],
-      instead: advice.instead ?? `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
-    }
+const toManualAdvice = <T extends DiagnosisAdvice>(advice: T): T => {
+  if (advice.next.length === 0) return advice
+  const show = formatKdrCommand(['show', ...advice.next.slice(1)])
+  return {
+    ...advice,
+    next: [],
+    instead: advice.instead ?? `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
   }
+}
 
 /** Names the steps of each recovery instead of the recovery: without a platform, kdr would refuse it. */
-export const withManualRecovery = (diagnosis: Diagnosis, flags?: readonly string[]): Diagnosis => ({
-  ...toManualAdvice(flags)(diagnosis),
-  incidents: diagnosis.incidents.map(toManualAdvice(flags)),
+export const withManualRecovery = (diagnosis: Diagnosis): Diagnosis => ({
+  ...toManualAdvice(diagnosis),
+  incidents: diagnosis.incidents.map(toManualAdvice),
 })
 
 export const openNoPlatform = (cluster: string, bootstrap: readonly string[]): PlatformReader & PlatformWriter => {

@@ -6,6 +6,7 @@ import { type ClusterSettings, loadConfig, type PlatformSettings, resolveStateDi
 import { type EscalationSettings, resolveEscalation } from '../../config/resolve-cluster.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import type { KafkaLogin } from '../../model/connection.ts'
+import { refineCommandSelection } from '../../model/kdr-command.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunStore } from '../../ports/run-store.ts'
@@ -66,7 +67,7 @@ export const openWorld = async (
   access: 'read' | 'write',
   getSurveyTimeout?: () => Millis,
 ): Promise<World> => {
-  const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  const chosen = await resolveChosenCluster(invocation, access)
   return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, getSurveyTimeout)
 }
 
@@ -81,9 +82,15 @@ export const withWorld = async <T>(
   return use(world).finally(() => world.close())
 }
 
-/** The settings of the cluster that a command is about, without opening anything. */
-export const resolveChosenCluster = async (invocation: Invocation): Promise<ChosenCluster> =>
-  selectCluster(invocation, await openLabLookup(invocation.env), 'read')
+/** The settings of the cluster that a command is about, without opening anything. Advice names it from now on. */
+export const resolveChosenCluster = async (
+  invocation: Invocation,
+  access: 'read' | 'write' = 'read',
+): Promise<ChosenCluster> => {
+  const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  if (!invocation.isOtherCluster) refineCommandSelection({ cluster: { ...chosen, config: invocation.globals.config } })
+  return chosen
+}
 
 interface StateFolderStatus {
   readonly root: string

@@ -1,12 +1,14 @@
 // The diagnosis of a broken cluster, from the rules that hold: which failure explains the others, what to run or to do
 // by hand, and what not to do.
 import { compact, unique } from '../../collections.ts'
+import { formatKdrCommand } from '../../model/kdr-command.ts'
 import {
   DEPENDENCY_LAYERS,
   type Diagnosis,
   type DiagnosisAdvice,
   type DiagnosisClue,
   type Incident,
+  nameNextCommand,
   type Survey,
 } from '../../model/survey.ts'
 import { sortIds } from '../findings.ts'
@@ -40,7 +42,7 @@ const buildAdvice = (
       instead:
         answer.command === undefined
           ? answer.advice
-          : `${answer.advice}: kdr ${[...answer.command, ...cluster].join(' ')}`,
+          : `${answer.advice}: ${formatKdrCommand(nameNextCommand([...answer.command, ...cluster], survey))}`,
     }
   const scenario = answer.scenario ?? rule.scenario
   if (scenario === null) return { next: [], instead: rule.instead ?? null }

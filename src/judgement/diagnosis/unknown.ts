@@ -1,5 +1,6 @@
 // The diagnosis `unknown`: why kdr cannot judge a cluster, and how to make the missing information readable.
 import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { Diagnosis, DiagnosisClue, Survey } from '../../model/survey.ts'
 import type { DiagnosisFacts } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
@@ -15,8 +16,8 @@ export const MIGRATION_ADVICE = {
 const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
 
 /** A deleted namespace looks like a mistyped one, or like pods with labels that kdr does not know. */
-const NO_NODE_ADVICE =
-  'check the namespace and the labels with kdr doctor. If the cluster is lost: kdr recover complete-loss'
+const adviseWithoutNodes = (): string =>
+  `check the namespace and the labels with ${kdr('doctor')}. If the cluster is lost: ${kdr('recover', 'complete-loss')}`
 
 const DENIED_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
 
@@ -68,8 +69,7 @@ const findAccessHint = ({
   connect,
   transactions,
 }: Survey): string => {
-  if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0)
-    return target.cluster === '' ? NO_NODE_ADVICE : `${NO_NODE_ADVICE} --cluster ${target.cluster}`
+  if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return adviseWithoutNodes()
   if (!brokers.known && brokers.hint === undefined && brokers.why.startsWith('no answer within'))
     return `on a busy machine or platform, add --timeout 1m; ${DOCTOR_HINT}`
   const ofBrokers = brokers.known

@@ -64,8 +64,6 @@ export interface ReadinessFacts {
   readonly survey: Survey
   readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'next'>
   readonly commands: PlatformCommands
-  /** A kdr command for this cluster. */
-  readonly kdr: (...args: readonly string[]) => string
   /** null: the platform has no such settings. */
   readonly precautions: Known<readonly NodePrecautions[]> | null
   /** Settings of each broker in effect, by its id. */

@@ -3,6 +3,7 @@
 import { compact } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownTrue, type Known, mapKnown, valueOr } from '../../model/known.ts'
 import {
   getEffectiveMinIsr,
@@ -230,11 +231,7 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
   },
 ]
 
-const checkCurrentHealth = ({
-  diagnosis: { verdict, because, next },
-  survey,
-  kdr,
-}: ReadinessFacts): ReadinessAnswer => {
+const checkCurrentHealth = ({ diagnosis: { verdict, because, next }, survey }: ReadinessFacts): ReadinessAnswer => {
   if (verdict === 'healthy')
     return passReadiness(
       toEvidence(listServingBrokers(survey).length, 'broker'),
@@ -251,7 +248,7 @@ const checkCurrentHealth = ({
   )
 }
 
-const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: ReadinessFacts): ReadinessAnswer => {
   if (!brokers.known) return unknownReadiness(brokers.why)
   const measured = brokers.value.flatMap((broker) =>
     listLogDirSizes(broker)

@@ -2,6 +2,7 @@
 // mirror that do harm. They are about the active direction, on whichever of the two clusters kdr is asked.
 import { compact } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isTopicMirrored } from '../../model/pair/mirror.ts'
 import {
   awaitsFailback,
@@ -63,7 +64,7 @@ const checkTopics = ({ topics, target }: PairFacts): ReadinessAnswer => {
   )
 }
 
-const checkGroups = ({ groups, target }: PairFacts, { kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkGroups = ({ groups, target }: PairFacts): ReadinessAnswer => {
   if (!groups.known) return unknownReadiness(groups.why)
   const { examined, missing } = groups.value
   if (missing.length === 0)
@@ -75,7 +76,7 @@ const checkGroups = ({ groups, target }: PairFacts, { kdr }: ReadinessFacts): Re
   )
 }
 
-const checkAccess = ({ access, target }: PairFacts, { backups, kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkAccess = ({ access, target }: PairFacts, { backups }: ReadinessFacts): ReadinessAnswer => {
   if (!access.known) return unknownReadiness(access.why)
   const { examined, acls, principals, quotas, users } = access.value
   const missing = compact([
@@ -137,7 +138,7 @@ const checkSyncsTopic = ({ mirror, opposite }: PairFacts): ReadinessAnswer => {
   )
 }
 
-const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts, { kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts): ReadinessAnswer => {
   if (!mirror.known) return unknownReadiness(mirror.why)
   const age = bookmarks.known ? Math.max(0, at - bookmarks.value.at) : Number.POSITIVE_INFINITY
   const text = bookmarks.known ? `the last bookmarks are ${formatDuration(age)} old` : bookmarks.why

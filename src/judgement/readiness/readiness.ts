@@ -2,6 +2,7 @@
 import { compact } from '../../collections.ts'
 import { type Capability, findLack, isManagedService } from '../../model/capabilities.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
 import {
   failReadiness,
@@ -34,7 +35,7 @@ const describeAge = (now: Instant, at: Instant): string =>
   `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
 const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix'
 
-const checkLastBackup = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkLastBackup = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
   if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
   const { last, ofOthers } = backups.value
   const others =
@@ -55,7 +56,7 @@ const checkLastBackup = ({ backups, survey: { takenAt: now }, limits, kdr }: Rea
 const PROTECT_SILENCE_MS = minutes(15)
 
 /** Left out where jobs make the backups. */
-const checkProtection = ({ backups, survey: { takenAt: now }, kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkProtection = ({ backups, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
   const at = backups.known ? backups.value.protectedAt : undefined
   if (at === undefined) return null
   const text = `the last complete backup of kdr protect is ${describeAge(now, at)}`
@@ -65,7 +66,7 @@ const checkProtection = ({ backups, survey: { takenAt: now }, kdr }: ReadinessFa
   ])
 }
 
-const checkLastVerification = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
+const checkLastVerification = ({ backups, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
   // Without a store, the check of the backup says so.
   if (!backups.known || (backups.value.last === null && backups.value.verified === null)) return null
   const { verified: found } = backups.value

@@ -27,6 +27,7 @@ import {
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { formatKdrCommand } from '../../model/kdr-command.ts'
 import { isKnownTrue, known, mapKnown } from '../../model/known.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
@@ -38,7 +39,7 @@ import type { RegistryDecision } from './assess.ts'
 /** The command that repairs Kafka: the diagnosed recovery, or one that shows the topic. */
 const formatRepairCommand = ({ verdict, next }: Diagnosis, now: Survey, topic: string): string =>
   next.length > 0 && verdict !== 'schema-registry'
-    ? `kdr ${nameNextCommand(next, now).join(' ')}`
+    ? formatKdrCommand(nameNextCommand(next, now))
     : `kafka-topics --describe --topic ${shellQuote(topic)}`
 
 const REGISTRY_DEPENDENCIES =

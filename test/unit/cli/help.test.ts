@@ -2,9 +2,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { loadCommand, loadCommandTree } from '../../../src/cli/command-loader.ts'
 import { validateScenarioFlags } from '../../../src/cli/run/scenario.ts'
-import { addStoreToAdvice } from '../../../src/cli/terminal.ts'
 import { buildCommandTree } from '../../../src/cli/tree.ts'
-import { addClusterArgs } from '../../../src/cli/wiring/cluster-names.ts'
 import { ALL_SCENARIOS, SCENARIOS } from '../../../src/scenarios/index.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
@@ -83,16 +81,9 @@ it('every command that reads a store takes --store', async () => {
   ).toEqual([])
 })
 
-it('advice repeats --store', async () => {
+it('doctor looks at the store of --store', async () => {
   const { out } = await kdr(['doctor', '--store', 'no such folder', '--output', 'json'])
   expect(out).toMatch(/no backup store at .*no such folder/)
-  expect(addStoreToAdvice('kdr backup show NAME lists them', '/a $& b')).toBe(
-    "kdr backup show --store '/a $& b' NAME lists them",
-  )
-  expect(addClusterArgs(['recover', 'complete-loss'], { config: undefined, store: '/b' }).join(' ')).toMatch(
-    /--store \/b$/,
-  )
-  expect(addClusterArgs(['show', 'complete-loss'], { config: undefined, store: '/b' })).toHaveLength(2)
 })
 
 it('the help of a command is the same whether or not the other commands are loaded', async () => {

@@ -4,6 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { selectForTest } from '../../helpers/selection.ts'
 import {
   asKnown,
   type ClusterKind,
@@ -690,7 +691,8 @@ it('names --timeout if the time ran out before the brokers were listed', () => {
 it('names the cluster in a recovery also if the survey has no name, as for a deleted namespace', () => {
   const healthy = makeHealthySurvey('kraft')
   const survey = withDeadBroker({ ...healthy, target: { ...healthy.target, cluster: '' } }, 1)
-  const cluster = { cluster: 'lab/kafka', config: undefined, flags: ['--namespace', 'kafka'], hasPlatform: true }
+  selectForTest({ cluster: { name: 'lab/kafka', flags: ['--namespace', 'kafka'] } })
+  const cluster = { cluster: 'lab/kafka', hasPlatform: true }
   const { command } = buildDiagnosisView(cluster, survey, diagnoseCluster(survey), null)
   expect(command).toBe('kdr recover single-broker --broker 1 --namespace kafka')
 })

@@ -282,7 +282,6 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
           commands: world.ports.platform.commands,
           style,
           columns: terminal.columns,
-          store: invocation.options.store,
         }),
       )
     return EXIT_BY_VERDICT[toPlainWord(assessment.verdict)]

@@ -5,12 +5,12 @@ import { formatIdRanges } from '../../../engine/accepted-loss.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
 import { describeEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { formatLabelledValues, formatThousands, formatUtcTime, type TextStyle, wrapText } from '../../output/text.ts'
-import { addStoreToAdvice } from '../../terminal.ts'
 
 const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })
 
@@ -198,13 +198,11 @@ export interface AssessmentLayout {
   readonly commands: PlatformCommands
   readonly style: TextStyle
   readonly columns: number
-  /** The value of --store. */
-  readonly store?: string | undefined
 }
 
 export const formatAssessment = (
   assessment: LossAssessment,
-  { because, commands, style, columns, store }: AssessmentLayout,
+  { because, commands, style, columns }: AssessmentLayout,
 ): readonly string[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
   const since =
@@ -231,10 +229,7 @@ export const formatAssessment = (
     ...formatPartitionLosses(partitions, columns),
     ...formatGroupProblems(groups, commands, columns),
     ...(needsSurveys
-      ? [
-          '',
-          `From now on, run ${addStoreToAdvice('kdr assess --save', store)} every minute: kdr can then compare with a survey.`,
-        ]
+      ? ['', `From now on, run ${kdr('assess', '--save')} every minute: kdr can then compare with a survey.`]
       : []),
   ]
 }

@@ -6,6 +6,7 @@ import { type ExitName, errorMessage } from '../../../errors.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { listDataNodes } from '../../../judgement/loss/complete-loss.ts'
+import { addSelection } from '../../../model/kdr-command.ts'
 import { isKnownAs, known, valueOr } from '../../../model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
@@ -17,7 +18,6 @@ import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { type RunHistory, type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
 import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
-import { addClusterArgs } from '../../wiring/cluster-names.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -84,7 +84,7 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
     impact,
     evidence,
     compound,
-    incidents: incidents.map((incident) => ({ ...incident, next: addClusterArgs(incident.next, view) })),
+    incidents: incidents.map((incident) => ({ ...incident, next: addSelection(incident.next) })),
     notSeen,
     notChecked: listNotChecked(survey),
     left: listLeftChanges(survey),
@@ -101,7 +101,11 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
       ...pick(mirror, ['pair', 'source', 'target', 'state', 'text']),
       lagSeconds: mirror.lag === null ? null : mirror.lag / 1000,
     },
-    choices: (mirror?.choices ?? []).map(({ command, rto, loss }) => ({ command, rtoTargetSeconds: rto / 1000, loss })),
+    choices: (mirror?.choices ?? []).map(({ command, rto, loss }) => ({
+      command: addSelection(command),
+      rtoTargetSeconds: rto / 1000,
+      loss,
+    })),
     doNot,
     next,
     instead,
@@ -216,17 +220,9 @@ const diagnoseOnce = async (
   )
   const general = found.verdict === 'healthy' ? found : { ...found, notSeen: [...found.notSeen, ...unseen] }
   const hasPlatform = world.settings.platform.kind !== 'none'
-  const diagnosis = hasPlatform
-    ? general
-    : (await import('../../wiring/no-platform.ts')).withManualRecovery(general, world.flags)
+  const diagnosis = hasPlatform ? general : (await import('../../wiring/no-platform.ts')).withManualRecovery(general)
   const run = findOpenRun(history.store, lock, survey.target, clock.now())
-  const naming = {
-    cluster: world.name,
-    config: invocation.globals.config,
-    store: invocation.options.store,
-    flags: world.flags,
-    hasPlatform,
-  }
+  const naming = { cluster: world.name, hasPlatform }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
   return buildDiagnosisView(naming, survey, diagnosis, run && adviseWithRun(diagnosis, run, clock.now()), mirror)
 }

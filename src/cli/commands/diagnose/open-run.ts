@@ -2,15 +2,16 @@
 // resume it, or take its lock. kdr diagnose never advises a command that would end at the lock.
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
+import { formatKdrCommand } from '../../../model/kdr-command.ts'
 import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
 import type { Diagnosis } from '../../../model/survey.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
 import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
+import { hasAdvised } from '../../../report/stored-advice.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
 import { formatDuration, hours, type Instant, parseInstant } from '../../../units.ts'
 import { isResumable, type RunSummary, readRunSummary } from '../../run/history.ts'
-import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 
 /** null: free; `unreadable`: kdr could not tell. */
 export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'
@@ -75,7 +76,7 @@ export const findOpenRun = (
  */
 const canEndDifferently = ({ finished, lines }: RunSummary): boolean =>
   finished === null ||
-  finished.hint?.startsWith('kdr runs resume') === true ||
+  hasAdvised(finished.hint, 'runs resume') ||
   lines.findLast(isLineType('step.failed', 'step.intent', 'step.settled', 'step.skipped', 'run.resumed'))?.type !==
     'step.failed'
 
@@ -117,8 +118,6 @@ export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'>
   readonly run: OpenRun
   /** The run for people: who, since when, and how it ended. */
   readonly text: string
-  /** Flags that the advised command needs. */
-  readonly takeOver: readonly string[]
 }
 
 const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string => {
@@ -143,7 +142,7 @@ const NO_SECOND_RECOVERY_WARNING = 'do not start another recovery or repair by h
 export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant): RunAdvice | null => {
   const { id, state, by, hasLock, summary } = run
   const { next, instead, doNot } = diagnosis
-  const unchanged = { run, next, instead, doNot, text: describeRun(run, now), takeOver: [] }
+  const unchanged = { run, next, instead, doNot, text: describeRun(run, now) }
   const takeOver = hasLock ? ['--take-over', id] : []
   if (state === 'running') {
     const first = { ...unchanged, doNot: [NO_SECOND_RECOVERY_WARNING, ...doNot] }
@@ -157,8 +156,8 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   const shouldResume = isOnTrack && canEndDifferently(open)
   if (state === 'unknown') {
     const command = shouldResume ? resume : next
-    const then = command.length === 0 ? '' : `. If it does not: ${formatKdrCommand(command)}`
-    return { ...unchanged, next: [], instead: `ask ${by} whether that run still works${then}`, takeOver }
+    const then = command.length === 0 ? '' : `. If it does not: ${formatKdrCommand([...command, ...takeOver])}`
+    return { ...unchanged, next: [], instead: `ask ${by} whether that run still works${then}` }
   }
   if (shouldResume) return { ...unchanged, next: resume, instead: null }
   if (isOnTrack && isRestoring(open))
@@ -167,8 +166,12 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   // The diagnosis names no other recovery, or one that does not do the work of this run.
   const isForLater = open !== null && (isRestoring(open) || (next.length === 0 && canEndDifferently(open)))
   const more = compact([
-    hasLock && `It still has the lock${next.length === 0 && !isForLater ? `: a recovery needs --take-over ${id}` : ''}`,
+    hasLock && `It still has the lock${next.length === 0 ? `: a recovery needs --take-over ${id}` : ''}`,
     isForLater && `To go on with it later: ${formatKdrCommand(resume)}`,
   ])
-  return { ...unchanged, text: [unchanged.text, ...more].join('. '), takeOver }
+  return {
+    ...unchanged,
+    text: [unchanged.text, ...more].join('. '),
+    next: next.length === 0 ? next : [...next, ...takeOver],
+  }
 }

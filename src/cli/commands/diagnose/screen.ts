@@ -5,11 +5,11 @@ import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
+import { formatKdrCommand, kdr } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { formatDuration } from '../../../units.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
 import { countScreenRows } from '../../output/watch.ts'
-import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { DiagnosisView } from './view.ts'
 
 /** A terminal of 24 rows also shows the prompt, and the head line of --watch. */
@@ -150,7 +150,10 @@ const formatEnding = (view: DiagnosisView, style: TextStyle, width: number, rows
   if (instead === null) return labelLines('Next:', ['nothing to repair'])
   const advice = fitAdvice(instead, rows - 1, width, style)
   if (advice.length === 1) return labelLines('Next:', advice)
-  return [...labelLines('By hand:', advice), ...labelLines('Next:', ['do the above, then run kdr diagnose again'])]
+  return [
+    ...labelLines('By hand:', advice),
+    ...labelLines('Next:', [`do the above, then run ${kdr('diagnose')} again`]),
+  ]
 }
 
 const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) => {

@@ -4,8 +4,8 @@ import fs, { existsSync } from 'node:fs'
 import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
 import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/choose/rebuild.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { Known } from '../../../model/known.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
@@ -30,7 +30,7 @@ const findWriteProblem = ({ where }: ChosenStore): string | null => {
 }
 
 const getStoreHint = (error: unknown): string =>
-  error instanceof Error && 'hint' in error && typeof error.hint === 'string' ? error.hint : 'kdr backup list -v'
+  error instanceof Error && 'hint' in error && typeof error.hint === 'string' ? error.hint : kdr('backup', 'list', '-v')
 
 const isStoreEmpty = async (store: BackupStoreReader, signal: AbortSignal): Promise<boolean> => {
   for await (const _ of store.list({}, signal)) return false
@@ -87,20 +87,23 @@ const checkNewestBackup = async (
     // The cluster is not lost: its own backups count, so no other cluster has to be told apart.
     answering: null,
     now: world.ports.clock.now(),
-    command: (name) => `kdr backup verify ${shellQuote(name)}`,
+    command: (name) => kdr('backup', 'verify', name),
   }
   const { selected } = await withStore(chosen, async (store) =>
     chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal),
   )
-  if (selected === null) return BACKUP.fail(`${chosen.where} has no backup`, 'kdr backup create')
+  if (selected === null) return BACKUP.fail(`${chosen.where} has no backup`, kdr('backup', 'create'))
   if (clusterId.known && selected.clusterId !== clusterId.value) {
     const other =
       `the newest backup, ${selected.name}, has cluster id ${selected.clusterId ?? 'unknown'}, ` +
       `but this cluster has ${clusterId.value}`
-    return BACKUP.fail(`${other}: a rebuilt cluster has a new id, and needs a backup of its own`, 'kdr backup create')
+    return BACKUP.fail(
+      `${other}: a rebuilt cluster has a new id, and needs a backup of its own`,
+      kdr('backup', 'create'),
+    )
   }
   const loss = computeBackupLossWindow(selected, criteria)
-  const fix = `back up more often: kdr backup create --incremental, at least every ${formatDuration(RPO_TARGET_MS)}`
+  const fix = `back up more often: ${kdr('backup', 'create', '--incremental')}, at least every ${formatDuration(RPO_TARGET_MS)}`
   return BACKUP.passIf(
     loss <= RPO_TARGET_MS,
     'backup',

@@ -17,15 +17,15 @@ import {
 } from '../../../model/capabilities.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { isKnownTrue, type Known, valueOr } from '../../../model/known.ts'
 import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { listResumeWords } from '../../run/sharing.ts'
+import { formatResumeWithLock } from '../../run/sharing.ts'
 import { findTeamOfRun } from '../../run/team-deps.ts'
 import { openRunHistory } from '../../run/team-history.ts'
-import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { checkDeclaredLogin } from './login.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
@@ -112,7 +112,7 @@ const checkRegistryVisible = ({ registry }: Survey): readonly DoctorFinding[] =>
   const answering = instances.filter(({ reads }) => reads.known && reads.value).length
   const summary = `${answering} of ${instances.length} answer`
   // A recovery repairs instances that are down.
-  if (answering < instances.length) return [{ ...check.fail(summary, 'kdr diagnose'), required: false }]
+  if (answering < instances.length) return [{ ...check.fail(summary, kdr('diagnose')), required: false }]
   return [check.pass(toEvidence(answering, 'instance'), summary, fix)]
 }
 
@@ -136,7 +136,7 @@ export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] =
 
 /** A mistake in TLS or login comes with the setting to change. */
 const adviseOnConnection = ({ clusterId }: Survey): string =>
-  clusterId.known || clusterId.hint === undefined || clusterId.hint.includes('kdr doctor')
+  clusterId.known || clusterId.hint === undefined || clusterId.hint.includes(kdr('doctor'))
     ? 'check kafka.bootstrap, TLS and SASL of the cluster, and the network between kdr and the brokers'
     : clusterId.hint
 
@@ -158,7 +158,7 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
     return [
       check.fail(
         `${summary}; ${joinTruncated(expired, 3)}`,
-        'renew the certificate, then restart that broker: kdr diagnose names the command',
+        `renew the certificate, then restart that broker: ${kdr('diagnose')} names the command`,
       ),
     ]
   if (answering === 0) return [check.fail(`${summary}${why}`, fix)]
@@ -168,7 +168,7 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
   const down = unresponsive.map(({ because }) => because)
   return [
     check.pass(reached, `kdr reaches every broker that is up: ${summary}`),
-    defineDoctorCheck('brokers-up', 'Every broker up', 'optional').fail(joinTruncated(down, 3), 'kdr diagnose'),
+    defineDoctorCheck('brokers-up', 'Every broker up', 'optional').fail(joinTruncated(down, 3), kdr('diagnose')),
   ]
 }
 
@@ -181,12 +181,12 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
     return defineDoctorCheck('quorum', 'Metadata quorum', 'required').unknown(coordination.why, serversFix)
   const view = coordination.value
   const check = defineDoctorCheck('quorum', view.kind === 'zookeeper' ? 'ZooKeeper' : 'Controller quorum', 'required')
-  const fix = 'kdr diagnose says which node is missing'
+  const fix = `${kdr('diagnose')} says which node is missing`
   if (!view.quorum.known) return check.unknown(view.quorum.why, fix)
   if (!view.quorum.value) return check.fail('lost its quorum', fix)
   const [other, unproven] = [findClusterMismatch(survey, null), findUnfollowedQuorum(survey)]
-  if (other !== null) return check.fail(other, 'restart no broker: kdr diagnose says what to do')
-  if (unproven !== null) return check.unknown(unproven, 'kdr diagnose')
+  if (other !== null) return check.fail(other, `restart no broker: ${kdr('diagnose')} says what to do`)
+  if (unproven !== null) return check.unknown(unproven, kdr('diagnose'))
   const nodes = view.kind === 'zookeeper' ? view.servers : valueOr(view.voters, [])
   return check.pass(toEvidence(nodes.length, 'node'), 'has quorum', fix)
 }
@@ -208,7 +208,7 @@ const checkClusterIdVisible = (clusterId: Known<string>): DoctorFinding => {
   const check = defineDoctorCheck('cluster-id', 'Cluster id', 'required')
   return clusterId.known
     ? check.pass(toEvidence(1, 'cluster id'), clusterId.value)
-    : check.unknown(clusterId.why, 'kdr diagnose')
+    : check.unknown(clusterId.why, kdr('diagnose'))
 }
 
 const checkLockIsFree = async (invocation: Invocation, world: World, { target }: Survey): Promise<DoctorFinding> => {
@@ -229,7 +229,7 @@ const checkLockIsFree = async (invocation: Invocation, world: World, { target }:
   if (held === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${shared || world.lock.covers}`)
   const { run, user, host, pid, since } = held.holder
   const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`
-  const resume = formatKdrCommand(listResumeWords(run, held))
+  const resume = formatResumeWithLock(run, held)
   const takeOver = `${resume}, or start a new run with --take-over ${shellQuote(run)}`
   if (held.alive === 'unknown')
     return check.unknown(`${holder}; kdr cannot see from here whether that run still works`, takeOver)

@@ -4,7 +4,7 @@ import { isFailedOrUnknown } from '../../../judgement/findings.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import { addStoreToAdvice, type Terminal } from '../../terminal.ts'
+import type { Terminal } from '../../terminal.ts'
 import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import { checkBackupStore, checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
@@ -85,8 +85,7 @@ const printDoctorReport = (
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
   const { cluster, findings } = await runDoctorChecks(invocation)
-  const { store } = invocation.options
-  const report = { cluster, findings: findings.map((each) => ({ ...each, fix: addStoreToAdvice(each.fix, store) })) }
+  const report = { cluster, findings }
   const missing = report.findings.filter(({ required, result }) => required && result !== 'PASS')
   if (terminal.format === 'json')
     terminal.json({

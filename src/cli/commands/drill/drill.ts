@@ -11,6 +11,7 @@ import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
 import { type ExitName, errorMessage, hasCode, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { refineCommandSelection } from '../../../model/kdr-command.ts'
 import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../../scenarios/scenario.ts'
@@ -200,6 +201,7 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (entry.rebuilds !== true && invocation.options.protect)
     throw usageError('--protect applies to complete-loss only', 'remove --protect, or drill complete-loss')
   const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
+  refineCommandSelection({ cluster: drillCluster.world })
   try {
     const fault = named ?? chooseDefaultFault(entry, drillCluster)
     requirePossibleFault(fault, entry, drillCluster)

@@ -20,6 +20,7 @@ import { DEFAULT_PROTECT_ADDRESS } from '../../../config/backup.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-schemas.ts'
 import { type ExitName, errorMessage, onCode, usageError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
@@ -34,7 +35,7 @@ import {
   loadDecryptionKeys,
   withStore,
 } from '../../wiring/backup-store.ts'
-import { formatClusterCommand, parseClusterFlags } from '../../wiring/cluster-names.ts'
+import { parseClusterFlags } from '../../wiring/cluster-names.ts'
 import { listPairs, openPair, type PairWorld, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -236,7 +237,6 @@ const protectWorld = async (
     AbortSignal.any([interruption.signal, ended.signal]),
   )
   const protecting = withStore(chosen, async (store) => {
-    const storeFlags = flags.store === undefined ? [] : ['--store', chosen.where]
     const setup: ProtectSetup = {
       cluster: world.name,
       options: { ...options, holder: 'kdr protect' },
@@ -252,7 +252,7 @@ const protectWorld = async (
       keyring,
       deletions,
       takeSurvey: (signal) => captureSavedSurvey(world, signal),
-      resumeCommand: formatClusterCommand(invocation, world, 'backup', 'create', ...storeFlags),
+      resumeCommand: kdr('backup', 'create'),
     }
     logStart(status, setup)
     await runProtector(setup, status, interruption.signal)

@@ -37,7 +37,6 @@ import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { hasRunRecovered, readRunSummary } from '../../run/history.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
-import { formatClusterCommand } from '../../wiring/cluster-names.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -180,7 +179,6 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
     survey,
     diagnosis: diagnoseCluster(survey),
     commands: ports.platform.commands,
-    kdr: (...words) => formatClusterCommand(invocation, world, ...words),
     precautions: taken,
     settings: configs.known ? configs.value : new Map(ids.map((id) => [id, configs])),
     servers: facts,

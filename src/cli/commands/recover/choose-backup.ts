@@ -3,6 +3,7 @@ import { explainReadFailure } from '../../../backup/choose/rebuild.ts'
 import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
 import { omitUndefined } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { type Millis, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import {
@@ -12,7 +13,6 @@ import {
   loadDecryptionKeys,
   withStore,
 } from '../../wiring/backup-store.ts'
-import { formatClusterCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world-type.ts'
 
 /** A lost cluster gives no answer. */
@@ -69,8 +69,7 @@ export const buildBackupCriteria = async (
   const answering = lost ? await findAnsweringCluster(ports, signal) : null
   // The path of a backup may have named the store.
   const folder = findBackupStore(invocation)?.where === chosen.where ? '' : `${chosen.where}/`
-  const command = (backup: string): string =>
-    formatClusterCommand(invocation, world, 'recover', 'complete-loss', '--backup', `${folder}${backup}`)
+  const command = (backup: string): string => kdr('recover', 'complete-loss', '--backup', `${folder}${backup}`)
   return {
     name,
     toTime,

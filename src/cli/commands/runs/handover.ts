@@ -2,6 +2,7 @@
 // lock.
 import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
+import { formatKdrCommand, kdr } from '../../../model/kdr-command.ts'
 import { isSameCluster } from '../../../model/node.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import { nameNextCommand, nameVerdict } from '../../../model/survey.ts'
@@ -15,14 +16,9 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
 import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../run/history.ts'
-import { listResumeWords } from '../../run/sharing.ts'
-import {
-  createRunsCommandFormatter,
-  openRunHistory,
-  type RunHistory,
-  withClusterOfSummary,
-} from '../../run/team-history.ts'
-import { addClusterArgs, formatKdrCommand, withClusterName } from '../../wiring/cluster-names.ts'
+import { formatResumeWithLock } from '../../run/sharing.ts'
+import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
+import { withClusterName } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -82,15 +78,9 @@ const readClusterState = async (
       if (!isSameCluster(survey.target, started.identity))
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
       const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
-      const { globals, options, terminal } = invocation
-      const words = addClusterArgs(nameNextCommand(next, survey), {
-        flags: world.flags,
-        config: globals.config,
-        store: options.store,
-      })
       // JSON keeps the released word.
-      const name = terminal.format === 'json' ? verdict : nameVerdict(verdict, survey)
-      const command = next.length === 0 ? instead : formatKdrCommand(words)
+      const name = invocation.terminal.format === 'json' ? verdict : nameVerdict(verdict, survey)
+      const command = next.length === 0 ? instead : formatKdrCommand(nameNextCommand(next, survey), world)
       return {
         now: { verdict: name, because, next: command, doNot },
         lock: await readLockState(history, world, survey.target),
@@ -166,18 +156,17 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { clock } = await openLocalState(env)
   const history = await openRunHistory(invocation)
   const { store, views } = history
-  const summary = chooseRunToHandOver(store, args[0], invocation.globals.cluster)
+  const summary = adoptClusterOfRun(invocation, chooseRunToHandOver(store, args[0], invocation.globals.cluster))
   const rules = SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis ?? []
-  const format = createRunsCommandFormatter(invocation)
   const handover = buildHandover({
     ...summary,
     ...(await readClusterState(invocation, history, summary)),
     at: formatInstant(clock.now()),
     unreadable: describeUnreadableRun(summary),
-    resumable: isResumable(summary) ? format(...listResumeWords(summary.run, summary.shared?.lock)) : null,
+    resumable: isResumable(summary) ? formatResumeWithLock(summary.run, summary.shared?.lock) : null,
     doNot: unique(rules.flatMap(({ doNot }) => doNot.map(({ text }) => text))),
-    follow: format('runs', 'show', summary.run, '--follow'),
-    report: format('runs', 'report', summary.run),
+    follow: kdr('runs', 'show', summary.run, '--follow'),
+    report: kdr('runs', 'report', summary.run),
   })
   if (terminal.format === 'json') terminal.json(handover)
   else

@@ -7,7 +7,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { formatTable, printLines, printWrapped } from '../../output/text.ts'
 import { describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
-import { createRunsCommandFormatter, formatOpenRun, openRunHistory } from '../../run/team-history.ts'
+import { formatOpenRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({
   flags: STORE_FLAG,
@@ -80,7 +80,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     if (why !== null) printWrapped(terminal, `Skipped: ${summary.run}: ${why}`)
   }
   const open = runs.find(isResumable)
-  if (open !== undefined) terminal.err(formatOpenRun(open, createRunsCommandFormatter(invocation)))
+  if (open !== undefined) terminal.err(formatOpenRun(open))
   for (const lock of locks)
     if (!runs.some((each) => each.run === lock.holder.run)) printWrapped(terminal, describeTeamLock(lock))
   return 'ok'

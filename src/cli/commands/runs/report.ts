@@ -2,12 +2,14 @@
 import { mapStrings } from '../../../engine/journal-values.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import { renderHtmlReport } from '../../../report/html.ts'
 import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
 import { buildIncidentReport } from '../../../report/report.ts'
 import type { IncidentReport } from '../../../report/report-data.ts'
+import { hasAdvised } from '../../../report/stored-advice.ts'
 import { parseTimeFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
@@ -20,9 +22,8 @@ import {
   type RunSummary,
   toPastRuns,
 } from '../../run/history.ts'
-import { type CommandFormatter, listResumeWords } from '../../run/sharing.ts'
-import { createRunsCommandFormatter, openRunHistory } from '../../run/team-history.ts'
-import { addStoreToAdvice } from '../../terminal.ts'
+import { formatResumeWithLock } from '../../run/sharing.ts'
+import { adoptClusterOfRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -38,13 +39,13 @@ export const spec = defineCommand({
 })
 
 /** What is left to do, with its command; null: nothing. */
-const formatNextAction = (summary: RunSummary, format: CommandFormatter): string | null => {
+const formatNextAction = (summary: RunSummary): string | null => {
   const { started, finished, run, shared } = summary
   // Another failure has ended the run.
-  if (finished?.hint?.startsWith('kdr recover ')) return finished.hint
+  if (finished !== null && hasAdvised(finished.hint, 'recover')) return finished.hint
   if (finished === null && shared?.lock?.alive === true)
-    return `Wait for the recovery: ${format('runs', 'show', run, '--follow')}`
-  if (isResumable(summary)) return `Finish the recovery: ${format(...listResumeWords(run, shared?.lock))}`
+    return `Wait for the recovery: ${kdr('runs', 'show', run, '--follow')}`
+  if (isResumable(summary)) return `Finish the recovery: ${formatResumeWithLock(run, shared?.lock)}`
   if (started?.platform === 'store' && getRunKind(started) !== 'call' && finished?.exitCode !== 0)
     return formatResumeCommand(started)
   return finished?.hint ?? null
@@ -66,13 +67,13 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { args, options, terminal } = invocation
   const { html: file, detected = null } = options
   const { store } = await openRunHistory(invocation)
-  const summary = chooseRunToReport(store, args[0], invocation.globals.cluster)
+  const summary = adoptClusterOfRun(invocation, chooseRunToReport(store, args[0], invocation.globals.cluster))
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),
     detected,
     earlier: summariseEarlierRuns(store, summary),
-    next: addStoreToAdvice(formatNextAction(summary, createRunsCommandFormatter(invocation)), options.store),
+    next: formatNextAction(summary),
   })
   // Before any markup is added: that could split a secret, which would then no longer be found.
   const report = mapStrings(drafted, terminal.redact) as IncidentReport

@@ -28,12 +28,7 @@ import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioR
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
 import { teamLockedError } from '../../run/sharing.ts'
 import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
-import {
-  createRunsCommandFormatter,
-  isFromColleague,
-  openRunHistory,
-  withClusterOfSummary,
-} from '../../run/team-history.ts'
+import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
@@ -84,7 +79,7 @@ const requireTeamLock = (invocation: ResumeInvocation, { past: { run, started },
     .flatMap(({ locks }) => locks)
     .find(({ name }) => name === toTeamLockName({ platform, identity }))
   if (lock !== undefined && !mayTakeTeamLock(lock, { run, platform, takeOver: invocation.options.takeOver ?? null }))
-    throw teamLockedError(lock, createRunsCommandFormatter(invocation))
+    throw teamLockedError(lock)
 }
 
 /** The deployment files of a colleague are elsewhere on this machine: its own configuration names them. */

@@ -28,10 +28,9 @@ import {
 } from '../../output/run-messages.ts'
 import { joinWithLimit, loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../../output/text.ts'
 import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../run/history.ts'
-import { type CommandFormatter, listResumeWords } from '../../run/sharing.ts'
-import { createRunsCommandFormatter, formatOpenRun, type RunHistory, watchRunHistory } from '../../run/team-history.ts'
+import { formatResumeWithLock } from '../../run/sharing.ts'
+import { adoptClusterOfRun, formatOpenRun, type RunHistory, watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
-import { addStoreToAdvice } from '../../terminal.ts'
 import { isProcessRunning, type LocalState, openLocalState } from '../../wiring/world.ts'
 import { toRunListJson } from './list.ts'
 
@@ -59,10 +58,7 @@ const formatSettledLine = ({ key, seconds, detail, proves }: JournalLineOf<'step
   `${key} done in ${formatDurationSeconds(seconds)}: ${detail}${proves === null ? '' : ` [proves ${proves}]`}`
 
 /** Nothing if the journal is damaged: its last good line may be the one that was changed. */
-const formatRunSummary = (
-  { started, finished, broken, lines }: RunSummary,
-  store: string | undefined,
-): readonly string[] => {
+const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
   const isIncomplete = finished.outcome === 'recovered' && isRunFinal(finished) && isIncompleteRestore(lines)
@@ -70,7 +66,7 @@ const formatRunSummary = (
   return compact([
     '',
     failure !== null && `${describeDrillScore(failure)}. The run itself said:`,
-    ...formatRunEnding(end, started).map((line) => addStoreToAdvice(line, store)),
+    ...formatRunEnding(end, started),
   ])
 }
 
@@ -143,9 +139,9 @@ const describeRunPlace = ({ path, shared }: RunSummary): string =>
     ? `a copy from ${shared.store}; the evidence stays with ${shared.copy.by}`
     : `journal and evidence: ${path}`
 
-const formatResumeHint = (summary: RunSummary, format: CommandFormatter): string =>
+const formatResumeHint = (summary: RunSummary): string =>
   summary.started === null || isResumable(summary)
-    ? format(...listResumeWords(summary.run, summary.shared?.lock))
+    ? formatResumeWithLock(summary.run, summary.shared?.lock)
     : formatResumeCommand(summary.started)
 
 const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary, following: boolean): void => {
@@ -162,14 +158,10 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
       terminal,
       'note: this machine has lines of the run that this copy lacks; they stay in its state folder',
     )
-  if (finished !== null) printLines(terminal, formatRunSummary(summary, invocation.options.store))
+  if (finished !== null) printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, summary)))
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following)
-    terminal.out(
-      isResumable(summary)
-        ? formatOpenRun(summary, createRunsCommandFormatter(invocation))
-        : `Unfinished: ${formatResumeCommand(started)}`,
-    )
+    terminal.out(isResumable(summary) ? formatOpenRun(summary) : `Unfinished: ${formatResumeCommand(started)}`)
 }
 
 const POLL_INTERVAL_MS = 500
@@ -251,9 +243,9 @@ const showRun = async (
       throw new KdrError(`the process of run ${chosen} has ended, but the run is unfinished`, {
         code: 'run-crashed',
         exit: 'stopped',
-        hint: formatResumeHint(ended, createRunsCommandFormatter(invocation)),
+        hint: formatResumeHint(ended),
       })
-    if (terminal.format === 'text') printLines(terminal, formatRunSummary(ended, invocation.options.store))
+    if (terminal.format === 'text') printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, ended)))
     return ended.broken === null ? 'ok' : 'corrupt'
   }
   return summary.broken === null ? 'ok' : 'corrupt'

@@ -15,6 +15,7 @@ import { computeOverallGrade } from '../../../judgement/findings.ts'
 import { withChecksum } from '../../../model/checksum.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toPlainWord } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
 import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
@@ -39,7 +40,7 @@ import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { openRunHistory } from '../../run/team-history.ts'
-import { formatClusterCommand, loadCommandConfig } from '../../wiring/cluster-names.ts'
+import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import {
@@ -340,7 +341,7 @@ const createVerifier = async (
     const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
     if (file !== undefined) writeJunit(file, terminal.redact(toVerificationJunit(found)))
     if (saves) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, found))
-    const next = formatClusterCommand(invocation, world, 'diagnose')
+    const next = kdr('diagnose')
     return {
       next,
       run: result.run,

@@ -7,6 +7,7 @@ import { openNoPlatform, withKafkaNodeList } from '../../../../src/cli/wiring/no
 import type { World } from '../../../../src/cli/wiring/world-type.ts'
 import { SCENARIOS } from '../../../../src/scenarios/index.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
+import { selectForTest } from '../../../helpers/selection.ts'
 
 const reach = async (broken: boolean): Promise<World> => {
   const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'far:9092' })
@@ -46,6 +47,7 @@ it.each(SCENARIOS)('$id: prints the steps, then says what kdr cannot do', async 
     terminal,
     interruption,
   } as unknown as Invocation
+  selectForTest({ cluster: { name: 'far', flags: ['--bootstrap', 'far:9092'] } })
   await expect(printManualRecovery(invocation, await reach(true), entry)).rejects.toMatchObject({
     code: 'no-platform',
     exit: 'refused',

@@ -33,7 +33,6 @@ const openSharing = (answer: () => Promise<null>, { isSilent = false } = {}) => 
     process: { user: 'ana', host: 'pc', machine: '', namespace: '', boot: '', pid: 1, processStart: '' },
     takeOver: null,
     isSilent,
-    format: () => '',
     warn: () => {},
   })
   sharing.begin({ id: 'run', read: () => ({ lines: [], torn: false }) } as unknown as RunFolder, [], () => {})

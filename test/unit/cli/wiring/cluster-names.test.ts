@@ -11,6 +11,7 @@ import { EXAMPLE_CONFIG } from '../../../../src/config/templates.ts'
 import { STANDARD_ASPECTS } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
+import { selectForTest } from '../../../helpers/selection.ts'
 
 let folder = ''
 beforeEach(() => {
@@ -99,10 +100,8 @@ describe('a cluster without a platform', () => {
       identity: expect.stringMatching(/^kafka cluster \S+$/),
     })
     const observe = createSurveyTaker({ ...ports, platform }, { endpoints, zookeeper: [], deadline: 8000 })
-    const told = withManualRecovery(diagnoseCluster(await observe(STANDARD_ASPECTS, null, signal)), [
-      '--bootstrap',
-      'far:9092',
-    ])
+    selectForTest({ cluster: { name: 'far', flags: ['--bootstrap', 'far:9092'] } })
+    const told = withManualRecovery(diagnoseCluster(await observe(STANDARD_ASPECTS, null, signal)))
     expect(told).toMatchObject({
       verdict: 'single-broker',
       brokers: [3],

@@ -15,6 +15,7 @@ import { createLazyArchiveSource } from '../../../../../src/cli/wiring/backup-st
 import { openSimulatedWorld } from '../../../../../src/cli/wiring/labs.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
 import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
+import { selectForTest } from '../../../../helpers/selection.ts'
 
 const OLDER = 'full_backup_20260114_010000'
 const NEWER = 'full_backup_20260115_010000'
@@ -29,6 +30,7 @@ let said: string[] = []
 beforeEach(async () => {
   folder = mkdtempSync(join(tmpdir(), 'kdr-rebuild-'))
   said = []
+  selectForTest({ cluster: { name: 'prod' } })
   const store = openDirectoryStore({ path: folder })
   for (const [name, date] of [
     [OLDER, '2026-01-14T01:00:00Z'],

@@ -1,0 +1,74 @@
+// What to do after a run. After a refusal, the diagnosis names the next command. A resume is advised alone only where it
+// can end differently: after an interruption, a timeout or missing information, and not twice for the same reason.
+
+import { formatKdrCommand, kdr } from '../model/kdr-command.ts'
+import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
+import type { RunContext } from './context.ts'
+import type { RehearsalDeps } from './interaction.ts'
+import type { RunEnd } from './outcome.ts'
+
+type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'diagnose' | 'interrupt'>
+
+/** Times and counts differ between two endings of the same kind. */
+const stripNumbers = (text: string): string => text.replaceAll(/[\d.]+(?: ?(?:ms|s|min|h)\b ?)?/g, '')
+
+const adviseResume = ({ past, failure }: RunContext, { exit, why }: RunEnd): string | null => {
+  if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
+  const resume = kdr('runs', 'resume', past.run)
+  if (failure === null) return resume
+  if (past.endedBecause !== null && stripNumbers(past.endedBecause).startsWith(stripNumbers(why)))
+    return `this run has ended like this before: repair the cause above by hand, then ${resume}`
+  return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
+}
+
+const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) => {
+  const { next, instead, verdict } = diagnose(now)
+  return {
+    command: next.length === 0 ? null : formatKdrCommand(nameNextCommand(next, now)),
+    isThisRun: next.length > 0 && scenario.isOwnCommand?.(next, options) === true,
+    byHand: next.length === 0 && verdict !== 'unknown' ? instead : null,
+  }
+}
+
+const canAskDiagnosis = ({ scenario, interrupt }: AdviceDeps): boolean =>
+  scenario.isOwnCommand !== undefined && !interrupt.signal.aborted
+
+/** A step that only refers to the diagnosis knows no repair. */
+const namesRepair = (hint: string | null): boolean => hint !== null && hint !== kdr('diagnose')
+
+/** For a run or a dry run that has changed nothing. `hint` is that of the step that refused. */
+export const adviseAfterRefusal = async (
+  deps: AdviceDeps,
+  world: Pick<RunContext['world'], 'survey'>,
+  hint: string | null,
+): Promise<string | null> => {
+  if (!canAskDiagnosis(deps)) return hint
+  const now = await world.survey(DIAGNOSIS_ASPECTS).catch(() => null)
+  if (now === null) return hint ?? kdr('diagnose')
+  const { command, isThisRun, byHand } = askDiagnosis(deps, now)
+  if (command !== null && !isThisRun) return command
+  if (namesRepair(hint)) return hint
+  return isThisRun ? `repair the cause above, then ${kdr('diagnose')}` : (byHand ?? kdr('diagnose'))
+}
+
+/** The line after `Next:`; null: there is nothing to say. */
+export const adviseAfterRun = async (context: RunContext, end: RunEnd): Promise<string | null> => {
+  const { deps, world, failure, surveyMemory } = context
+  const isSecondFailure = failure?.isSecondFailure === true
+  if (end.outcome === 'refused' && !isSecondFailure) return adviseAfterRefusal(deps, world, end.hint)
+  const fallback = end.hint ?? adviseResume(context, end)
+  if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || namesRepair(end.hint)) return fallback
+  const isRecovered = end.exit === 'ok' || end.exit === 'breached'
+  if (!isRecovered && failure === null) return fallback
+  // The last step of a recovery has just surveyed the cluster.
+  const now = isRecovered
+    ? surveyMemory.last
+    : await world.survey(isSecondFailure ? DIAGNOSIS_ASPECTS : undefined).catch(() => null)
+  if (now === null) return fallback
+  const { command, isThisRun, byHand } = askDiagnosis(deps, now)
+  if (command !== null && (isSecondFailure || !isThisRun)) return command
+  if (isRecovered) return fallback
+  if (byHand !== null) return byHand
+  if (isSecondFailure) return kdr('diagnose')
+  return isThisRun ? (adviseResume(context, end) ?? `repair the cause above, then ${command}`) : fallback
+}

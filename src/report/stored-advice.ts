@@ -1,0 +1,18 @@
+// Decodes the advice in a journal, which has commands as shell lines. An older kdr wrote them without their cluster, and
+// a colleague's kdr with the paths of another machine.
+import { formatKdrCommand, nameCommand } from '../model/kdr-command.ts'
+
+/** A command at the end of the advice, with plain words only. */
+const LAST_COMMAND_PATTERN =
+  /\bkdr ((?:diagnose|doctor|recover [a-z-]+|runs [a-z]+ \d[\w-]+)(?: --[a-z-]+(?: (?!-)[\w.,:/@=-]+)?)*)$/
+const SELECTING_FLAG_PATTERN = / --(?:bootstrap|namespace|context|project|kafka-user|command-config|config) \S+/g
+
+/** The advice with its command printed again, for the reader's selection. */
+export const reprintStoredAdvice = (hint: string | null): string | null =>
+  hint?.replace(LAST_COMMAND_PATTERN, (_, line: string) =>
+    formatKdrCommand(line.replace(SELECTING_FLAG_PATTERN, '').split(' ')),
+  ) ?? null
+
+/** Whether the run advised this command at once, with no repair before it. */
+export const hasAdvised = (hint: string | null, path: 'recover' | 'runs resume'): boolean =>
+  hint?.startsWith(nameCommand(path)) === true

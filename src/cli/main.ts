@@ -2,7 +2,7 @@
 import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, type KdrError, usageError } from '../errors.ts'
-import { setCommandSelection } from '../model/kdr-command.ts'
+import { kdr, setCommandSelection } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
@@ -70,7 +70,7 @@ const guessOutputFormat = (argv: readonly string[], environment: NodeJS.ProcessE
 /** Commander's error as a KdrError: its message, its suggestion, exit 2. */
 const fromCommanderError = ({ message }: CommanderError): KdrError => {
   const hint = message.includes("argument 'scenario'")
-    ? `${SCENARIO_IDS_TEXT}: kdr diagnose says which one fits`
+    ? `${SCENARIO_IDS_TEXT}: ${kdr('diagnose')} says which one fits`
     : 'kdr --help, or --help after the command'
   return usageError(message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' '), hint)
 }

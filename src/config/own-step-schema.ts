@@ -1,5 +1,6 @@
 // The schema of `steps`: the steps that a team adds to kdr's runbooks.
 import * as v from 'valibot'
+import { nameCommand } from '../model/kdr-command.ts'
 import { FACT_PLACEHOLDER_PATTERN, OWN_STEP_EFFECTS, OWN_STEP_ENDINGS, OWN_STEP_FACTS } from '../model/own-steps.ts'
 import { hours } from '../units.ts'
 import { formatDidYouMean } from './suggest.ts'
@@ -88,7 +89,9 @@ const requestSchema = v.pipe(
 
 const nameSchema = (what: string) => v.pipe(textSchema(what), v.toLowerCase())
 
-const anchorSchema = v.optional(nameSchema('run, or the id of a phase or a step (kdr config steps lists them)'))
+const anchorSchema = v.optional(
+  nameSchema(`run, or the id of a phase or a step (${nameCommand('config steps')} lists them)`),
+)
 
 const stepKeysSchema = strictObjectSchema({
   title: v.pipe(textSchema('a title'), v.regex(/^.*$/, 'expected a title of one line')),

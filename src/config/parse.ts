@@ -5,6 +5,7 @@ import * as v from 'valibot'
 import type { Document, LineCounter, Node } from 'yaml'
 import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
 import { formatDidYouMean } from './suggest.ts'
 
@@ -212,7 +213,7 @@ export class ConfigError extends KdrError {
       lines,
       code: 'bad-config',
       exit: 'usage',
-      hint: 'fix the file, then run kdr config check',
+      hint: `fix the file, then run ${kdr('config', 'check')}`,
     })
     this.problems = problems
   }

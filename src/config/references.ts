@@ -4,6 +4,7 @@ import { join, resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { hasCode, KdrError } from '../errors.ts'
 import { isKeytab } from '../model/connection.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
 import type { SecretReference, TlsSection } from './schema.ts'
 
@@ -58,7 +59,7 @@ const resolveSecret = (path: string, reference: SecretReference, base: string, r
       'env' in reference
         ? `refers to $${reference.env}, which is not set`
         : `refers to ${reference.file}, which is empty`
-    throw badReferenceError(path, why, 'set it, then run kdr config check')
+    throw badReferenceError(path, why, `set it, then run ${kdr('config', 'check')}`)
   }
   request.registerSecrets([value])
   return value

@@ -3,6 +3,7 @@
 import * as v from 'valibot'
 import { compact, omitUndefined, unique } from '../collections.ts'
 import { usageError } from '../errors.ts'
+import { nameCommand } from '../model/kdr-command.ts'
 import { ownStepsSchema } from './own-step-schema.ts'
 import { pairsSectionSchema } from './pairs.ts'
 import {
@@ -289,7 +290,10 @@ const readinessSchema = strictObjectSchema({
   certificate: v.optional(durationSchema),
   replicas: v.optional(minIntegerSchema(1)),
   accept: v.optional(
-    commaListSchema(textSchema('the id of a finding'), 'expected a list of ids, as kdr readiness prints them'),
+    commaListSchema(
+      textSchema('the id of a finding'),
+      `expected a list of ids, as ${nameCommand('readiness')} prints them`,
+    ),
   ),
 })
 

@@ -7,6 +7,7 @@ import { DEFAULT_RESTORE_OPTIONS } from '../backup/restore/options.ts'
 import { writeSavedSurvey } from '../backup/saved-surveys.ts'
 import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
+import { kdr, nameCommand } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
 import { suppressUnhandledRejection } from '../ports/async.ts'
 import { poll } from '../ports/retry.ts'
@@ -62,7 +63,7 @@ export const createProtectedDrill = (
     const [status, schedule] = [new ProtectStatus(clock, onEvent), completeProtectSchedule({})]
     // kdr backs up and restores its own topics only if the options name them.
     const topics = ['*', ledger.topic]
-    const options = { ...DRILL_BACKUP_OPTIONS, type: 'auto', topics, kdrVersion, holder: 'kdr drill' } as const
+    const options = { ...DRILL_BACKUP_OPTIONS, type: 'auto', topics, kdrVersion, holder: nameCommand('drill') } as const
     const takeSurvey = (until: AbortSignal) =>
       takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, until)
     const ports = { backup, kafka, schemas: async () => null, store, clock }
@@ -74,7 +75,7 @@ export const createProtectedDrill = (
       keyring: null,
       deletions: null,
       takeSurvey,
-      resumeCommand: 'kdr backup create',
+      resumeCommand: kdr('backup', 'create'),
     }
     running = suppressUnhandledRejection(runProtector(setup, status, stopping.signal))
     const moment = await waitForIncrement(deps, status)

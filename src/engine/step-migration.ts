@@ -1,7 +1,7 @@
 // A run that another version of kdr began continues by step ids: new steps run, removed ones are skipped, and kdr takes
 // a decision again if the current steps cannot read it.
 import { isPlainObject } from '../collections.ts'
-import { shellQuote } from '../model/escaping.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { RunContext } from './context.ts'
 import { MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
@@ -152,7 +152,7 @@ export const skipRemovedSteps = (context: RunContext): void => {
     context.journal.record({ type: 'step.nothing', step: key, key, why: `skipped: ${why}` })
   }
   if (reasons.length === 0) return
-  const resume = `check whether it is still running, then run kdr runs resume ${shellQuote(context.past.run)}`
+  const resume = `check whether it is still running, then run ${kdr('runs', 'resume', context.past.run)}`
   throw new RunHalt(reasons.join('; '), 'unknown', 'unknown', [...commands, resume].join('; '))
 }
 

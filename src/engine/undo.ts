@@ -2,6 +2,7 @@
 // that made the change has announced this, so nothing is asked. Guards and journal apply as to every step.
 import { pick } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { raceAbort } from '../ports/async.ts'
 import { minutes } from '../units.ts'
 import { describeRefusal, runGuards } from './approval.ts'
@@ -50,7 +51,7 @@ export const undoTemporaryChanges = async (context: RunContext): Promise<void> =
   for (const step of context.undoSteps.values()) {
     const why = await runUndoStep(context, step).catch(errorMessage)
     if (why === null) continue
-    const text = `NOT DONE: ${step.title}: ${why}. kdr diagnose names the command that does it`
+    const text = `NOT DONE: ${step.title}: ${why}. ${kdr('diagnose')} names the command that does it`
     context.journal.tryRecord({ type: 'note', text })
   }
 }

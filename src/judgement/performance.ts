@@ -2,6 +2,7 @@
 import { sumBy, unique } from '../collections.ts'
 import type { GroupProgress } from '../model/contents.ts'
 import { toEvidence } from '../model/evidence.ts'
+import { kdr } from '../model/kdr-command.ts'
 import type { Known } from '../model/known.ts'
 import { formatPartition } from '../model/partitions.ts'
 import { formatBytes, formatDuration, type Instant, type Millis, plural } from '../units.ts'
@@ -184,7 +185,8 @@ const formatRatio = (now: number, then: number): string => `${Math.round((now / 
 const formatRate = (bytes: number): string => `${formatBytes(bytes)}/s`
 
 const NO_BASELINE = 'no baseline to compare with'
-const SAVE_BASELINE_HINT = `${NO_BASELINE}: on a healthy day, kdr verify --save-baseline keeps one`
+const adviseSavingBaseline = (): string =>
+  `${NO_BASELINE}: on a healthy day, ${kdr('verify', '--save-baseline')} keeps one`
 
 /** `now` is a reason if no load was sent; undefined: none was wanted. */
 export const checkLoadTest = (
@@ -198,7 +200,9 @@ export const checkLoadTest = (
   ]
   if (now === undefined)
     return toChecks(
-      inconclusiveCheck(baseline === null ? SAVE_BASELINE_HINT : 'not measured: kdr verify performance does'),
+      inconclusiveCheck(
+        baseline === null ? adviseSavingBaseline() : `not measured: ${kdr('verify', 'performance')} does`,
+      ),
     )
   if (!now.known) return toChecks(unknownCheck(now.why))
   const { bytesPerSecond, p99 } = now.value

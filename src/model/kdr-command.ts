@@ -100,9 +100,13 @@ const findSelectors = (words: readonly string[]): readonly Selector[] => {
   return words.includes('--help') ? [] : (table[words.slice(0, 2).join(' ')] ?? table[words[0] ?? ''] ?? [])
 }
 
+/** They cannot stand beside `--cluster`. */
+const LOCATING_FLAGS = ['--bootstrap', '--namespace', '--context', '--project']
+
 const listClusterFlags = (words: readonly string[], { name, flags }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
   if (selectors.includes('run') && words[2]?.startsWith('-') === false) return []
+  if (words.some((word) => LOCATING_FLAGS.includes(word))) return []
   const byName = name === undefined ? [] : ['--cluster', name]
   if (selectors.includes('cluster')) return flags ?? byName
   return selectors.includes('name') ? byName : []

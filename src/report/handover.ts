@@ -5,6 +5,7 @@ import { compact } from '../collections.ts'
 import type { RunActor } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import {
   capitalizeSentence,
@@ -139,7 +140,7 @@ const findNextAction = (request: HandoverRequest): string | null => {
   if (isWorking(request)) return request.follow
   if (request.resumable !== null) return request.resumable
   if (typeof now !== 'string' && now.next !== null) return now.next
-  return finished?.hint ?? (finished?.outcome === 'recovered' ? request.report : 'kdr diagnose')
+  return finished?.hint ?? (finished?.outcome === 'recovered' ? request.report : kdr('diagnose'))
 }
 
 const describeOpenIntent = (lines: readonly JournalLine[], open: JournalLineOf<'step.intent'>): string =>

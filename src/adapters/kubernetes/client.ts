@@ -23,6 +23,7 @@ import {
 } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { VERSION } from '../../version.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
@@ -103,11 +104,11 @@ const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = {
   429: 'too-many-requests',
 }
 
-const HINT_BY_ERROR_CODE: Readonly<Record<string, string>> = {
-  forbidden: 'kdr doctor prints the Role that is missing',
+const listHintsByErrorCode = (): Readonly<Record<string, string>> => ({
+  forbidden: `${kdr('doctor')} prints the Role that is missing`,
   conflict: 'it has changed meanwhile: run the same command again',
   'too-many-requests': 'wait a minute, then run the same command again',
-}
+})
 
 /** For a 401: no Role can fix that. */
 export const KUBE_UNAUTHORIZED = {
@@ -137,7 +138,7 @@ const toKubeError = (error: unknown, action: string, server: string): KdrError =
   const code = ERROR_CODE_BY_STATUS[error.code] ?? 'kubernetes-error'
   const statusMessage = getKubeStatusBody(error)?.['message']
   const text = error.code === 401 ? KUBE_UNAUTHORIZED.text : String(statusMessage ?? `HTTP ${error.code}`)
-  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.hint : HINT_BY_ERROR_CODE[code]
+  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.hint : listHintsByErrorCode()[code]
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 

@@ -2,6 +2,7 @@
 import { compact } from '../../collections.ts'
 import { errorCode, errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import type { EscalationLevel, PageMessage } from '../../model/escalation.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { postViaProxy } from '../http/proxy.ts'
@@ -30,7 +31,7 @@ const formatSubject = ({ cause, cluster }: PageMessage): string => `${SUBJECT_BY
 const formatBody = (page: PageMessage): string =>
   compact([
     page.cause === 'test' ? `TEST: ${page.text}` : page.text,
-    page.run !== null && `Run ${page.run}, started by ${page.by}. Its timeline: kdr runs show ${page.run}`,
+    page.run !== null && `Run ${page.run}, started by ${page.by}. Its timeline: ${kdr('runs', 'show', page.run)}`,
     page.run === null && `Sent by ${page.by}.`,
   ]).join('\n')
 

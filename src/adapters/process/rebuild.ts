@@ -8,6 +8,7 @@ import { unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
@@ -105,7 +106,7 @@ const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void
     throw oldDataError(
       old,
       'holds data',
-      'kdr diagnose shows how to keep the data. If you do not need it, move the directory away',
+      `${kdr('diagnose')} shows how to keep the data. If you do not need it, move the directory away`,
     )
 }
 

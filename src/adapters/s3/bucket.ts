@@ -6,6 +6,7 @@ import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
 import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
 import { openProxyAgents } from '../http/proxy.ts'
 import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
@@ -98,7 +99,7 @@ const classifyError = (error: unknown): { readonly code: string; readonly hint?:
   const deniedHint = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
   if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
   if (STORE_FULL_ERRORS.has(name) || status === 507)
-    return { code: 'store-full', hint: 'free some space (kdr backup prune), or ask for a larger quota' }
+    return { code: 'store-full', hint: `free some space (${kdr('backup', 'prune')}), or ask for a larger quota` }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
   if (status === 0 && /^the proxy |^HTTPS?_PROXY /.test(errorMessage(error)))

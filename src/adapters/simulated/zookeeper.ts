@@ -2,6 +2,7 @@
 // a majority serves, and snapshot files.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
@@ -218,7 +219,7 @@ const waitForSession = async (cluster: SimCluster, signal: AbortSignal): Promise
   if (cluster.ensemble.serving) return
   await waitForClientTimeout(cluster, signal)
   if (!cluster.ensemble.serving)
-    throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: 'see kdr diagnose' })
+    throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: `see ${kdr('diagnose')}` })
 }
 
 const toZNode = (node: SimZnode): ZNode =>

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import * as v from 'valibot'
 import { KdrError, onCode } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import { formatInstant, type Instant, isInstant } from '../../units.ts'
@@ -31,7 +32,7 @@ export const targetLockedError = (
     hint:
       alive === true
         ? `wait for it, or ask ${holder.user}`
-        : `continue that run: kdr runs resume ${shellQuote(holder.run)}; ` +
+        : `continue that run: ${kdr('runs', 'resume', holder.run)}; ` +
           `or start a new one with --take-over ${shellQuote(holder.run)}`,
   })
 }

@@ -4,6 +4,7 @@
 import fs from 'node:fs'
 import { basename, dirname, join, normalize, sep } from 'node:path'
 import { hasCode, KdrError, usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { JournalFile, RunFolder, RunStore, StateFiles } from '../../ports/run-store.ts'
 import { describeUnwritable, probeJournalSpace, requireJournalReserve, stateFolderError } from './state-folder.ts'
 
@@ -188,7 +189,7 @@ export const createFileRunStore = (root: string): RunStore => {
     find: (id) => {
       // Accepts copies and renamed folders, but no name that leads out of the folder.
       if (basename(id) === id && id !== '..' && hasJournal(id)) return openRunFolder(root, id, join(runs, id))
-      throw usageError(`there is no run ${id}`, 'kdr runs list', 'run-not-found')
+      throw usageError(`there is no run ${id}`, kdr('runs', 'list'), 'run-not-found')
     },
     // Run ids begin with their time, so their order is the runs' order.
     list: () => (fs.existsSync(runs) ? fs.readdirSync(runs).filter(hasJournal).sort().reverse() : []),

@@ -3,6 +3,7 @@
 // where zookeeper.set.acl is on.
 import type { Duplex } from 'node:stream'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { CONTROLLER_ZNODE } from '../../model/zookeeper-data.ts'
 import type { ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
@@ -146,7 +147,7 @@ const openFirstSession = (
           }
           problems.push(errorMessage(error))
           if (problems.length < servers.length) return attempt()
-          const hint = 'Check the ZooKeeper quorum first: kdr diagnose'
+          const hint = `Check the ZooKeeper quorum first: ${kdr('diagnose')}`
           reject(
             new KdrError(`no ZooKeeper server serves: ${problems.join('; ')}`, { code: 'zookeeper-unreachable', hint }),
           )

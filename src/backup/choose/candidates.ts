@@ -5,7 +5,7 @@
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { isInfrastructureTopic } from '../../judgement/loss/complete-loss.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { SavedDeploymentAccess } from '../../ports/platform.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
@@ -62,7 +62,7 @@ const findChainDefect = (
     if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
     const lack = own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`
     if (status === 'incomplete' && !isMendedBy(link, links[at - 1]))
-      return { kind: 'incomplete', why: `${lack}: kdr backup show ${shellQuote(link.name)}` }
+      return { kind: 'incomplete', why: `${lack}: ${kdr('backup', 'show', link.name)}` }
   }
   return null
 }
@@ -104,7 +104,7 @@ export const listRebuildCandidates = async (
       .map(({ name }) =>
         withoutManifest(
           name,
-          damagedDefect(`its manifest is missing; kdr backup verify ${shellQuote(name)} --relist writes it again`),
+          damagedDefect(`its manifest is missing; ${kdr('backup', 'verify', name, '--relist')} writes it again`),
         ),
       ),
     ...legacy.map(({ name }) =>
@@ -278,7 +278,7 @@ const severalClustersError = (
       : `${where} has backups of ${clusters.length} clusters, ` +
         'and kdr cannot tell by the broker addresses which of them is this one'
   const hint =
-    'kdr backup show NAME prints the brokers of a backup; then name a backup: ' +
+    `${kdr('backup', 'show', 'NAME')} prints the brokers of a backup; then name a backup: ` +
     newest.map(({ name }) => command(name)).join(', or ')
   return usageError(what, hint, 'several-clusters')
 }

@@ -3,7 +3,7 @@
 // best. It does the same if a backup proves unreadable during the restore.
 import { compact } from '../../collections.ts'
 import { type ExitName, KdrError, onCode } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
@@ -185,7 +185,7 @@ const chooseNamedBackup = async (
 ): Promise<BackupChoice> => {
   const { location } = search.store
   const found = listed.find((candidate) => candidate.name === name)
-  const hint = `kdr backup list --store ${shellQuote(location)}`
+  const hint = kdr('backup', 'list', '--store', location)
   if (found === undefined)
     throw new KdrError(`there is no backup ${name} in ${location}`, {
       code: 'no-such-backup',

@@ -2,6 +2,7 @@
 // records, and the manifest last. An interrupted backup leaves nothing that could pass for a backup.
 import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type DeploymentSummary, summarizeDeployment } from '../../model/rebuild.ts'
 import { createSharedSignal } from '../../ports/async.ts'
@@ -78,7 +79,7 @@ const relistCompleteArchives = async (
   return length === 0
     ? null
     : `${plural(length, 'unfinished backup')} of a killed kdr in ${store.location}: ` +
-        'kdr backup prune deletes those that are a day old'
+        `${kdr('backup', 'prune')} deletes those that are a day old`
 }
 
 /** Reports the text that `work` returns, or its error: a failed cleanup does not harm the new backup. */

@@ -4,6 +4,7 @@ import * as v from 'valibot'
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { MIB } from '../../units.ts'
 import { parseChecksummedJson, rfc3339TimeSchema } from './json.ts'
 import { ARCHIVE_FORMATS, type ArchiveManifest, type ArchivePartFile, type BackupManifest } from './manifest.ts'
@@ -92,7 +93,7 @@ const invalidManifestError = (where: string, why: string): KdrError =>
     code: 'archive-corrupt',
     exit: 'corrupt',
     hint:
-      'move the file away, then kdr backup verify NAME --relist writes it again from the archive; ' +
+      `move the file away, then ${kdr('backup', 'verify', 'NAME', '--relist')} writes it again from the archive; ` +
       'or use an earlier backup',
   })
 

@@ -3,6 +3,7 @@
 // and stores in it, and this identity decrypts the entries. Errors never contain secrets.
 import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { KIB } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 import { IDENTITY_ENTRY_PATH } from './layout.ts'
@@ -72,7 +73,7 @@ export const createArchiveEncrypter = async (to: {
 
 const wrongKeyError = (
   message = 'none of the configured keys opens this backup',
-  hint = 'kdr backup show names the right keys; set one with backup: { encryption: { identity: … } } or passphrase',
+  hint = `${kdr('backup', 'show', 'NAME')} names the right keys; set one with backup: { encryption: { identity: … } } or passphrase`,
 ): KdrError => new KdrError(message, { code: 'wrong-key', exit: 'wrongKey', hint })
 
 export const formatRecipients = (recipients: readonly string[]): string =>

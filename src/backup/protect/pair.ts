@@ -2,6 +2,7 @@
 // the mirror's lag. It needs no store and no lease: two processes can save bookmarks side by side.
 import { KdrError } from '../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
+import { nameCommand } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -37,7 +38,9 @@ const createPairRound = (pair: ProtectedPair, seen: PairProtection, status: Prot
     const { source, target } = direction
     if (record?.movingTo != null) throw noBookmarksError(`paused while run ${record.run} moves the clients`)
     if (awaitsFailback(record))
-      throw noBookmarksError(`paused since the failover to ${source.cluster}: there is no mirror until kdr failback`)
+      throw noBookmarksError(
+        `paused since the failover to ${source.cluster}: there is no mirror until ${nameCommand('failback')}`,
+      )
     if (current?.link.route.source !== source.alias || clock.now() - current.readAt >= LINK_REFRESH_MS)
       current = { link: await readMirrorLink(pair.settings, direction, signal), readAt: clock.now() }
     const { link } = current

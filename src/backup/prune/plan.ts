@@ -3,7 +3,7 @@
 // chain. Of the archives without a manifest file, it deletes only unfinished ones that no other backup continues.
 import { groupBy, sumBy } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { days, formatInstant, type Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
@@ -56,14 +56,14 @@ const planUnlistedArchive = (
   if (kind === 'whole')
     return keep(
       'complete, but its backup manifest is missing; ' +
-        `kdr backup verify ${shellQuote(name)} --relist writes it again, then the rules apply`,
+        `${kdr('backup', 'verify', name, '--relist')} writes it again, then the rules apply`,
     )
   if (kind === 'unclear') return keep('it has no backup manifest and is cut off or damaged')
   if (child !== undefined) return keep('it has no backup manifest and is not complete')
   if (sharded.some((plan) => plan.name === name && !isShardedBackupAbandoned(plan, now)))
     return keep(
       'several kdr have begun it within a week; ' +
-        `kdr backup seal ${shellQuote(name)} makes it a backup when all shards are stored`,
+        `${kdr('backup', 'seal', name)} makes it a backup when all shards are stored`,
     )
   if (parts.some(({ modified }) => modified >= now - ABANDONED_AFTER_MS))
     return keep('it is unfinished but younger than a day: its backup may still be running')
@@ -131,7 +131,7 @@ const findInUseReason = (
     last.chain.id === full.chain.id &&
     last.chain.sequence >= full.chain.sequence
   const use = inUse.find(({ backup }) => backups.some(({ backupManifest }) => mayRead(backupManifest, backup)))
-  return use === undefined ? null : `run ${use.run} still restores from it (kdr runs show ${shellQuote(use.run)})`
+  return use === undefined ? null : `run ${use.run} still restores from it (${kdr('runs', 'show', use.run)})`
 }
 
 const findLeaseReason = ({ backups }: StoredChain, leased: ReadonlySet<string>): string | null => {
@@ -196,7 +196,7 @@ const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): reado
   if (gone === undefined || other === undefined || left.has('')) return []
   return [
     `after this, no backup can be opened ${describeKeys(gone)}: ` +
-      `first check that you can open the others ${describeKeys(other)} (kdr backup verify latest --level record)`,
+      `first check that you can open the others ${describeKeys(other)} (${kdr('backup', 'verify', 'latest', '--level', 'record')})`,
   ]
 }
 
@@ -270,7 +270,7 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
         why:
           chain === null
             ? why
-            : `${why}; move that file away, then kdr backup verify ${shellQuote(name)} --relist writes it again`,
+            : `${why}; move that file away, then ${kdr('backup', 'verify', name, '--relist')} writes it again`,
       })),
     ],
     forgotten: clusters.flatMap(({ id, topics }) => listForgottenTopics(id, topics, forget, kept)),

@@ -3,7 +3,7 @@
 // backups: kdr lists the store once and reads the manifest files in parallel.
 import { groupBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError, onCode, onKdrError } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
@@ -190,7 +190,7 @@ export const scanBackupStore = async (
     backups.push(found)
     if (why !== null) damaged.push({ name, why })
     else if (corrupt.has(name))
-      damaged.push({ name, why: `kdr backup verify ${shellQuote(name)} has found damage`, verified: true })
+      damaged.push({ name, why: `${kdr('backup', 'verify', name)} has found damage`, verified: true })
     else if (cache.verified.get(found.manifest.sha256) === false)
       damaged.push({ name, why: 'kdr has read it again after its merge, and has found damage', verified: true })
   }
@@ -275,18 +275,15 @@ export const findStandInName = async (store: BackupStoreReader, name: string, si
   throw noSuchBackupError(
     `there is no backup ${name} in ${store.location}: the backups of that time were merged into ${later.name}`,
     store.location,
-    `${later.name} restores the moment ${later.date}; kdr backup list shows the earlier ones`,
+    `${later.name} restores the moment ${later.date}; ${kdr('backup', 'list')} shows the earlier ones`,
   )
 }
 
 /** `full_backup_1.tar.gz` and `full_backup_1.manifest.json` → `full_backup_1`. */
 const stripFileSuffix = (text: string): string => text.replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
 
-const noSuchBackupError = (
-  message: string,
-  where: string,
-  hint = `kdr backup list --store ${shellQuote(where)}`,
-): KdrError => new KdrError(message, { code: 'no-such-backup', exit: 'noSuchStore', hint })
+const noSuchBackupError = (message: string, where: string, hint = kdr('backup', 'list', '--store', where)): KdrError =>
+  new KdrError(message, { code: 'no-such-backup', exit: 'noSuchStore', hint })
 
 const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => {
   const [first] = damaged
@@ -325,7 +322,7 @@ export const findBackup = async (
   const object = await headManifestFile(store, name, signal)
   if (object === 'nothing') throw noSuchBackupError(`there is no backup ${name} in ${store.location}`, store.location)
   if (object === 'archive only') {
-    const hint = 'the backup is unfinished or lost this file: kdr backup list says which'
+    const hint = `the backup is unfinished or lost this file: ${kdr('backup', 'list')} says which`
     throw noSuchBackupError(
       `${name} in ${store.location} is not a backup: ${toManifestFileName(name)} is missing`,
       store.location,
@@ -370,7 +367,7 @@ export const describeKnownDamage = async (
     other === undefined
       ? 'this cluster has no undamaged backup'
       : `the newest backup without known damage is ${other.name}`
-  return `kdr backup verify has found damage in ${damaged.name}; ${instead}`
+  return `${nameCommand('backup verify')} has found damage in ${damaged.name}; ${instead}`
 }
 
 /**

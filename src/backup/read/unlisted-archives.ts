@@ -5,6 +5,7 @@ import { constants, gunzipSync } from 'node:zlib'
 import { groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { crc32 } from '../../model/batches/batch.ts'
+import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { KIB, MIB } from '../../units.ts'
@@ -310,13 +311,13 @@ export const writeRebuiltManifest = async (
   if (again === null || !again.text.equals(text))
     throw new KdrError(`${name} changed while kdr read it`, {
       code: 'archive-changed',
-      hint: 'kdr backup list shows the current state',
+      hint: `${kdr('backup', 'list')} shows the current state`,
     })
   await putSmallObject(store, toManifestFileName(name), text, signal)
 }
 
 /** The same under the lock of the store. Throws `store-locked` (exit 8), too. */
 export const relistBackup = (store: BackupStore, rebuilt: RebuiltManifestFile, signal: AbortSignal): Promise<void> =>
-  withStoreLock(store, { holder: `kdr backup verify ${rebuilt.name} --relist` }, signal, () =>
+  withStoreLock(store, { holder: `${nameCommand('backup verify')} ${rebuilt.name} --relist` }, signal, () =>
     writeRebuiltManifest(store, rebuilt, signal),
   )

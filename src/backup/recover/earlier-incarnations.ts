@@ -2,6 +2,7 @@
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatInstant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
@@ -51,7 +52,7 @@ export const findEarlierIncarnations = async (
     const why = [
       `${topic} was deleted and created again after ${formatInstant(parseInstant(last.date))}`,
       `${last.name} has the old one${count === null ? '' : `, with ${count} records`}`,
-      `kdr recover topic ${name} brings back both`,
+      `${kdr('recover', 'topic', name)} brings back both`,
     ]
     items.push({ what: `an earlier topic ${topic}`, why: why.join('; ') })
   }

@@ -3,6 +3,7 @@
 import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
@@ -109,7 +110,8 @@ type OffsetChoice =
   | { readonly snapshot: OffsetSnapshot; readonly because: string; readonly warnings: readonly string[] }
   | { readonly blocked: string; readonly hint: string }
 
-const ASK_FOR_TIME = 'name a time before the reset: --to-time 2026-11-23T03:15:00Z; kdr backup show NAME prints offsets'
+const askForTime = (): string =>
+  `name a time before the reset: --to-time 2026-11-23T03:15:00Z; ${kdr('backup', 'show', 'NAME')} prints offsets`
 
 const describeLeftOutTopics = (name: string, { leftOut }: SnapshotContent): string | false =>
   leftOut.length > 0 &&
@@ -192,7 +194,7 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
       ),
       hint:
         partial === undefined
-          ? 'kdr backup show latest lists the groups'
+          ? `${kdr('backup', 'show', 'latest')} lists the groups`
           : `--backup ${partial} sets the offsets in the topics of that backup`,
     }
   }
@@ -215,7 +217,7 @@ const readNamedSnapshot = async (
   const content = await readOffsets(opened, search, named, signal)
   const { offsets } = content
   return offsets.length === 0
-    ? { blocked: `${named.name} has no offsets of group ${search.group} in this cluster`, hint: ASK_FOR_TIME }
+    ? { blocked: `${named.name} has no offsets of group ${search.group} in this cluster`, hint: askForTime() }
     : {
         snapshot: { ...named, offsets },
         because: 'you have named it',
@@ -248,7 +250,7 @@ export const chooseOffsetSnapshot = async (
   if (found < 0)
     return {
       blocked: `no backup or survey has other offsets of group ${group} in its topics than it has now`,
-      hint: ASK_FOR_TIME,
+      hint: askForTime(),
     }
   // After a recovery, the reset offsets are the ones that differ. Going back to them would repeat the disaster.
   const earlier = await history.findNewest(createComparison(await history.readAt(found)).differs, found + 1)
@@ -258,7 +260,7 @@ export const chooseOffsetSnapshot = async (
       blocked:
         `group ${group} has the offsets that it had at ${then}, and had others at ${between}: ` +
         'kdr cannot tell which are right',
-      hint: ASK_FOR_TIME,
+      hint: askForTime(),
     }
   }
   if (ahead >= 0) return history.choose(found, 'the newest one with higher offsets than now')

@@ -1,7 +1,7 @@
 // Chooses the incarnations and the backups that a recovered topic is made of: those of one incident, those from a named
 // backup on, or those up to a time.
 import { hasLoadModeConfigs } from '../../model/contents.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { findBackup } from '../read/catalog.ts'
@@ -180,15 +180,15 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
   live === null
     ? {
         blocked: [`${store} has no backup of this cluster with a topic ${topic}`, ...damage].join('; '),
-        hint: `kdr backup list --store ${shellQuote(store)}; --backup NAME takes a backup of another cluster`,
+        hint: `${kdr('backup', 'list', '--store', store)}; --backup NAME takes a backup of another cluster`,
       }
     : {
         blocked: [`${topic} exists, and the store has no earlier topic of this name that it lacks`, ...damage].join(
           '; ',
         ),
         hint:
-          `to undo bad writes: kdr recover topic ${shellQuote(topic)} --to-time TIME; ` +
-          'to finish a recovery: kdr runs resume',
+          `to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}; ` +
+          `to finish a recovery: ${kdr('runs', 'resume')}`,
       }
 
 /** The incarnations of one incident, newest first: back to one that was restored, or that had long been there. */
@@ -224,7 +224,7 @@ const chooseNamedSources = async (
   const { topic, live } = search
   const key = await found.lookup(last, topic)
   if (key === undefined)
-    return { blocked: `${last.name} has no topic ${topic}`, hint: `kdr backup show ${shellQuote(last.name)}` }
+    return { blocked: `${last.name} has no topic ${topic}`, hint: kdr('backup', 'show', last.name) }
   const old = await found.open({ key, last })
   const later: Candidate[] = []
   for await (const each of found.listCandidates()) {
@@ -233,7 +233,7 @@ const chooseNamedSources = async (
     if (key === live?.id || (await found.isRestoredFrom(each, old)))
       return {
         blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
-        hint: `leave out --backup; to undo bad writes: kdr recover topic ${shellQuote(topic)} --to-time TIME`,
+        hint: `leave out --backup; to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}`,
       }
     later.push(each)
   }
@@ -260,7 +260,7 @@ const hasRecordsFromBefore = async (found: OpenSearch, later: Candidate, first: 
 
 const explainUnfinishedRecovery = (topic: string): SearchResult => ({
   blocked: `a recovery of ${topic} has not finished: --to-time would mix up its parts`,
-  hint: `finish it first, with kdr runs resume or kdr recover topic ${shellQuote(topic)}`,
+  hint: `finish it first, with ${kdr('runs', 'resume')} or ${kdr('recover', 'topic', topic)}`,
 })
 
 const chooseSourcesAtTime = async (

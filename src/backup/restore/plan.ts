@@ -3,7 +3,7 @@
 // right afterwards. Pure.
 import { compact, sumBy, unique } from '../../collections.ts'
 import { type ClusterContents, hasLoadModeConfigs, type TopicContents } from '../../model/contents.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { ProducerKind } from '../../ports/kafka-backup.ts'
@@ -119,8 +119,8 @@ interface RestorePlanInput {
 
 /** A live topic has records that no backup has, so kdr never advises to delete it. */
 const adviseOnLiveTopic = (topic: string): string =>
-  `kdr recover topic ${shellQuote(topic)} brings back a deleted topic and keeps the new records, or goes back with ` +
-  '--to-time; kdr recover offsets --group NAME sets only the offsets of a group; ' +
+  `${kdr('recover', 'topic', topic)} brings back a deleted topic and keeps the new records, or goes back with ` +
+  `--to-time; ${kdr('recover', 'offsets', '--group', 'NAME')} sets only the offsets of a group; ` +
   '--topic-prefix restores under other names'
 
 const PURGED_REASON =
@@ -188,7 +188,7 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
   if (options.what === 'data' && missing.length > 0)
     return {
       refused: `the cluster lacks ${plural(missing.length, 'topic')}: ${missing.slice(0, 5).join(', ')}`,
-      hint: 'first run kdr backup restore … metadata, or restore all',
+      hint: `first run ${kdr('backup', 'restore', 'NAME', 'metadata')}, or restore all`,
     }
   const occupied = comparisons.filter(({ was, selected }) => was === 'replace' && !input.emptyTopics.has(selected.name))
   const lacking = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
@@ -251,7 +251,7 @@ export const describeUnsavedRecords = (topics: readonly TopicRestorePlan[]): str
       sumBy(losing, ({ unsaved }) => unsaved ?? 0),
       'record',
     )} of ${names}${losing.length > 5 ? ' and more' : ''} ` +
-    `that this restore does not bring back; kdr recover topic ${shellQuote(first.target)} saves them first`
+    `that this restore does not bring back; ${kdr('recover', 'topic', first.target)} saves them first`
   )
 }
 

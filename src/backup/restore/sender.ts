@@ -3,6 +3,7 @@
 // A retried batch keeps its producer id and its sequence number, so that the broker does not store it twice.
 import { KdrError } from '../../errors.ts'
 import { patchForProduce } from '../../model/batches/rewrite.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
@@ -175,7 +176,7 @@ const recordCountError = (name: string): KdrError =>
   new KdrError(`the archive has fewer or more records of ${name} than its manifest says`, {
     code: 'archive-corrupt',
     exit: 'corrupt',
-    hint: 'kdr backup verify',
+    hint: kdr('backup', 'verify', 'NAME'),
   })
 
 const batchRejectedError = (name: string, error: string, message: string | null): KdrError =>
@@ -314,7 +315,7 @@ const loadStallError = (sender: PartitionSender, leader: number): KdrError => {
   const duration = formatDuration(LOAD_STALL_TIMEOUT_MS)
   return new KdrError(`${partition} has stored no batch for ${duration}: ${sender.lastError}`, {
     code: 'load-stuck',
-    hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
+    hint: `run ${kdr('diagnose')}; the loaded records stay, and the same command continues from there`,
   })
 }
 

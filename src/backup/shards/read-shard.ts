@@ -1,6 +1,7 @@
 // Reads one shard of a backup into parts of its own: step 3 of the protocol in plan-shards.ts.
 import { usageError } from '../../errors.ts'
 import { JsonChecksum } from '../../model/checksum.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import { createShardPositionCounters } from '../create/consumer-groups.ts'
@@ -91,11 +92,11 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
   const { options, ports, signal } = context
   const { store } = ports
   if (await hasShardFile(store, at.name, at.shard, 'done', signal))
-    throw usageError(`shard ${at.shard} of ${at.name} is already stored`, `kdr backup seal ${at.name}`, 'shard-done')
+    throw usageError(`shard ${at.shard} of ${at.name} is already stored`, kdr('backup', 'seal', at.name), 'shard-done')
   const { head, plans, committed } = await readShardPlan(ports, at, signal)
   // A seal that was killed during its clean-up can leave the plan without the `done` file. The parts are the backup's.
   if (await hasObject(store, toManifestFileName(at.name), signal))
-    throw usageError(`${at.name} is already sealed`, `kdr backup verify ${at.name}`, 'shard-done')
+    throw usageError(`${at.name} is already sealed`, kdr('backup', 'verify', at.name), 'shard-done')
   const { provisional, parts } = head
   requireSameRecipients(options, provisional)
   // Removes what a killed worker left of this shard, also under Object Lock.

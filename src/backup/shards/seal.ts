@@ -3,6 +3,7 @@
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SchemaManifest } from '../../model/schema-registry.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -55,7 +56,7 @@ const missingShardsError = (name: string, shards: readonly number[], of: number)
   new KdrError(`${name} is not complete: shard ${shards.join(', ')} of ${of} is missing`, {
     code: 'shards-missing',
     exit: 'refused',
-    hint: `kdr backup create --shard ${shards[0]}/${of} --of ${name}`,
+    hint: kdr('backup', 'create', '--shard', `${shards[0]}/${of}`, '--of', name),
   })
 
 const isSameJson = (one: unknown, other: unknown): boolean => toCanonicalJson(one) === toCanonicalJson(other)
@@ -387,7 +388,7 @@ const sealUnderLock = async (
     throw new KdrError(`there is no backup ${name} in ${store.location} that waits to be sealed`, {
       code: 'no-such-backup',
       exit: 'noSuchStore',
-      hint: 'kdr backup create --shard 1/4 begins one',
+      hint: `${kdr('backup', 'create', '--shard', '1/4')} begins one`,
     })
   const result = before ?? (await sealShards(options, ports, name, signal))
   // The plan is removed last, so that a kdr which is killed here can continue.

@@ -1,5 +1,6 @@
 // kdr contacts: prints the escalation levels of the configuration.
 import { type ExitName, usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { formatDuration } from '../../units.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
@@ -18,7 +19,7 @@ export const requireNotifier = async (
   if (escalation === null || escalation.levels.length === 0)
     throw usageError(
       'the configuration names nobody to call',
-      'add escalation: { levels: [...] }; kdr config init --example shows all keys',
+      `add escalation: { levels: [...] }; ${kdr('config', 'init', '--example')} shows all keys`,
       'no-contacts',
     )
   return { cluster, notifier: await loadNotifier(invocation, escalation) }
@@ -44,7 +45,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
   const also =
     `kdr also calls when a question waits for ${formatDuration(answerTimeout)}, ` +
-    'and when the outcome of a run is unknown. kdr escalate calls now.'
+    `and when the outcome of a run is unknown. ${kdr('escalate')} calls now.`
   terminal.out('', ...wrapText(also, terminal.columns, '', ''))
   return 'ok'
 }

@@ -17,6 +17,7 @@ import type {
 import type { Effect } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { findGuardId, GUARDS } from '../../model/guards.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { plural } from '../../units.ts'
 import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
@@ -140,7 +141,9 @@ const explainGate = (dialog: GateDialog): void => {
     prompt.print(prompt.wrap(commands.length === 1 ? 'The same by hand:' : 'The same by hand, in this order:'))
   prompt.print(commands.map((command) => `    $ ${command}`))
   if (passed.length > 0)
-    prompt.print(prompt.wrap(`Checked, and checked again after your answer: ${passed.join(', ')} (kdr help guards)`))
+    prompt.print(
+      prompt.wrap(`Checked, and checked again after your answer: ${passed.join(', ')} (${kdr('help', 'guards')})`),
+    )
 }
 
 /** Returns a function that asks, with a hint above the question. Only its first call shows the plan. */

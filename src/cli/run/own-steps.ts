@@ -7,6 +7,7 @@ import { formatDidYouMean } from '../../config/suggest.ts'
 import type { RunbookPart } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type OwnStep, RUN_ANCHOR } from '../../model/own-steps.ts'
 import { PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
 import type { OwnStepExecutor } from '../../ports/services.ts'
@@ -96,7 +97,7 @@ export const findPlacementProblem = (step: ConfiguredStep, all: readonly Runbook
   const anchors = lacking.flatMap(({ parts }) => listPlaces(parts).map(({ id }) => id))
   const where = scenarios === null ? 'no scenario has a' : `${lacking.map(({ names }) => names[0]).join(', ')} has no`
   const suggestion = formatDidYouMean(anchor, unique([RUN_ANCHOR, ...anchors]))
-  return `${path}.${position}: ${where} phase or step ${anchor}${suggestion}; kdr config steps lists the ids`
+  return `${path}.${position}: ${where} phase or step ${anchor}${suggestion}; ${kdr('config', 'steps')} lists the ids`
 }
 
 /** What this machine lacks for the step: a secret, a file or its program; null: nothing. */

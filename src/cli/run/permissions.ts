@@ -3,6 +3,7 @@
 import { compact, groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse } from '../../model/known.ts'
 import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { JobRunner } from '../../ports/workers.ts'
@@ -39,11 +40,11 @@ const requirePermissionAnswer = (name: string, missing: readonly PlatformPermiss
   throw new KdrError(`kdr could not check its permissions on ${name}: ${first.allowed.why}`, {
     code: 'permission-unknown',
     exit: 'unknown',
-    hint: 'kdr doctor',
+    hint: kdr('doctor'),
   })
 }
 
-const DOCTOR_ROLE_HINT = 'kdr doctor prints the missing Role'
+const adviseOnMissingRole = (): string => `${kdr('doctor')} prints the missing Role`
 const REBUILD_ROLE_HINT = 'deploy/rbac-strimzi-rebuild.yaml has the ClusterRole'
 
 const missingPermissionsError = (cluster: string, missing: readonly PlatformPermission[], role: string): KdrError => {
@@ -64,7 +65,7 @@ export const requireRecoveryPermissions = async (
   const missing = filterNamespaced(listMissingPermissions(await ports.platform.permissions(need, signal)))
   if (missing.length === 0) return
   requirePermissionAnswer(name, missing)
-  throw missingPermissionsError(name, missing, need === 'saved-resources' ? REBUILD_ROLE_HINT : DOCTOR_ROLE_HINT)
+  throw missingPermissionsError(name, missing, need === 'saved-resources' ? REBUILD_ROLE_HINT : adviseOnMissingRole())
 }
 
 /**
@@ -79,7 +80,7 @@ export const listAccessWarnings = async (
   const checks = need === 'restore' ? await ports.platform.checkAccess?.(signal).catch(() => []) : []
   return (checks ?? []).flatMap(({ need: what, subject, problem }) =>
     problem !== null && (what === 'control' || what === 'write-data')
-      ? [`${subject}: ${problem.text}; kdr doctor says what to do`]
+      ? [`${subject}: ${problem.text}; ${kdr('doctor')} says what to do`]
       : [],
   )
 }

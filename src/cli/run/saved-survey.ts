@@ -1,5 +1,6 @@
 // Surveys a cluster in the form that kdr saves and compares.
 import { errorMessage, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../model/saved-survey.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { World } from '../wiring/world-type.ts'
@@ -29,7 +30,7 @@ export const captureSavedSurvey = async (
     throw new KdrError(`kdr could not survey ${world.name}: ${errorMessage(cause)}`, {
       code: 'cluster-not-seen',
       exit: 'unknown',
-      hint: 'kdr diagnose',
+      hint: kdr('diagnose'),
       cause,
     })
   }

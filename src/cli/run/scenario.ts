@@ -12,6 +12,7 @@ import {
 import type { Runbook } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
@@ -98,7 +99,7 @@ export const buildResumedOptions = async (
   ) as RecoveryOptions
   const missingUrl = findRedactedText([options.rebuild?.applications, options.rebuild?.event])
   if (missingUrl === null) return options
-  const hint = 'set the URL again under applications or event of the cluster, then run kdr runs resume'
+  const hint = `set the URL again under applications or event of the cluster, then run ${kdr('runs', 'resume')}`
   throw usageError(`the run needs the URL ${missingUrl}, but the configuration no longer has it`, hint, 'url-lacking')
 }
 

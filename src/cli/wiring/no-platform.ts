@@ -5,7 +5,7 @@ import { buildOnReadOptions } from '../../adapters/system/streams.ts'
 import { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
-import { formatKdrCommand } from '../../model/kdr-command.ts'
+import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
@@ -15,7 +15,7 @@ import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../por
 /** `hint` says what to do meanwhile. */
 export const noPlatformError = (
   cluster: string,
-  hint = 'kdr show prints the steps of a recovery, to do by hand',
+  hint = `${kdr('show', 'SCENARIO')} prints the steps of a recovery, to do by hand`,
 ): KdrError =>
   new KdrError(`kdr reaches only the Kafka of ${cluster}, not its nodes: it cannot start, stop or repair them`, {
     code: 'no-platform',

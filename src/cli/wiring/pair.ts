@@ -3,6 +3,7 @@ import { openConnectors } from '../../adapters/connect/connectors.ts'
 import { resolvePairSettings } from '../../config/pairs.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { PairMember, PairSettings } from '../../model/pair/pair.ts'
 import type { PairPorts, PairSide } from '../../ports/pair.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
@@ -46,7 +47,7 @@ export const selectPair = async (invocation: Invocation, given?: string): Promis
   if (names.length === 0)
     throw usageError(
       'there is no pair of a primary and a standby',
-      'describe one under pairs in the configuration; kdr lab up --with standby makes one to practise on',
+      `describe one under pairs in the configuration; ${kdr('lab', 'up', '--with', 'standby')} makes one to practise on`,
       'no-pair',
     )
   const why =

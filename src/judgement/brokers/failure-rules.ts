@@ -1,5 +1,6 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
 import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownFalse, mapKnown } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
@@ -111,7 +112,7 @@ const isVolumeGone = ({ state }: NodeVolume): boolean => isKnownAs(state, 'gone'
 const describeUnmountedDiskRepair = ({ id }: ClusterNode): string =>
   'mount or attach its disk, then run this again. ' +
   'If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), ' +
-  `or give the broker up: kdr recover multi-broker --gone ${id.known ? id.value : '<broker>'}`
+  `or give the broker up: ${kdr('recover', 'multi-broker', '--gone', id.known ? id.value : 'ID')}`
 
 /** Disks that would be missing at the next start, or that the platform is about to delete. */
 export const classifyByVolume: FailureRule = ({ node }) => {
@@ -160,7 +161,7 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
   if (id !== null && facts.node.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
     const instead =
       `set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again; ` +
-      `or give the broker up: kdr recover multi-broker --gone ${id}`
+      `or give the broker up: ${kdr('recover', 'multi-broker', '--gone', id)}`
     return buildFailure(
       'blank-disk',
       'no',

@@ -19,7 +19,7 @@ import {
   ruleUnknown,
 } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
-import { buildUnknownDiagnosis, explainDenial, findUndiagnosableReason, MIGRATION_ADVICE } from './unknown.ts'
+import { adviseOnMigration, buildUnknownDiagnosis, explainDenial, findUndiagnosableReason } from './unknown.ts'
 
 const describeHealthy = (survey: Survey, brokers: number, partitions: number): string => {
   const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
@@ -97,7 +97,7 @@ const createRuleMatcher =
     const migrating = getZooKeeperView(survey)?.migrating ?? null
     if (migrating?.known === true && migrating.value) {
       const why = 'a ZooKeeper-to-KRaft migration is running (KIP-866): kdr does not change such clusters'
-      return buildUnknownDiagnosis(why, facts, [evidenceFor('unknown', why, migrating.by)], MIGRATION_ADVICE)
+      return buildUnknownDiagnosis(why, facts, [evidenceFor('unknown', why, migrating.by)], adviseOnMigration())
     }
     const evaluated = selectRules(survey, table).map((row): EvaluatedRule => ({ row, answer: row.evaluate(facts) }))
     const lastQuorumRule = table.rows.findLast(({ layer, serves }) => layer === 'quorum' && serves !== true)

@@ -1,7 +1,7 @@
 // The diagnosis of a broken cluster, from the rules that hold: which failure explains the others, what to run or to do
 // by hand, and what not to do.
 import { compact, unique } from '../../collections.ts'
-import { formatKdrCommand } from '../../model/kdr-command.ts'
+import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import {
   DEPENDENCY_LAYERS,
   type Diagnosis,
@@ -13,7 +13,7 @@ import {
 } from '../../model/survey.ts'
 import { sortIds } from '../findings.ts'
 import {
-  FOREIGN_KRAFT_ADVICE,
+  adviseOnForeignKraft,
   formatQuorumCommand,
   REBUILD_ON_NEW_DISKS_ADVICE,
   usesKraft,
@@ -22,9 +22,9 @@ import type { DiagnosisFacts, DiagnosisTableRule, RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import { RESTORE_METADATA_FIRST } from './warnings.ts'
 
-const ZOOKEEPER_LOST_ADVICE =
+const adviseOnLostZooKeeper = (): string =>
   'restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, ' +
-  `a copy of one (kdr recover zookeeper --snapshot <copy>). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+  `a copy of one (${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 /** The advice for one rule that holds. */
 const buildAdvice = (
@@ -34,7 +34,7 @@ const buildAdvice = (
   { scenariosWithBrokerFlag }: DiagnosisTable,
 ): DiagnosisAdvice => {
   if (answer.final === true)
-    return { next: [], instead: usesKraft(survey) ? FOREIGN_KRAFT_ADVICE : ZOOKEEPER_LOST_ADVICE }
+    return { next: [], instead: usesKraft(survey) ? adviseOnForeignKraft() : adviseOnLostZooKeeper() }
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
   if (answer.advice !== undefined)
     return {

@@ -5,13 +5,13 @@ import type { Diagnosis, DiagnosisClue, Survey } from '../../model/survey.ts'
 import type { DiagnosisFacts } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 
-export const MIGRATION_ADVICE = {
+export const adviseOnMigration = () => ({
   doNot: [
     'do not restart, stop or reconfigure anything: a ZooKeeper-to-KRaft migration is running; ' +
       'finish it or roll it back first',
   ],
-  instead: 'finish the migration or roll it back with its own procedure, then run kdr diagnose again',
-}
+  instead: `finish the migration or roll it back with its own procedure, then run ${kdr('diagnose')} again`,
+})
 
 const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
 
@@ -32,7 +32,7 @@ export const explainDenial = (diagnosis: Diagnosis, { coordination, partitions }
     because: diagnosis.because.includes(denial)
       ? diagnosis.because
       : `kdr lacks the permissions to see this cluster (${denial})`,
-    instead: 'ask an administrator for the missing ACLs: kdr doctor prints the commands',
+    instead: `ask an administrator for the missing ACLs: ${kdr('doctor')} prints the commands`,
   }
 }
 

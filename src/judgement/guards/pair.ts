@@ -4,6 +4,7 @@ import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { GuardId } from '../../model/guards.ts'
+import { kdr, kdrOn } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { isTopicMirrored, PRODUCER_SERVERS_KEY, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
@@ -51,7 +52,7 @@ export const rightPairGuard = buildPairGuard('right-pair', (now) => {
   const { source, from, to, settings } = getPair(now)
   const unserved = listUnservedPartitions(now, listMovedCopies(now))
   if (unserved.length > 0) {
-    const instead = `kdr diagnose --cluster ${to.cluster}`
+    const instead = kdrOn(to.cluster, 'diagnose')
     return buildUnknownRefusal(
       'right-pair',
       `partitions of ${to.cluster} have no leader that answers`,
@@ -81,10 +82,10 @@ export const primaryLostGuard = (getSilentSince: () => Instant) =>
     const { from, settings, source, incoming } = getPair(now)
     if (!source.contents.known && valueOr(incoming.heartbeat, 0) > getSilentSince()) {
       const because = `the mirror still copies new heartbeats from ${from.cluster}; only kdr gets no answer: ${source.contents.why}`
-      return buildRefusal('one-writer', because, [from.cluster], `kdr diagnose --cluster ${from.cluster}`, FORCIBLE)
+      return buildRefusal('one-writer', because, [from.cluster], kdrOn(from.cluster, 'diagnose'), FORCIBLE)
     }
     if (!isSourceServing(now)) return null
-    const instead = `kdr failover ${settings.name} --planned moves the clients without a loss`
+    const instead = `${kdr('failover', settings.name, '--planned')} moves the clients without a loss`
     return buildRefusal(
       'one-writer',
       `${from.cluster} still serves every mirrored partition`,
@@ -113,7 +114,7 @@ export const oneWriterGuard = buildPairGuard('one-writer', (now) => {
     return buildUnknownRefusal('one-writer', `${from.cluster} still takes writes`, growing, 'stop their producers')
   const isClosed = access === 'fenced' || (access === 'open' && isPlanned && settings.fence.kind === 'stop')
   if (isClosed || (!isPlanned && getPairRecord(now).unfenced)) return null
-  const instead = `if ${from.cluster} is lost: kdr failover ${settings.name}`
+  const instead = `if ${from.cluster} is lost: ${kdr('failover', settings.name)}`
   return buildUnknownRefusal('one-writer', `kdr cannot see that ${from.cluster} is fenced`, [to.cluster], instead)
 })
 
@@ -144,7 +145,7 @@ export const mirrorStoppedGuard = (which: 'incoming' | 'outgoing', getCut: () =>
         'mirror-stopped',
         `the mirror may write: ${mirror.detail}`,
         [nameMirror(mirror)],
-        'kdr runs resume stops it again',
+        `${kdr('runs', 'resume')} stops it again`,
       )
     const grown = hasSwitched(now) ? [] : getCut().filter((row) => findEndOffset(now, row) !== row.end)
     if (grown.length === 0) return refuseUnseenMirror(mirror)

@@ -2,6 +2,7 @@
 // stale or empty disks (G2).
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import {
@@ -56,7 +57,7 @@ const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerT
     'G1',
     because,
     names.length > 0 ? names : brokers,
-    'recover that broker or give it up first: kdr diagnose shows the command',
+    `recover that broker or give it up first: ${kdr('diagnose')} shows the command`,
   )
 }
 
@@ -116,7 +117,7 @@ const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | nul
     return buildUnknownRefusal('G1', `the platform could not be read: ${now.members.why}`, labelBroker(target))
   if (now.brokers.value.some((broker) => broker.id === target.broker)) return null
   const because = `broker ${target.broker} could not be read`
-  return buildUnknownRefusal('G1', because, labelBroker(target), 'kdr diagnose lists the known brokers')
+  return buildUnknownRefusal('G1', because, labelBroker(target), `${kdr('diagnose')} lists the known brokers`)
 }
 
 /**
@@ -185,7 +186,7 @@ export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusa
     'G1',
     because,
     names.length > 0 ? names : labelBroker(target),
-    'bring the dead brokers back first: kdr diagnose lists them',
+    `bring the dead brokers back first: ${kdr('diagnose')} lists them`,
   )
 }
 
@@ -207,7 +208,7 @@ export const checkNotServing = (now: Survey, target: BrokerTarget): GuardRefusal
     'G1',
     `broker ${target.broker} may still serve: kdr does not start it a second time`,
     labelBroker(target),
-    'kdr diagnose',
+    kdr('diagnose'),
   )
 }
 
@@ -354,8 +355,8 @@ const checkDiskOutlivesPod = (node: ClusterNode | undefined): DiskFitness => {
 }
 
 const ATTACH_ADVICE = 'attach and mount its disk, then run this again'
-const ACCEPT_LOSS_ADVICE = 'kdr recover multi-broker shows the loss and asks you to accept it'
-const GIVE_UP_ADVICE = `${ATTACH_ADVICE}; if it is lost for good, ${ACCEPT_LOSS_ADVICE}`
+const adviseAcceptingLoss = (): string => `${kdr('recover', 'multi-broker')} shows the loss and asks you to accept it`
+const adviseGivingUp = (): string => `${ATTACH_ADVICE}; if it is lost for good, ${adviseAcceptingLoss()}`
 
 const checkStaleReplica = (
   table: PartitionTable,
@@ -377,7 +378,7 @@ const checkStaleReplica = (
     'G2',
     because,
     stale.map(formatPartition),
-    `kdr recover multi-broker switches unclean election off${order}`,
+    `${kdr('recover', 'multi-broker')} switches unclean election off${order}`,
     { lacksData },
   )
 }
@@ -412,7 +413,7 @@ export const couldLeadAlone = (row: PartitionRow, broker: number, live: Readonly
 /** `others`: the other brokers of the last known ISR. */
 const adviseEmptyDisk = (others: readonly number[], isDiskStateKnown: boolean): string => {
   if (others.length > 0) return `start broker ${joinTruncated(others)} first; or ${ATTACH_ADVICE}`
-  return isDiskStateKnown ? GIVE_UP_ADVICE : ATTACH_ADVICE
+  return isDiskStateKnown ? adviseGivingUp() : ATTACH_ADVICE
 }
 
 const checkEmptyDisk = (

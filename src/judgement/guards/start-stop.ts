@@ -2,6 +2,7 @@
 // takes replicas and votes away. A start can let a broker lead that lacks records. Missing information also refuses.
 // G3 (freshness) belongs to the engine: it runs these guards again on a fresh survey right before it acts.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
@@ -46,8 +47,8 @@ import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from '
 const OTHER_VOTER_ADVICE =
   `bring another node of the quorum back first: ${formatQuorumCommand('kraft')}; ` +
   'if there is none, restart this one by hand'
-const RETRY_ADVICE =
-  'if an election is under way, try again when it has ended; kdr diagnose shows what the quorum lacks'
+const adviseRetry = (): string =>
+  `if an election is under way, try again when it has ended; ${kdr('diagnose')} shows what the quorum lacks`
 
 /** A quorum that has lost the metadata has a leader too. A broker that starts then gives up its own copy. */
 const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
@@ -60,7 +61,7 @@ const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRef
         'G5',
         `kdr cannot tell whether the controllers know this cluster: ${unproven}`,
         protects,
-        RETRY_ADVICE,
+        adviseRetry(),
       )
 }
 
@@ -73,7 +74,7 @@ const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal 
   const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
   return quorum.known
     ? buildRefusal('G5', `the ${what} is lost: bring it back first`, protects, formatQuorumCommand(kind))
-    : buildUnknownRefusal('G5', `kdr cannot tell whether there is a ${what}: ${quorum.why}`, protects, RETRY_ADVICE)
+    : buildUnknownRefusal('G5', `kdr cannot tell whether there is a ${what}: ${quorum.why}`, protects, adviseRetry())
 }
 
 /** Whether a voter runs and takes part; null: not known. */
@@ -239,10 +240,10 @@ export const listCoStartedPods = (now: Survey, name: string): readonly string[] 
     .map((other) => other.name)
 }
 
-const LOST_DISKS_ADVICE = {
-  zookeeper: 'kdr diagnose shows what to do',
-  kraft: 'format the new ones with kafka-storage, start none of them, and run kdr recover quorum',
-}
+const adviseOnLostDisks = () => ({
+  zookeeper: `${kdr('diagnose')} shows what to do`,
+  kraft: `format the new ones with kafka-storage, start none of them, and run ${kdr('recover', 'quorum')}`,
+})
 
 /**
  * Prevents a majority of empty disks: they would elect each other (ZooKeeper: db.autocreate, ZOOKEEPER-3781; KRaft:
@@ -262,7 +263,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
     const instead =
       doubtful.length > 1
         ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
-        : `attach and mount the disks of ${joinTruncatedNames(empties)}; if they are lost, ${LOST_DISKS_ADVICE[kind]}`
+        : `attach and mount the disks of ${joinTruncatedNames(empties)}; if they are lost, ${adviseOnLostDisks()[kind]}`
     // The next survey may show that a running node has data.
     const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
     return buildRefusal('G2', because, listNames(nodes), instead, {
@@ -277,7 +278,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
       'G2',
       because,
       listNames(nodes),
-      'start the controllers that have their data first: kdr recover quorum',
+      `start the controllers that have their data first: ${kdr('recover', 'quorum')}`,
     )
   }
   const left = nodes.filter(
@@ -459,7 +460,12 @@ export const intactQuorumGuard = <T>(): Guard<T> => ({
     if (held === false || explainForgetfulQuorum(now) !== null || (held === null && !mayHaveLog)) return null
     return held === null
       ? buildUnknownRefusal('G5', 'kdr cannot tell whether the quorum is lost', listNames(nodes))
-      : buildRefusal('G5', 'the controllers have a quorum, and may know this cluster', listNames(nodes), 'kdr diagnose')
+      : buildRefusal(
+          'G5',
+          'the controllers have a quorum, and may know this cluster',
+          listNames(nodes),
+          kdr('diagnose'),
+        )
   },
 })
 
@@ -476,6 +482,6 @@ export const rebuiltDisksGuard = <T>(): Guard<T> => ({
     const because = `${joinTruncatedNames(left)} may not have the copy of the metadata log`
     return left.every(({ disk }) => disk === 'unknown')
       ? buildUnknownRefusal('G2', because, listNames(left))
-      : buildRefusal('G2', because, listNames(left), 'start a new run: kdr recover quorum')
+      : buildRefusal('G2', because, listNames(left), `start a new run: ${kdr('recover', 'quorum')}`)
   },
 })

@@ -3,6 +3,7 @@
 // have it.
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -31,7 +32,7 @@ type CompleteLossVerdict =
 
 export const DATA_NODE_ROLES = ['broker', 'controller', 'zookeeper'] as const
 
-const DOCTOR_ADVICE = 'kdr doctor shows what kdr cannot reach'
+const adviseDoctor = (): string => `${kdr('doctor')} shows what kdr cannot reach`
 
 const dataKept = (because: string, instead: string) => ({ state: 'kept', because, instead }) as const
 const dataUnseen = (because: string, instead: string): CompleteLossVerdict => ({ state: 'unseen', because, instead })
@@ -42,7 +43,7 @@ export const listDataNodes = ({ members }: Survey): readonly ClusterNode[] =>
 
 /** The recovery that keeps the remaining data. The quorum comes first. */
 const adviseRecovery = (now: Survey): string =>
-  `${hasQuorum(now) ? 'kdr recover multi-broker' : formatQuorumCommand(usesKraft(now) ? 'kraft' : 'zookeeper')} ` +
+  `${hasQuorum(now) ? kdr('recover', 'multi-broker') : formatQuorumCommand(usesKraft(now) ? 'kraft' : 'zookeeper')} ` +
   'recovers the cluster from the remaining data'
 
 const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: DeclaredLosses): boolean =>
@@ -76,7 +77,7 @@ const checkNodeLost = (now: Survey, node: ClusterNode, declared: DeclaredLosses)
     return judged.find(({ state }) => state === 'kept') ?? judged[0] ?? null
   return dataUnseen(
     `kdr cannot see where ${node.name} stores its data`,
-    `${DOCTOR_ADVICE}; if the data is lost for good: ${formatGoneFlag(node)}`,
+    `${adviseDoctor()}; if the data is lost for good: ${formatGoneFlag(node)}`,
   )
 }
 
@@ -87,7 +88,7 @@ const REBIND_ADVICE =
 /** Volumes that no node uses. */
 const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
   if (!now.volumes.known)
-    return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, DOCTOR_ADVICE)
+    return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, adviseDoctor())
   const left = now.volumes.value.filter(({ name, state }) =>
     state.known ? state.value === 'intact' : !goneNodes.includes(name),
   )
@@ -141,9 +142,9 @@ const findRebuildSign = (now: Survey): string | null => {
 }
 
 /** kdr does not delete topics that clients have created since. */
-const NOT_LOST_ADVICE =
-  'kdr diagnose shows what is wrong with it. If the cluster came back empty and applications have created these ' +
-  'topics since, stop them, then run kdr backup restore <name> all --existing recreate'
+const adviseIfNotLost = (): string =>
+  `${kdr('diagnose')} shows what is wrong with it. If the cluster came back empty and applications have created these ` +
+  `topics since, stop them, then run ${kdr('backup', 'restore', 'NAME', 'all', '--existing', 'recreate')}`
 
 const checkRunningCluster = (now: Survey, count: number, metadata: CompleteLossVerdict | null): CompleteLossVerdict => {
   const mismatch = findClusterMismatch(now, null)
@@ -155,10 +156,10 @@ const checkRunningCluster = (now: Survey, count: number, metadata: CompleteLossV
   if (!now.partitions.known)
     return dataUnseen(
       `${count} nodes have quorum, but their topics could not be read: ${now.partitions.why}`,
-      'kdr diagnose',
+      kdr('diagnose'),
     )
   return {
-    ...dataKept(`the cluster has quorum and ${now.partitions.value.topics.length} topics`, NOT_LOST_ADVICE),
+    ...dataKept(`the cluster has quorum and ${now.partitions.value.topics.length} topics`, adviseIfNotLost()),
     full: true,
   }
 }
@@ -175,7 +176,7 @@ const checkMetadataLeft = (
   const left = joinTruncated(nodes.filter((node) => !isLost(node)).map(({ name }) => name))
   if (brokers.length === 0 || !brokers.every(isLost) || left === '') return null
   const preparation = `stop ${left}, move their data aside, give each an empty disk`
-  const instead = `${preparation}, then run kdr recover complete-loss again`
+  const instead = `${preparation}, then run ${kdr('recover', 'complete-loss')} again`
   return dataKept(`every broker disk is lost, but the metadata of the old cluster is still on ${left}`, instead)
 }
 
@@ -184,7 +185,7 @@ const checkMetadataLeft = (
  * advice says so. Pure; errors: none.
  */
 export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, builds = true): CompleteLossVerdict => {
-  if (!now.members.known) return dataUnseen(`the nodes could not be read: ${now.members.why}`, DOCTOR_ADVICE)
+  if (!now.members.known) return dataUnseen(`the nodes could not be read: ${now.members.why}`, adviseDoctor())
   const loose = builds ? checkUnusedVolumes(now, declared) : null
   if (loose !== null) return loose
   const serving = listServingNodes(now)

@@ -3,6 +3,7 @@
 // leave the same traces, so these signs are a doubt, and no guard refuses because of them.
 import { compact, unique } from '../../collections.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
@@ -75,7 +76,7 @@ export const findVanishedTopics = (
     if (!hasSurvivor && gone.length > 0 && gone.length * 2 >= topics.length)
       return (
         `${source} has ${plural(topics.length, 'topic')}, such as ${gone[0]}. ` +
-        'kdr sees none of them with its old id. Count the loss with kdr assess --against and that name'
+        `kdr sees none of them with its old id. Count the loss with ${kdr('assess', '--against', 'NAME')} and that name`
       )
   }
   return null

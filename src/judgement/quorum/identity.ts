@@ -2,6 +2,7 @@
 // to it.
 import { compact } from '../../collections.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
@@ -119,18 +120,18 @@ export const findUnfollowedQuorum = (now: Survey): string | null => {
     : `broker ${joinTruncated(detached)} serves, but no broker fetches from the leader of the controllers`
 }
 
-const KRAFT_METADATA_ADVICE =
-  `restart no broker. Run kdr recover quorum now: it rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}. ` +
+const adviseOnKraftMetadata = (): string =>
+  `restart no broker. Run ${kdr('recover', 'quorum')} now: it rebuilds the quorum from the best copy of ${METADATA_LOG_DIR}. ` +
   'When the epoch of the empty controllers reaches the old one, the brokers exit'
-const ZOOKEEPER_METADATA_ADVICE =
-  'restart no broker. Back up the cluster if brokers still serve (kdr backup create). Stop every ZooKeeper server. ' +
-  'Attach their old disks and run kdr recover zookeeper, ' +
-  'or else move version-2 aside on each and run kdr recover zookeeper --snapshot <copy>. ' +
+const adviseOnZooKeeperMetadata = (): string =>
+  `restart no broker. Back up the cluster if brokers still serve (${kdr('backup', 'create')}). Stop every ZooKeeper server. ` +
+  `Attach their old disks and run ${kdr('recover', 'zookeeper')}, ` +
+  `or else move version-2 aside on each and run ${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}. ` +
   'If there is no copy, keep the disks of the brokers, and restore a backup into a new cluster'
 
 /** With ZooKeeper, a repair by hand. */
 export const getMetadataLossAdvice = (now: Survey): string =>
-  getKraftView(now) === null ? ZOOKEEPER_METADATA_ADVICE : KRAFT_METADATA_ADVICE
+  getKraftView(now) === null ? adviseOnZooKeeperMetadata() : adviseOnKraftMetadata()
 
 // Whether the quorum is still the one to which the brokers' disks belong: brokers that join another quorum lose their
 // topics.
@@ -142,24 +143,24 @@ export const REBUILD_ON_NEW_DISKS_ADVICE =
   'this is a complete loss: set the old broker disks aside, give every node a new, empty disk, ' +
   'then restore a backup with kdr recover complete-loss'
 
-const FOREIGN_ZOOKEEPER_ADVICE =
+const adviseOnForeignZooKeeper = (): string =>
   `${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node, ` +
-  'run kdr recover zookeeper --snapshot <copy>: it stops and empties the nodes that have no data of this cluster. ' +
+  `run ${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}: it stops and empties the nodes that have no data of this cluster. ` +
   `If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
-export const FOREIGN_KRAFT_ADVICE =
+export const adviseOnForeignKraft = (): string =>
   `${NO_EDIT_WARNING}. Give each node its own disk. If those of the controllers are lost, give them empty ones ` +
-  `and run kdr recover quorum: every broker has a copy of ${METADATA_LOG_DIR}`
+  `and run ${kdr('recover', 'quorum')}: every broker has a copy of ${METADATA_LOG_DIR}`
 
 export const usesKraft = (now: Survey): boolean => getKraftView(now) !== null
 
 export const formatQuorumCommand = (kind: 'kraft' | 'zookeeper'): string =>
-  `kdr recover ${kind === 'kraft' ? 'quorum' : 'zookeeper'}`
+  kdr('recover', kind === 'kraft' ? 'quorum' : 'zookeeper')
 
 /** What to do if the quorum or a disk belongs to another cluster. */
 export const getClusterMismatchAdvice = (now: Survey): string => {
   if (findClusterIdMismatch(now, null) === null && findMetadataLossProof(now) !== null)
     return getMetadataLossAdvice(now)
-  return usesKraft(now) ? FOREIGN_KRAFT_ADVICE : FOREIGN_ZOOKEEPER_ADVICE
+  return usesKraft(now) ? adviseOnForeignKraft() : adviseOnForeignZooKeeper()
 }
 
 /** The cluster ids on the disks of brokers and controllers. */

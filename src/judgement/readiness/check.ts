@@ -2,6 +2,7 @@
 // PASS. `null` leaves the check out where it does not apply.
 import { omitUndefined, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { Known } from '../../model/known.ts'
 import type { NodePrecautions } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
@@ -125,7 +126,7 @@ export const failReadiness = (
 /** `fix`: how to make it visible. */
 export const unknownReadiness = (
   why: string,
-  fix = SEE_DOCTOR_HINT,
+  fix = adviseOnUnseen(),
   severity?: ReadinessSeverity,
 ): ReadinessAnswer => ({
   result: 'UNKNOWN',
@@ -135,4 +136,4 @@ export const unknownReadiness = (
   ...omitUndefined({ severity }),
 })
 
-export const SEE_DOCTOR_HINT = 'kdr doctor says what kdr needs to see it'
+export const adviseOnUnseen = (): string => `${kdr('doctor')} says what kdr needs to see it`

@@ -20,12 +20,12 @@ import { planThrottleRemoval } from '../plans/stalled-replicas.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
 import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
 import {
+  adviseOnUnseen,
   failReadiness,
   passReadiness,
   type ReadinessAnswer,
   type ReadinessCheck,
   type ReadinessFacts,
-  SEE_DOCTOR_HINT,
   unknownReadiness,
 } from './check.ts'
 
@@ -239,7 +239,7 @@ const checkCurrentHealth = ({ diagnosis: { verdict, because, next }, survey }: R
       unknownReadiness('no broker serves'),
     )
   if (verdict === 'unknown') return unknownReadiness(because)
-  const fix = next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do'
+  const fix = next.length > 0 ? 'repair it first' : `${kdr('diagnose')} says what to do`
   return failReadiness(
     `not healthy now (${nameVerdict(verdict, survey)}): ${because}`,
     fix,
@@ -262,7 +262,7 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
   const percent = (share: number) => `${Math.round(share * 100)} %`
   if (full.length > 0) {
     const disks = joinTruncatedBy(full, ({ id, path, used }) => `broker ${id} ${path} ${percent(used)} full`, 3)
-    const fix = 'kdr recover disk-full makes room; or add disks, or shorten the retention of large topics'
+    const fix = `${kdr('recover', 'disk-full')} makes room; or add disks, or shorten the retention of large topics`
     return failReadiness(`${disks}: a broker with a full disk stops`, fix, [kdr('recover', 'disk-full', '--dry-run')])
   }
   const [unreadable] = brokers.value.filter(({ logDirs }) => !logDirs.known)
@@ -283,7 +283,7 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed } }: Readiness
 
 const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer => {
   for (const part of [survey.throttles, survey.reassigning])
-    if (!part.known) return unknownReadiness(part.why, SEE_DOCTOR_HINT, 'low')
+    if (!part.known) return unknownReadiness(part.why, adviseOnUnseen(), 'low')
   const left = planThrottleRemoval(survey, null)
   if (left.length === 0)
     return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')
@@ -396,7 +396,7 @@ const SUPPORT_PERIOD_MS = days(365)
 
 const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
   if (servers === null) return null
-  if (!servers.known) return unknownReadiness(servers.why, SEE_DOCTOR_HINT, 'low')
+  if (!servers.known) return unknownReadiness(servers.why, adviseOnUnseen(), 'low')
   const releases = [...servers.value]
     .flatMap(([id, facts]) => (facts.known ? [{ id, release: facts.value.release }] : []))
     .sort((a, b) => a.id - b.id)
@@ -407,7 +407,7 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
   const [oldest] = [...old].sort((a, b) => (a.since < b.since ? -1 : 1))
   const unreadable = listServerErrors(servers)
   if (oldest === undefined && unreadable.length > 0)
-    return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
+    return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, adviseOnUnseen(), 'low')
   if (oldest === undefined) return passReadiness(toEvidence(releases.length, 'broker'), 'released within the last year')
   return failReadiness(
     `broker ${joinTruncatedIds(old)} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, ` +

@@ -30,11 +30,11 @@ const MIRROR_LOG_FIX = "read the mirror's log and restart its failed tasks; thei
 const checkLag = ({ pair, source, target, record, lag, mirror, topics }: PairFacts): ReadinessAnswer => {
   if (record?.movingTo != null)
     return failReadiness(`run ${record.run} has not finished moving the clients`, 'resume it', [
-      `kdr runs resume ${record.run}`,
+      kdr('runs', 'resume', record.run),
     ])
   if (awaitsFailback(record))
     return failReadiness(`since the failover to ${source}, no mirror copies its records`, `when ${target} is back`, [
-      `kdr failback ${pair.name}`,
+      kdr('failback', pair.name),
     ])
   if (!lag.known)
     return unknownReadiness(

@@ -2,6 +2,7 @@
 // one: nodes killed while they stop or start, disks deleted with their claims, maintenance that stops several brokers.
 import { compact, groupBy } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, type Known, known, mapKnown, valueOr } from '../../model/known.ts'
 import {
   type ClusterNode,
@@ -17,13 +18,13 @@ import { joinTruncated, joinTruncatedNames, listNames } from '../findings.ts'
 import { DATA_NODE_ROLES, listDataNodes } from '../loss/complete-loss.ts'
 import { isWaitingFor, listTopicNames } from '../survey-views.ts'
 import {
+  adviseOnUnseen,
   failReadiness,
   passReadiness,
   type ReadinessAnswer,
   type ReadinessCheck,
   type ReadinessFacts,
   type ReadinessSeverity,
-  SEE_DOCTOR_HINT,
   unknownReadiness,
 } from './check.ts'
 import { MAX_ITEMS_PER_COMMAND } from './cluster.ts'
@@ -101,7 +102,7 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
   const placed = nodes.value.filter(({ node }) => node.known && node.value !== null)
   const unscheduled = nodes.value.filter((node) => !placed.includes(node)).map(({ name }) => name)
   if (unscheduled.length > 0)
-    return unknownReadiness(`${joinTruncated(unscheduled)} is on no machine now`, 'kdr diagnose says why')
+    return unknownReadiness(`${joinTruncated(unscheduled)} is on no machine now`, `${kdr('diagnose')} says why`)
   return passReadiness(
     toEvidence(placed.length, 'node'),
     'each broker, controller and ZooKeeper server has a machine of its own',
@@ -365,7 +366,11 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
     workload.known || (owner.known && owner.value !== null) ? [] : [workload],
   )
   if (hidden !== undefined)
-    return unknownReadiness(`whether a StatefulSet deletes its volume claims: ${hidden.why}`, SEE_DOCTOR_HINT, 'medium')
+    return unknownReadiness(
+      `whether a StatefulSet deletes its volume claims: ${hidden.why}`,
+      adviseOnUnseen(),
+      'medium',
+    )
   return kept('data outlasts pods, claims and StatefulSets')
 }
 

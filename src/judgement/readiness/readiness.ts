@@ -117,7 +117,7 @@ const checkDrills = ({
     old.length > 0 &&
       `too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
   ])
-  const commands = [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => `kdr drill ${scenario}`)
+  const commands = [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => kdr('drill', scenario))
   return failReadiness(
     text.join('; '),
     'drill each scenario every month: a drill breaks only a disposable cluster',

@@ -4,6 +4,7 @@ import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
 import type { DockerEngine } from '../../adapters/docker/engine.ts'
 import { type ProgramEnv, runProgram } from '../../adapters/system/programs.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { LabTask } from '../kafka-runtime.ts'
 import type { DockerLabFile } from './lab-file.ts'
 import { listProjectResources } from './project.ts'
@@ -54,7 +55,7 @@ export const requireEngine = async (engine: DockerEngine, signal: AbortSignal): 
     signal.throwIfAborted()
     const hint =
       'Start Docker, or name an engine in DOCKER_HOST; a lab of processes needs no Docker: ' +
-      'kdr lab up --platform process'
+      kdr('lab', 'up', '--platform', 'process')
     throw new KdrError(`a Docker lab needs a Docker engine: ${errorMessage(cause)}`, {
       code: 'docker-missing',
       hint,

@@ -13,6 +13,7 @@ import {
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, known, valueOr } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
@@ -65,7 +66,7 @@ export const stopFailedBroker = ({ from, disks, guards = brokerStopGuards() }: B
       const now = await world.survey()
       const { broker, member: name, healthy } = from.value()
       const moved = describeBrokerMove(now, from.value())
-      if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
+      if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
       if (hasNewIncarnation(now, from.value())) return { nothing: `${name} already runs again` }
       const observed = observeNode(now, name)
       if (observed === null) return { unknown: `kdr cannot tell whether ${name} still runs` }

@@ -33,6 +33,7 @@ import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
@@ -279,7 +280,7 @@ const filesUnusedGuard: Guard<MoveFilesTarget> = {
     if (state === 'stopped' || (findings.length > 0 && findings.every(({ dir }) => failed.includes(dir)))) return null
     if (state === null) return buildUnknownRefusal('RUNNING', `kdr cannot tell whether ${member} runs`, [member])
     const because = `${member} is ${state}, and kdr moves no file that Kafka may use`
-    return buildRefusal('RUNNING', because, [member], 'kdr diagnose', { lacksData: !isServing(now, member) })
+    return buildRefusal('RUNNING', because, [member], kdr('diagnose'), { lacksData: !isServing(now, member) })
   },
 }
 
@@ -341,7 +342,7 @@ const resolveFilesToMove = async (
   const refusal = held.length === 0 ? null : refuseHeldFindings(member, held)
   // Some versions of Kafka start with such a file, and the log does not show a repair. Then only a start tells.
   if (refusal !== null && !context.mayPostpone && held.some(({ finding }) => finding.fatal && finding.confirmed))
-    return { blocked: describeRefusal(refusal), hint: refusal.instead ?? 'kdr diagnose' }
+    return { blocked: describeRefusal(refusal), hint: refusal.instead ?? kdr('diagnose') }
   const stays = new Set(held.map(({ finding }) => finding))
   const findings = all.filter((finding) => !stays.has(finding))
   const left = refusal === null ? [] : [`NOT MOVED: ${refusal.because}`]

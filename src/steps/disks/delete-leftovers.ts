@@ -13,6 +13,7 @@ import { isBrokerUp, isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { type DeletableFiles, GRACEFUL_STOP_MS } from '../../ports/platform.ts'
@@ -74,7 +75,7 @@ export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): St
       const { broker, member: name } = from.value()
       const node = findNodeByName(now, name)
       if (node === undefined || !node.state.known)
-        return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
+        return { unknown: `whether ${name} runs was not seen`, hint: kdr('doctor') }
       if (node.state.value === 'stopped') return { nothing: `${name} does not run` }
       // A broker that its platform restarts at once is never stopped for long enough.
       const helps =
@@ -108,7 +109,7 @@ const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = {
     // A broker that crashes at every start will have ended in a moment.
     const refuse = isBrokerUp(now, broker) ? buildRefusal : buildUnknownRefusal
     const because = `${name} is ${state}, and only Kafka itself deletes files of a running broker`
-    return refuse('RUNNING', because, [name], 'kdr diagnose')
+    return refuse('RUNNING', because, [name], kdr('diagnose'))
   },
 }
 
@@ -154,7 +155,7 @@ export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDel
       const now = await waitForCrashExit(world, from.value())
       if (getDiskSpaceStatus(now, broker).freeSpace === 'enough') return { nothing: 'no disk was seen to be full' }
       const state = getNodeState(findNodeByName(now, name))
-      if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
+      if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: kdr('doctor') }
       if (state !== 'stopped') return { nothing: `${name} is ${state}: only Kafka itself deletes files there` }
       const usage = await readNodeDiskUsage(world, name)
       if (usage.known) {

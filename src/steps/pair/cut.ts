@@ -13,6 +13,7 @@ import {
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
 import { isGroupRunning } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { isMirrorOwnTopic, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
@@ -178,7 +179,7 @@ export const recordCut = (move: PairMove): Decision<MoveCut> =>
       if (behind.length > 0)
         return {
           blocked: `${to.cluster} lacks records: ${joinTruncated(behind, 3)}`,
-          hint: `stop the producers of ${from.cluster}; kdr runs resume drains it again`,
+          hint: `stop the producers of ${from.cluster}; ${kdr('runs', 'resume')} drains it again`,
         }
       const sourceEnds = listEnds(source, moved)
       const copied = new PartitionMap([

@@ -22,6 +22,7 @@ import {
 } from '../../judgement/pair.ts'
 import { toAclKey } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import type { PairFence } from '../../model/pair/pair.ts'
@@ -159,7 +160,7 @@ export const fenceSource = (move: PairMove): Step => {
     incoming: { source },
     kind,
   } = move
-  const undo = kind === 'failback' ? `kdr failover ${name} --planned` : `kdr failback ${name}`
+  const undo = kind === 'failback' ? kdr('failover', name, '--planned') : kdr('failback', name)
   return act<FenceTarget>({
     id: 'fence-source',
     title: `Keep applications from writing to ${source.cluster}`,
@@ -301,7 +302,9 @@ export const acceptUnfenced = (move: PairMove): Step => {
     }),
     preview: () => ({
       sentence: `go on although ${cluster} may take writes, now or when it comes back`,
-      changes: [`both clusters may then take writes; kdr failback finds those of ${cluster} as stranded records`],
+      changes: [
+        `both clusters may then take writes; ${nameCommand('failback')} finds those of ${cluster} as stranded records`,
+      ],
     }),
     act: (world, _, signal) => updatePairRecord(world, move, () => ({ unfenced: true }), signal),
     expect: (now) =>

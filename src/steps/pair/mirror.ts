@@ -7,6 +7,7 @@ import { hasCode } from '../../errors.ts'
 import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, isCancelling, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord } from '../../model/pair/pair.ts'
@@ -244,7 +245,7 @@ interface SeedMirrorSpec {
 export const explainNoOutgoingMirror = ({ kind, settings }: PairMove, now: Survey): string | null => {
   const { policy, unplanned, seeded } = getPairRecord(now)
   if (kind === 'failback') return null
-  if (kind === 'failover' || (unplanned && !seeded)) return `kdr failback ${settings.name} starts it`
+  if (kind === 'failover' || (unplanned && !seeded)) return `${kdr('failback', settings.name)} starts it`
   if (policy !== 'identity') return 'kdr reverses a mirror only under the identity policy'
   return settings.reverse === null ? `pairs.${settings.name}.mirror names no reverse mirror` : null
 }

@@ -14,6 +14,7 @@ import {
   listMovedTopics,
   listTopicsOf,
 } from '../../judgement/pair.ts'
+import { kdr, kdrOn, nameCommand } from '../../model/kdr-command.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -47,7 +48,7 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
   const { source, from, to, isPlanned, incoming } = getPair(now)
   const { movingTo, policy } = getPairRecord(now)
   if (hasSwitched(now)) {
-    const hint = kind === 'failback' ? `kdr readiness --cluster ${to.cluster}` : `kdr failback ${settings.name}`
+    const hint = kind === 'failback' ? kdrOn(to.cluster, 'readiness') : kdr('failback', settings.name)
     return movingTo === null ? { blocked: `${to.cluster} is the active side already`, hint } : null
   }
   if (kind === 'failback' && policy !== 'identity')
@@ -59,7 +60,7 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
       hint: `keep ${from.cluster} as the primary, and fill ${to.cluster} from it as a new standby`,
     }
   const lost =
-    kind === 'failback' ? `kdr diagnose --cluster ${from.cluster}` : `if it is lost: kdr failover ${settings.name}`
+    kind === 'failback' ? kdrOn(from.cluster, 'diagnose') : `if it is lost: ${kdr('failover', settings.name)}`
   const silence = isPlanned ? explainSilence(source, from.cluster, lost) : null
   if (silence !== null) return silence
   const noAcls = settings.fence.kind === 'acl' && isPlanned ? (explainNoAcls(source) ?? explainNoAcls(now)) : null
@@ -102,7 +103,7 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
     resolve: async (world) => {
       const now = await world.survey()
       const explain = (side: Survey, cluster: string) =>
-        explainSilence(side, cluster, `bring it back first: kdr diagnose --cluster ${cluster}`)
+        explainSilence(side, cluster, `bring it back first: ${kdrOn(cluster, 'diagnose')}`)
       const needsSource = move.kind === 'failback' && !getPair(now).record.known
       return explain(now, to) ?? (needsSource ? explain(getPair(now).source, from) : null) ?? resolve(world)
     },
@@ -230,7 +231,7 @@ export const acceptFailoverLoss = (
       allPartitions: true,
       statement: [
         describeLastCopy(forecast.value()),
-        `at least the records that ${source.cluster} took after that are missing; if its disks come back, kdr failback saves them`,
+        `at least the records that ${source.cluster} took after that are missing; if its disks come back, ${nameCommand('failback')} saves them`,
         ...listRereadLines(forecast.value().groups),
         ...forecast.value().notes,
       ],

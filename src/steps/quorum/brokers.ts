@@ -18,6 +18,7 @@ import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, known, valueOr } from '../../model/known.ts'
 import {
   findBrokerById,
@@ -245,7 +246,7 @@ const listBrokersNotUp = (now: Survey): readonly number[] =>
   listSurveyedBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
 
 const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
   // A running broker whose status is unknown is not restarted: the verification checks it again.
   const down = listBrokersNotUp(now).filter(
     (id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running',
@@ -306,7 +307,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
         blocked,
         hint:
           'repair it and resume the run; if it will never come back: ' +
-          `kdr recover multi-broker --gone ${ids.join(',')}`,
+          kdr('recover', 'multi-broker', '--gone', ids.join(',')),
       }
     },
     preview: ({ left }) => `repair first: ${left.join('; ')}`,

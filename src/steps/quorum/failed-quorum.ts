@@ -10,6 +10,7 @@ import {
   getQuorumStatus,
   type QuorumRecoveryCase,
 } from '../../judgement/quorum/status.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -54,7 +55,7 @@ export const listEmptyQuorumNodes = (quorum: FailedQuorum | null): readonly stri
 export const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<FailedQuorum> => {
   const judged = classifyQuorumFailure(now, hasSnapshot)
   if (!('target' in judged)) return judged
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
   const { kind, case: which, because, broken, foreign } = judged.target
   return {
     target: {
@@ -127,7 +128,7 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
 // When the data of ZooKeeper is lost for good, no node can start. This step says who takes over, with what, and what
 // not to do until then.
 
-const COMPLETE_LOSS_HINT = `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
+const adviseCompleteLoss = (): string => `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 const SNAPSHOT_HINT =
   "If you have a copy of a node's data, run this again with --snapshot <file or folder>. " +
@@ -139,7 +140,7 @@ const ZOOKEEPER_HAND_OVER = {
     'empty nodes would create metadata without topics and users, with another cluster.id',
   hint:
     'keep the brokers running: they still serve the partitions that they lead. ' +
-    `${SNAPSHOT_HINT}; ${COMPLETE_LOSS_HINT}`,
+    `${SNAPSHOT_HINT}; ${adviseCompleteLoss()}`,
 }
 
 export const handOverLostEnsemble = ({ from }: QuorumStepInputs): Step =>

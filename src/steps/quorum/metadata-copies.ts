@@ -18,6 +18,7 @@ import {
   rankMetadataCopies,
 } from '../../judgement/quorum/metadata-copies.ts'
 import { findInstallObstacle, planQuorumRebuild, type QuorumRebuildPlan } from '../../judgement/quorum/rebuild-plan.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/metadata-log.ts'
 import type { ClusterNode } from '../../model/node.ts'
@@ -193,7 +194,7 @@ const findMissingPermission = async (world: ReadWorld): Promise<StepResolution<n
     ? null
     : {
         blocked: `a rebuild of the quorum needs to ${joinTruncated(denied.map(({ verb, resource }) => `${verb} ${resource}`))}`,
-        hint: 'kdr doctor prints the Role that is missing',
+        hint: `${kdr('doctor')} prints the Role that is missing`,
       }
 }
 

@@ -15,6 +15,7 @@ import {
 } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { findKafkaChroots, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
@@ -255,7 +256,7 @@ const allDisksBlankGuard: Guard<unknown> = {
           'G2',
           because,
           names,
-          'run kdr recover zookeeper without --snapshot: it starts the node with its own data',
+          `run ${kdr('recover', 'zookeeper')} without --snapshot: it starts the node with its own data`,
         )
   },
 }

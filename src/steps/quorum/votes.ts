@@ -13,6 +13,7 @@ import {
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -111,7 +112,7 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
     if (view === null) return buildUnknownRefusal('G5', 'the voters could not be read', [member])
     const silent = view.voters.filter((voter) => voter.id !== id && view.isActive(voter) !== true)
     const names = silent.map((voter) => voter.id).join(', ')
-    const instead = 'bring that voter back first: kdr recover quorum'
+    const instead = `bring that voter back first: ${kdr('recover', 'quorum')}`
     if (silent.some((voter) => view.isActive(voter) !== null))
       return buildRefusal('G5', `voter ${names} does not take part, so kdr must not move a vote now`, [member], instead)
     if (silent.length > 0)
@@ -122,7 +123,7 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
       'G5',
       `${member} still votes with its old disk`,
       [member],
-      'no vote has to move; run kdr diagnose',
+      `no vote has to move; run ${kdr('diagnose')}`,
     )
   },
 }

@@ -14,7 +14,7 @@ import {
   listDataNodes,
 } from '../../judgement/loss/complete-loss.ts'
 import type { ClusterContents } from '../../model/contents.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, known, unknown, valueOr } from '../../model/known.ts'
 import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -126,10 +126,8 @@ const explainManualRebuild = (
 })
 
 /** Names the store that this run uses, because the configuration may have another one. */
-const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string): string => {
-  const command = `kdr backup restore ${shellQuote(name)} all --store ${shellQuote(store)}`
-  return cluster === '' ? command : `${command} --cluster ${shellQuote(cluster)}`
-}
+const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string): string =>
+  kdr('backup', 'restore', name, 'all', '--store', store, ...(cluster === '' ? [] : ['--cluster', cluster]))
 
 type RebuildBackupRef = Pick<RestoreOptions, 'name' | 'store'>
 
@@ -331,7 +329,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     },
     preview: (target) => ({
       sentence: describeRestoreWithLoss(target, chosen.value().name),
-      commands: ['kdr backup list'],
+      commands: [kdr('backup', 'list')],
     }),
     // This step only records the decision in the journal.
     act: async () => undefined,

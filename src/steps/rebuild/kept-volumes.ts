@@ -5,6 +5,7 @@ import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { unique } from '../../collections.ts'
 import { type Guard, inspect, type Step } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known, unknown } from '../../model/known.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
@@ -22,9 +23,9 @@ export const checkKeptVolumes = (): Step =>
     resolve: async (world) => {
       const { deployment } = await world.survey()
       if (!deployment.known)
-        return { unknown: `the volumes could not be read: ${deployment.why}`, hint: deployment.hint ?? 'kdr doctor' }
+        return { unknown: `the volumes could not be read: ${deployment.why}`, hint: deployment.hint ?? kdr('doctor') }
       const { keptVolumes } = deployment.value
-      if (keptVolumes === undefined) return { blocked: 'no unused volume is left', hint: 'kdr diagnose' }
+      if (keptVolumes === undefined) return { blocked: 'no unused volume is left', hint: kdr('diagnose') }
       const { names, problem } = keptVolumes
       if (problem === null) return { target: { volumes: names } }
       return { blocked: `volumes are kept: ${joinTruncated(names)}; but ${problem.why}`, hint: problem.hint }
@@ -40,7 +41,12 @@ const allVolumesKeptGuard: Guard<unknown> = {
       return buildUnknownRefusal('OLD-DATA', `the volumes could not be read: ${deployment.why}`, [])
     const { names = [], problem } = deployment.value.keptVolumes ?? {}
     if (problem === null) return null
-    return buildRefusal('OLD-DATA', problem?.why ?? 'the kept volumes are gone', names, problem?.hint ?? 'kdr diagnose')
+    return buildRefusal(
+      'OLD-DATA',
+      problem?.why ?? 'the kept volumes are gone',
+      names,
+      problem?.hint ?? kdr('diagnose'),
+    )
   },
 }
 
@@ -71,7 +77,10 @@ export const createKeptVolumesLossMeter = (openStore: RecoveryStoreOpener, backu
       )
       if (short.length === 0) return known(0, `every volume is kept, and no partition ends before it did in ${backup}`)
       const topics = joinTruncated(unique(short.map(({ topic }) => topic)))
-      return unknown(`${backup} has more records of ${topics}; kdr recover topic NAME restores a topic`, 'backup')
+      return unknown(
+        `${backup} has more records of ${topics}; ${kdr('recover', 'topic', 'NAME')} restores a topic`,
+        'backup',
+      )
     },
   }
 }

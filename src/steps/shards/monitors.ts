@@ -4,6 +4,7 @@ import { LEASE_POLL_INTERVAL_MS } from '../../backup/restore/shard-lease.ts'
 import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'
 import { sumBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { raceAbort, suppressUnhandledRejection } from '../../ports/async.ts'
@@ -117,7 +118,7 @@ export class WorkerShardMonitor {
         ? []
         : [
             `kdr cannot read the offsets of ${unreadable.name}, which shard ${shard} of ${this.#shardCount} loads: ` +
-              'run kdr diagnose',
+              `run ${kdr('diagnose')}`,
           ],
     )
     const idle = this.#listIdle(at, Math.min(STALL_WARNING_MS, this.#stallTimeout))

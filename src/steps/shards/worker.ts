@@ -20,6 +20,7 @@ import {
 import { unique } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import { formatDuration, type Millis } from '../../units.ts'
@@ -90,7 +91,7 @@ const areTopicsInLoadMode = async (
     throw new KdrError(`kdr could not read the settings of the topics for ${formatDuration(LOAD_STALL_TIMEOUT_MS)}`, {
       code: 'not-seen',
       exit: 'unknown',
-      hint: 'run kdr diagnose, check that the topics exist and that kdr may describe them, then run this command again',
+      hint: `run ${kdr('diagnose')}, check that the topics exist and that kdr may describe them, then run this command again`,
     })
   return settings.every((overrides) => overrides !== null && hasLoadModeConfigs(overrides))
 }
@@ -147,7 +148,7 @@ const waitForNextLoad = async (
   if (found !== null) return found
   throw usageError(
     `no restore into this cluster waits for shard ${shard} of ${of}`,
-    `start shard 1 first: kdr backup restore … --shard 1/${of}`,
+    `start shard 1 first: ${kdr('backup', 'restore', 'NAME', 'all', '--shard', `1/${of}`)}`,
   )
 }
 

@@ -2,6 +2,7 @@
 import type { Duplex } from 'node:stream'
 import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
 
@@ -71,7 +72,7 @@ export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], prob
   const parts = compact([problem?.message, problem?.exit !== 'usage' && `no broker answered: ${why}`])
   return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
-    hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
+    hint: hint ?? `Check that the brokers run and can be reached: ${kdr('doctor')}`,
   })
 }
 

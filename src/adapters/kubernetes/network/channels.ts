@@ -7,6 +7,7 @@ import { connect } from 'node:net'
 import { ApiException } from '@kubernetes/client-node'
 import WebSocket from 'ws'
 import { errorMessage, KdrError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { KIB, MIB, type Millis } from '../../../units.ts'
 import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
 
@@ -58,7 +59,7 @@ const upgradeRefusedError = (what: string, { code: status, body }: ApiException<
     // Not JSON: probably a proxy's own text, which is better than nothing.
   }
   const code = ERROR_CODE_BY_STATUS[status] ?? 'kubernetes-error'
-  const hint = code === 'forbidden' ? { hint: 'kdr doctor prints the Role that is missing' } : {}
+  const hint = code === 'forbidden' ? { hint: `${kdr('doctor')} prints the Role that is missing` } : {}
   return new KdrError(`cannot ${what}: ${reasonText === '' ? `HTTP ${status}` : reasonText}`, { code, ...hint })
 }
 

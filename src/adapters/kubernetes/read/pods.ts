@@ -8,6 +8,7 @@ import type {
   V1PodSpec,
 } from '@kubernetes/client-node'
 import { errorMessage, KdrError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
 import { poll } from '../../../ports/retry.ts'
@@ -305,7 +306,7 @@ export const pollPod = async (
 
 /** The error for a time limit that passed while the API server did not answer. */
 export const podOutcomeUnknownError = (what: string, waited: Millis, cause: KdrError): KdrError => {
-  const hint = 'once the API server answers, check the cluster: kdr diagnose'
+  const hint = `once the API server answers, check the cluster: ${kdr('diagnose')}`
   return kubeOutcomeUnknownError(
     `cannot tell after ${formatDuration(waited)} whether ${what}: ${cause.message}`,
     hint,

@@ -2,6 +2,7 @@
 // ready. Killed at any moment and called again, it continues where it stopped.
 import type { V1PersistentVolume, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../../model/node.ts'
 import type { UnusedVolume } from '../../../model/rebuild.ts'
@@ -105,7 +106,7 @@ const refuseOldVolume = (
 ): void => {
   const claim = backing?.claim ?? path
   if (state.known && state.value === 'intact')
-    throw oldDataError(`volume claim ${claim} of ${name} holds data`, 'kdr diagnose shows how to keep the data')
+    throw oldDataError(`volume claim ${claim} of ${name} holds data`, `${kdr('diagnose')} shows how to keep the data`)
   if (state.known || backing?.phase !== 'Bound') return
   const remove = `kubectl -n ${namespace} delete pvc ${claim}`
   throw oldDataError(
@@ -113,7 +114,7 @@ const refuseOldVolume = (
     lost.includes(name)
       ? `kdr deletes no volume claim that has a volume. If its data is lost for good: ${remove}; ` +
           'then run the same command again'
-      : 'kdr diagnose shows how to keep the data',
+      : `${kdr('diagnose')} shows how to keep the data`,
   )
 }
 

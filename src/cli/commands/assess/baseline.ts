@@ -21,6 +21,7 @@ import { EXIT_CODES, KdrError, onKdrError } from '../../../errors.ts'
 import type { PastRecovery } from '../../../judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { SAVED_SURVEY_FILE, type SavedSurvey } from '../../../model/saved-survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { hasVerifiedRecovery } from '../../../report/journal-summary.ts'
@@ -108,7 +109,7 @@ interface BaselineQuery {
 
 const noBaselineError = (
   why: string,
-  hint = 'name a survey or backup with --against; from now on, run kdr assess --save every minute',
+  hint = `name a survey or backup with --against; from now on, run ${kdr('assess', '--save')} every minute`,
 ): KdrError =>
   new KdrError(`kdr has no earlier state to compare the cluster with: ${why}`, {
     code: 'nothing-to-compare',
@@ -282,7 +283,7 @@ const surveyOtherCluster = (invocation: Invocation, name: string, own: string): 
         throw new KdrError(message, {
           code: error.code,
           exit: error.exit,
-          hint: `kdr failover ${seen.pair.name} --dry-run`,
+          hint: kdr('failover', seen.pair.name, '--dry-run'),
         })
       }),
     )

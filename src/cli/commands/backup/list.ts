@@ -6,6 +6,7 @@ import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup
 import type { UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
 import type { ExitName } from '../../../errors.ts'
 import { joinTruncatedBy } from '../../../judgement/findings.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { StoredObject } from '../../../ports/backup-store.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
@@ -26,13 +27,13 @@ const UNLISTED_NOTES: readonly (readonly [UnlistedArchive['kind'], (files: strin
     'whole',
     (files) =>
       `not usable, because their backup manifests are missing: ${files}; the archives are complete: ` +
-      `kdr backup verify NAME --relist writes each manifest again, the full backup's first`,
+      `${kdr('backup', 'verify', 'NAME', '--relist')} writes each manifest again, the full backup's first`,
   ],
   [
     'unfinished',
     (files) =>
       `not finished: ${files}; these backups are still running or were interrupted; ` +
-      'kdr backup prune deletes those older than a day',
+      `${kdr('backup', 'prune')} deletes those older than a day`,
   ],
   ['unclear', (files) => `not usable, because they have no backup manifest and are cut off or damaged: ${files}`],
 ]

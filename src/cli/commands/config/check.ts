@@ -12,6 +12,7 @@ import { resolveClusterSettings, resolveEscalation } from '../../../config/resol
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, hasCode, KdrError, usageError } from '../../../errors.ts'
 import { READINESS_CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { formatInstant } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
@@ -63,7 +64,7 @@ export const requireKnownCheckIds = (cluster: string, ids: readonly string[], hi
 /** Resolving a cluster opens its stores and keys. Throws `bad-config`. */
 const validateCluster = (config: LoadedConfig, name: string, request: ConfigRequest): void => {
   const { readiness } = resolveClusterSettings(config, name, request)
-  requireKnownCheckIds(name, readiness?.accept ?? [], 'kdr readiness -o json has the ids')
+  requireKnownCheckIds(name, readiness?.accept ?? [], `${kdr('readiness', '-o', 'json')} has the ids`)
 }
 
 /** Throws `bad-config`. */
@@ -200,7 +201,11 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     ? checkConfiguration(invocation)
     : checkClientProperties(client))
   if (path === null)
-    throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
+    throw usageError(
+      'there is no configuration',
+      `${kdr('config', 'init')} writes a commented example`,
+      'config-not-found',
+    )
   if (problems.length > 0) throw new ConfigError(path, problems)
   const warningTexts = warnings.map((warning) => `${warning.path === '' ? '' : `${warning.path} `}${warning.message}`)
   for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)

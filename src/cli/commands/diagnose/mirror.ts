@@ -3,6 +3,7 @@
 import { listRestorableBackups, scanBackupStore } from '../../../backup/read/catalog.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import type { Diagnosis, Survey } from '../../../model/survey.ts'
@@ -100,11 +101,11 @@ const adviseOnMirror = (
   ({
     copying: null,
     unknown: null,
-    moving: `finish the move: kdr runs resume ${record?.run}`,
+    moving: `finish the move: ${kdr('runs', 'resume', record?.run ?? 'RUN')}`,
     'failed-over': `keep clients away from ${target}; ${
       record?.policy === 'default'
         ? `fill it from ${source} as a new standby`
-        : `when it works again: kdr failback ${pair.name}`
+        : `when it works again: ${kdr('failback', pair.name)}`
     }`,
     behind: cluster === source ? "read the mirror's log" : `diagnose ${source}; if it works, read the mirror's log`,
   })[state]

@@ -7,6 +7,7 @@ import { compact } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { errorMessage } from '../../../errors.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { formatBytes, GIB } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
@@ -95,7 +96,7 @@ const checkConfigLoads = (invocation: Invocation): DoctorFinding => {
   try {
     return check.pass(toEvidence(1, 'configuration'), loadCommandConfig(invocation).path ?? 'no file; labs need none')
   } catch (error) {
-    return check.fail(errorMessage(error), 'kdr config check')
+    return check.fail(errorMessage(error), kdr('config', 'check'))
   }
 }
 
@@ -103,7 +104,7 @@ const checkLabMemory = (): DoctorFinding => {
   const free = fs.existsSync('/proc/meminfo')
     ? Number(/^MemAvailable:\s+(\d+) kB/m.exec(fs.readFileSync('/proc/meminfo', 'utf8'))?.[1] ?? 0) * 1024
     : os.freemem()
-  const fix = `a lab needs about ${formatBytes(LAB_MEMORY_BYTES)}; close other programs, or run kdr drill --simulated`
+  const fix = `a lab needs about ${formatBytes(LAB_MEMORY_BYTES)}; close other programs, or run ${kdr('drill', 'single-broker', '--simulated')}`
   return defineDoctorCheck('lab-memory', 'Memory for a lab', 'optional').passIf(
     free >= LAB_MEMORY_BYTES,
     'memory size',

@@ -6,6 +6,7 @@ import { listMissingPermissions, renderMissingRoles } from '../../../judgement/k
 import { isManagedService } from '../../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { isKnownFalse, type Known, valueOr } from '../../../model/known.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
@@ -229,7 +230,10 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return check.unknown(`could not ask: ${error.message}`, 'check that a broker answers, then run kdr doctor again')
+    return check.unknown(
+      `could not ask: ${error.message}`,
+      `check that a broker answers, then run ${kdr('doctor')} again`,
+    )
   }
   const acls = listRequiredAcls(survey, hasRegistry)
   const missing = acls.filter((acl) => hasAcl(authorized, acl, registry) === false)
@@ -263,7 +267,8 @@ const { requests, limits } = KDR_POD_RESOURCES
 const POD_NEEDS_TEXT =
   `each pod runs as service account ${BACKUP_SERVICE_ACCOUNT}, ` +
   `and asks for ${requests.cpu} CPU and ${requests.memory} of memory, at most ${limits.memory}`
-const INSTALL_WORKERS_HINT = 'kdr readiness install workers prints the account, its Role and a network policy'
+const adviseInstallingWorkers = (): string =>
+  `${kdr('readiness', 'install', 'workers')} prints the account, its Role and a network policy`
 
 /** Whether kdr may run Jobs on Kubernetes, and what its pods need. Empty if the cluster does not run there. */
 export const checkJobPermissions = async (
@@ -283,17 +288,17 @@ export const checkJobPermissions = async (
       return [
         check.pass(
           toEvidence(all.length - missing.length, 'permission'),
-          `kdr may run Jobs there${lack}; ${needs}; ${INSTALL_WORKERS_HINT}`,
+          `kdr may run Jobs there${lack}; ${needs}; ${adviseInstallingWorkers()}`,
         ),
       ]
     const fix =
       'for --in-cluster, ask an administrator to apply this Role and to bind it; ' +
-      `${INSTALL_WORKERS_HINT}:\n${renderMissingRoles(missing).trimEnd()}`
+      `${adviseInstallingWorkers()}:\n${renderMissingRoles(missing).trimEnd()}`
     return [check.fail(`${formatMissingPermissions(missing)}; ${needs}`, fix)]
   } catch (error) {
     interruption.signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return [check.unknown(`could not ask: ${error.message}`, error.hint ?? 'run kdr doctor again')]
+    return [check.unknown(`could not ask: ${error.message}`, error.hint ?? `run ${kdr('doctor')} again`)]
   } finally {
     jobs.close()
   }
@@ -313,7 +318,7 @@ export const checkPlatformPermissions = async (
     return [
       check.unknown(
         `could not ask: ${first.allowed.why}`,
-        'check that the API server answers, then run kdr doctor again',
+        `check that the API server answers, then run ${kdr('doctor')} again`,
       ),
     ]
   const missing = listMissingPermissions(all)

@@ -3,6 +3,7 @@ import { groupBy, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { AccessCheck, PlatformReader } from '../../../ports/platform.ts'
 import { plural } from '../../../units.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
@@ -37,5 +38,6 @@ export const checkPlatformAccess = async (
 ): Promise<readonly DoctorFinding[]> =>
   checkAccess?.(signal)
     .then((checks) => Array.from(groupBy(checks, ({ need }) => need)).map(([need, same]) => toFinding(need, same)))
-    .catch(unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), 'kdr diagnose -v')])) ??
-  []
+    .catch(
+      unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), kdr('diagnose', '-v'))]),
+    ) ?? []

@@ -10,8 +10,7 @@ import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
 import { type ExitName, errorMessage, hasCode, usageError } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
-import { refineCommandSelection } from '../../../model/kdr-command.ts'
+import { kdr, nameCommand, refineCommandSelection } from '../../../model/kdr-command.ts'
 import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../../scenarios/scenario.ts'
@@ -101,8 +100,8 @@ const formatDrillReport = (
   const notRead = unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`
   const assessed =
     assessment.lost === null
-      ? 'unknown: kdr assess cannot tell what was lost'
-      : `${assessment.lost} records lost since before the fault, by kdr assess`
+      ? `unknown: ${nameCommand('assess')} cannot tell what was lost`
+      : `${assessment.lost} records lost since before the fault, by ${nameCommand('assess')}`
   const rows = compact([
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
     [
@@ -122,8 +121,8 @@ const formatDrillReport = (
     ],
     ['Assessed', assessed],
     report.lossAccepted.length > 0 && ['Given up', formatAcceptedLoss(report.lossAccepted)],
-    kept && ['Record', `kdr runs show ${shellQuote(report.run)}`],
-    kept && ['Report', `kdr runs report ${shellQuote(report.run)}`],
+    kept && ['Record', kdr('runs', 'show', report.run)],
+    kept && ['Report', kdr('runs', 'report', report.run)],
   ])
   const shown = { scenario: rename(report.scenario, 'quorum'), problems: report.problems.map((each) => rename(each)) }
   return formatDrillResult({ ...report, ...shown }, rows, style, columns)
@@ -231,7 +230,10 @@ const recordDrillResult = async (
   } catch (error) {
     interruption.signal.throwIfAborted()
     if (hasCode(error, 'no-store')) return
-    printWrapped(terminal, `note: kdr readiness will know of this drill only on this machine: ${errorMessage(error)}`)
+    printWrapped(
+      terminal,
+      `note: ${nameCommand('readiness')} will know of this drill only on this machine: ${errorMessage(error)}`,
+    )
   }
 }
 

@@ -2,7 +2,7 @@
 import { pick } from '../../../collections.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { LAB_SAMPLE_TOPIC } from '../../../model/lab.ts'
 import { ALL_FAULTS } from '../../../ports/faults.ts'
 import { parseBrokerIdFlag } from '../../flags.ts'
@@ -44,8 +44,7 @@ export const run = async ({
     )
   const { findLab, openLabFaults } = await loadLabApi()
   const lab = findLab(name, getLabsFolder(env))
-  if (lab === null)
-    throw usageError(`there is no lab named ${name}`, `kdr lab up --name ${shellQuote(name)}`, 'lab-not-found')
+  if (lab === null) throw usageError(`there is no lab named ${name}`, kdr('lab', 'up', '--name', name), 'lab-not-found')
   const members = await openLabFaults(lab.stateFile).inject(
     fault,
     pick(options, ['broker', 'topic', 'group']),

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { compact } from '../../../collections.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { kdr, kdrOn } from '../../../model/kdr-command.ts'
 import { LAB_PROFILES, LAB_SAMPLE_TOPIC, LAB_SERVICES, LAB_VERSIONS, type LabStatus } from '../../../model/lab.ts'
 import { createListParser } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
@@ -100,22 +101,22 @@ const formatNextSteps = (folder: string, { name, platform, bootstrap, standby }:
   const lab = shellQuote(name)
   const practice = standby
     ? [
-        ['Protect', `kdr protect --cluster ${lab} --store ./backups &`],
-        ['Break', `kdr lab break kill-primary --name ${lab}`],
-        ['Move', `kdr failover ${lab} --store ./backups`],
-        ['Restart', `kdr lab break return-primary --name ${lab}`],
-        ['Return', `kdr failback ${lab} --store ./backups`],
+        ['Protect', `${kdrOn(lab, 'protect', '--store', './backups')} &`],
+        ['Break', kdr('lab', 'break', 'kill-primary', '--name', lab)],
+        ['Move', kdr('failover', lab, '--store', './backups')],
+        ['Restart', kdr('lab', 'break', 'return-primary', '--name', lab)],
+        ['Return', kdr('failback', lab, '--store', './backups')],
       ]
     : [
-        ['Break', `kdr lab break kill-broker --name ${lab}`],
-        ['Recover', `kdr recover single-broker --cluster ${lab}`],
-        ['Back up', `kdr backup create --cluster ${lab} --store ./backups`],
+        ['Break', kdr('lab', 'break', 'kill-broker', '--name', lab)],
+        ['Recover', kdrOn(lab, 'recover', 'single-broker')],
+        ['Back up', kdrOn(lab, 'backup', 'create', '--store', './backups')],
       ]
   const rows = compact([
     platform === 'process' && ['Read', consumer],
-    ['Look', `kdr diagnose --cluster ${lab}`],
+    ['Look', kdrOn(lab, 'diagnose')],
     ...practice,
-    ['Remove', `kdr lab down --name ${lab}`],
+    ['Remove', kdr('lab', 'down', '--name', lab)],
   ])
   return rows.map(([what, how]) => `${what?.padEnd(9)}${how}`)
 }

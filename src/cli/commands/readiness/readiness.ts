@@ -23,6 +23,7 @@ import {
   type ReadinessResult,
   summarizeReadiness,
 } from '../../../judgement/readiness/readiness.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { STANDARD_ASPECTS } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -309,7 +310,10 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     throw usageError('--file and --serve contradict each other', 'use one of them')
   if (format === 'prometheus') return publishMetrics(invocation)
   if (file !== undefined)
-    throw usageError('--file is for metrics', 'add --format prometheus, or redirect the output: kdr readiness > FILE')
+    throw usageError(
+      '--file is for metrics',
+      `add --format prometheus, or redirect the output: ${kdr('readiness')} > FILE`,
+    )
   if (serve !== undefined) throw usageError('--serve is for metrics', 'add --format prometheus')
   return withReadiness(invocation, async (world, facts, judged) => {
     const outcome = summarizeReadiness(judged)

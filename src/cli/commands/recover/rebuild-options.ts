@@ -11,6 +11,7 @@ import { compact } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
 import { mayBeUnmounted } from '../../../model/disks.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { RebuildQuery } from '../../../model/rebuild.ts'
 import type { RebuildOptions } from '../../../scenarios/scenario.ts'
@@ -94,7 +95,7 @@ export const formatCandidateTable = (
     ...(table ??
       rows.flatMap(([name, , loss, state]) => wrapText(`${name}: ${state}; loses ${loss}`, columns, '', '  '))),
     ...defects,
-    more > 0 && `and ${more} older: kdr backup list`,
+    more > 0 && `and ${more} older: ${kdr('backup', 'list')}`,
   ])
 }
 

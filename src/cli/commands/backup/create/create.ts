@@ -1,6 +1,7 @@
 // kdr backup create: reads the cluster and writes one archive. It changes nothing in the cluster, so it needs no gate.
 // An incomplete backup lists what is missing and exits 20.
 import { type ExitName, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import { CLUSTER_FLAGS, collectRepeated, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { FOLLOW_JOB_FLAG, IN_CLUSTER_FLAGS, isInClusterRequested } from '../../../jobs/job-spec.ts'
@@ -47,7 +48,7 @@ export const run = async (invocation: CreateInvocation): Promise<ExitName> => {
   if (of !== undefined && shard === undefined)
     throw usageError(
       '--of names the backup that a shard belongs to, and needs --shard',
-      'kdr backup create --shard 2/4 --of NAME',
+      kdr('backup', 'create', '--shard', '2/4', '--of', 'NAME'),
     )
   if (isInClusterRequested(invocation)) return (await import('./in-cluster.ts')).createBackupInCluster(invocation)
   if (workers !== undefined) return (await import('./shard.ts')).runCreateWorker(invocation)

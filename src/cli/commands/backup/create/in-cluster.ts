@@ -4,7 +4,7 @@ import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../.
 import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
 import { compact, sumBy } from '../../../../collections.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
-import { shellQuote } from '../../../../model/escaping.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import { minutes, plural, seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { WorkerMessage } from '../../../jobs/follow-job.ts'
@@ -165,7 +165,7 @@ const discardUnfinishedBackup = async (
   if (name === null) return 'Nothing was stored.'
   const left =
     `The unfinished files of ${name} stay in ${chosen.where}; ` +
-    'kdr backup prune deletes them when they are a week old.'
+    `${kdr('backup', 'prune')} deletes them when they are a week old.`
   // On this machine, the same path is another folder than in the pods.
   if (!chosen.where.startsWith('s3://')) return left
   try {
@@ -178,7 +178,7 @@ const discardUnfinishedBackup = async (
       deleted: `kdr has deleted the unfinished files of ${name}.`,
       unsealed:
         `All parts of ${name} are stored, and stay. To make a backup of them: ` +
-        `kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
+        kdr('backup', 'seal', name, '--store', chosen.where),
       backup: `${name} was complete already, and stays.`,
     }
     const result = await withStore(chosen, (store) =>
@@ -196,7 +196,7 @@ export const createBackupInCluster = async (invocation: ShardedCreateInvocation)
   if (invocation.options.shard !== undefined)
     throw usageError(
       '--shard is for kdr on machines of your own, and --in-cluster starts pods',
-      'kdr backup create --in-cluster --workers 4',
+      kdr('backup', 'create', '--in-cluster', '--workers', '4'),
     )
   const store = chooseBackupStore(invocation)
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())

@@ -12,6 +12,7 @@ import type { Gate, JournalOutcome } from '../../../../engine/events.ts'
 import { decodeJournalValue, encodeJournalValue } from '../../../../engine/journal-values.ts'
 import { type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../../model/evidence.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
@@ -93,7 +94,7 @@ const partialPruneError = (error: unknown, { of, gone, open }: PruneProgress, wh
   const hintPrefix = causeHint === undefined ? '' : `${causeHint}; `
   return new KdrError(`kdr could not finish pruning ${where}: ${counts}${partial}: ${errorMessage(error)}`, {
     code: error instanceof KdrError ? error.code : 'failed',
-    hint: `${hintPrefix}kdr runs show ${run} lists the deleted backups, ${formatPruneAgainHint(where)}`,
+    hint: `${hintPrefix}${kdr('runs', 'show', run)} lists the deleted backups, ${formatPruneAgainHint(where)}`,
     cause: error,
   })
 }

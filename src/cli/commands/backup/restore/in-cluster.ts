@@ -8,6 +8,7 @@ import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
 import { listVerifications } from '../../../../backup/verify/results.ts'
 import { omitUndefined, sumBy } from '../../../../collections.ts'
 import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import { raceAbort } from '../../../../ports/async.ts'
 import type { BackupStore, BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { Clock } from '../../../../ports/clock.ts'
@@ -36,7 +37,7 @@ interface RestoreJobContext {
 
 /** `--follow` does not accept these names: a kdr that follows a Job removes it at its end. */
 const getRestoreJobName = (what: 'load' | 'verify', run: string): string => `kdr-restore-${what}-${run.slice(-6)}`
-const formatRunsResume = (run: string): string => `kdr runs resume ${run}`
+const formatRunsResume = (run: string): string => kdr('runs', 'resume', run)
 
 /** Starts the Job, unless it is running. A Job that has ended is replaced. */
 const startRestoreJob = async (
@@ -305,7 +306,7 @@ export const openRestoreJobs = async (
       ...Object.fromEntries(Object.entries(flags).filter(([, value]) => value !== null)),
     },
   }
-  const hint = 'on machines of your own, start kdr backup restore --shard 1/4 on one, and so on'
+  const hint = `on machines of your own, start ${kdr('backup', 'restore', 'NAME', 'all', '--shard', '1/4')} on one, and so on`
   const jobs = await openJobSupervisor(given, world, { store: chosen, note, hint, lock })
   return {
     loaders: new RestorePods({ jobs, store, clock: world.ports.clock, backup, workers }),

@@ -2,8 +2,8 @@
 import { toManifestFileName } from '../../../../backup/format/backup-manifest.ts'
 import type { BackupVerifyResult } from '../../../../backup/verify/results.ts'
 import type { ExitName } from '../../../../errors.ts'
-import { shellQuote } from '../../../../model/escaping.ts'
 import { type PlainWord, toPlainWord } from '../../../../model/evidence.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import { plural } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import { formatThousands, printLines, wrapText } from '../../../output/text.ts'
@@ -27,7 +27,7 @@ const formatBackupVerification = (result: BackupVerifyResult, where: string, col
   const decoded = records === null ? '' : `, decoded ${formatThousands(records)} records`
   const decodeHint = [
     'To also decode every batch:',
-    `  kdr backup verify ${shellQuote(name)} --store ${shellQuote(where)} --level record`,
+    `  ${kdr('backup', 'verify', name, '--store', where, '--level', 'record')}`,
   ]
   return [
     ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, columns, '', '  '),
@@ -48,7 +48,7 @@ export const printBackupVerification = (
   if (document.relisted)
     terminal.err(
       ...wrapText(
-        `kdr has written ${toManifestFileName(document.name)} again; kdr backup list shows ${document.name}.`,
+        `kdr has written ${toManifestFileName(document.name)} again; ${kdr('backup', 'list')} shows ${document.name}.`,
         terminal.columns,
       ),
     )

@@ -21,6 +21,7 @@ import {
   type VerifyWorker,
 } from '../../../../backup/verify/worker-results.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
+import { nameCommand } from '../../../../model/kdr-command.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
@@ -101,7 +102,10 @@ const tryRecordVerification = async (
     )
   } catch (error) {
     interruption.signal.throwIfAborted()
-    printWrapped(terminal, `note: kdr readiness will not know of this verification: ${errorMessage(error)}`)
+    printWrapped(
+      terminal,
+      `note: ${nameCommand('readiness')} will not know of this verification: ${errorMessage(error)}`,
+    )
   }
 }
 

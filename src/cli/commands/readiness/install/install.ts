@@ -4,6 +4,7 @@
 import process from 'node:process'
 import { InvalidArgumentError } from 'commander'
 import { type ExitName, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import { hours } from '../../../../units.ts'
 import { createTimeoutParser, INSTALL_PARTS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
@@ -170,8 +171,8 @@ const buildMonitoringManifests = (scope: AlertScope, hasOperator: boolean): read
   return [rules, dashboard]
 }
 
-const OTHER_PARTS_NOTE =
-  'note: kdr readiness install alerts prints the alert rules, kdr readiness install dashboard the dashboard'
+const noteOtherParts = (): string =>
+  `note: ${kdr('readiness', 'install', 'alerts')} prints the alert rules, ${kdr('readiness', 'install', 'dashboard')} the dashboard`
 const SCRAPE_ANNOTATION_NOTE =
   'note: the alert rules read the metrics of the printed Deployment. Prometheus must scrape pods with the ' +
   'annotation prometheus.io/scrape; for the Prometheus Operator, add --prometheus-operator'
@@ -179,13 +180,13 @@ const SCRAPE_ANNOTATION_NOTE =
 const throwWorkersNeedKubernetes = ({ name }: ChosenCluster): never => {
   throw usageError(
     `${name} does not run on Kubernetes, and workers are pods`,
-    'kdr backup create --shard 1/4 divides a backup among several machines',
+    `${kdr('backup', 'create', '--shard', '1/4')} divides a backup among several machines`,
   )
 }
 
 /** Only Kubernetes gives each worker its number. */
 const requireWorkerScheduler = (workers: number | undefined, scheduler: string): void => {
-  const hint = 'on machines of your own, start kdr backup create --shard 1/4 on one, 2/4 on the next, and so on'
+  const hint = `on machines of your own, start ${kdr('backup', 'create', '--shard', '1/4')} on one, 2/4 on the next, and so on`
   if (workers !== undefined && scheduler !== 'kubernetes')
     throw usageError('--workers needs CronJobs of Kubernetes', hint)
 }
@@ -229,8 +230,8 @@ const requireProtectScheduler = ({ options }: InstallInvocation): void => {
   if (options.workers !== undefined) throw usageError('kdr protect runs in one pod', 'leave out --workers')
 }
 
-const PROTECT_NOTE =
-  'note: these jobs lose the records of up to 30 min; kdr readiness install protect prints a process that loses 10 s'
+const noteProtect = (): string =>
+  `note: these jobs lose the records of up to 30 min; ${kdr('readiness', 'install', 'protect')} prints a process that loses 10 s`
 const REPLACED_JOBS_NOTE =
   `note: kdr protect replaces the jobs ${REPLACED_JOBS.join(', ')} of this cluster; ` +
   'remove them if you have installed them'
@@ -259,7 +260,7 @@ const printSchedule = async (
   }
   const protect = part === 'protect' ? buildProtectArgs(request) : null
   const jobs = listScheduledJobs(request).filter(({ name }) => protect === null || !REPLACED_JOBS.includes(name))
-  if (!scheduleOnly) printWrapped(terminal, protect === null ? PROTECT_NOTE : REPLACED_JOBS_NOTE)
+  if (!scheduleOnly) printWrapped(terminal, protect === null ? noteProtect() : REPLACED_JOBS_NOTE)
   if (scheduler === 'kubernetes') {
     const { notes, documents, setting } = await buildKubernetesSchedule(invocation, chosen, jobs, lab, {
       prefix: scope.prefix,
@@ -277,7 +278,7 @@ const printSchedule = async (
   }
   const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
   await printHostSchedule(invocation, chosen, all, listScheduleVariables(invocation, chosen, where, lab?.name), protect)
-  if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)
+  if (!scheduleOnly) terminal.err(noteOtherParts())
 }
 
 export const run = async (invocation: InstallInvocation): Promise<ExitName> => {

@@ -13,11 +13,12 @@ export const EXIT_CODES = {
   unknown: { code: 7, means: 'unknown: look before you try again' },
   locked: { code: 8, means: 'another run holds the lock' },
   breached: { code: 9, means: 'recovered, but later than the target, or records were lost or may have been' },
-  backupIncomplete: { code: 20, means: 'a backup is incomplete' },
+  backupIncomplete: { code: 20, means: 'a backup or a recovery is incomplete' },
   corrupt: { code: 21, means: 'a backup or journal is damaged' },
   wrongKey: { code: 22, means: 'wrong encryption key' },
   noSuchStore: { code: 23, means: 'no such backup or store' },
   lost: { code: 24, means: 'records were lost' },
+  hungUp: { code: 129, means: 'the terminal was closed (SIGHUP) before any change' },
   interrupted: { code: 130, means: 'interrupted (Ctrl-C) before any change' },
   terminated: { code: 143, means: 'terminated (SIGTERM) before any change' },
 } as const

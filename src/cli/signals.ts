@@ -1,14 +1,13 @@
-// Ctrl-C and SIGTERM. The first signal lets the current step finish or ends its wait. The second exits at once and says
-// what is still going on. Neither undoes anything.
+// Ctrl-C, SIGTERM and SIGHUP. The first signal lets the current step finish or ends its wait. The second exits at once
+// and says what is still going on. Neither undoes anything.
 import { setMaxListeners } from 'node:events'
 import { compact } from '../collections.ts'
 import type { EventSink, RunEvent } from '../engine/events.ts'
 import type { InterruptSource } from '../engine/interaction.ts'
 import { EXIT_CODES, KdrError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
+import { SIGNAL_EXITS, type SignalName } from '../model/verdict.ts'
 import { formatResumeCommand } from './output/run-messages.ts'
-
-type SignalName = 'SIGINT' | 'SIGTERM'
 
 export interface Interruption extends InterruptSource {
   /** Acts as if the signal had come. Ctrl-C at a question calls this. */
@@ -57,10 +56,8 @@ const formatForcedExit = (state: RunProgressState): readonly string[] =>
   ])
 
 /** Exit code of a command that a signal ended. */
-export const getSignalExitCode = (cause: SignalName, acted: boolean): number => {
-  if (acted) return EXIT_CODES.stopped.code
-  return cause === 'SIGINT' ? EXIT_CODES.interrupted.code : EXIT_CODES.terminated.code
-}
+export const getSignalExitCode = (cause: SignalName, acted: boolean): number =>
+  EXIT_CODES[acted ? 'stopped' : SIGNAL_EXITS[cause]].code
 
 export const listenForSignals = (host: NodeJS.Process, printError: (text: string) => void): Interruption => {
   const controller = new AbortController()
@@ -84,11 +81,13 @@ export const listenForSignals = (host: NodeJS.Process, printError: (text: string
     }
     cause = signal
     onFirst()
-    const exit = signal === 'SIGINT' ? 'interrupted' : 'terminated'
-    controller.abort(new KdrError(exit, { code: 'interrupted', exit }))
+    const message = signal === 'SIGINT' ? 'interrupted' : 'terminated'
+    controller.abort(new KdrError(message, { code: 'interrupted', exit: SIGNAL_EXITS[signal] }))
   }
   host.on('SIGINT', () => raise('SIGINT'))
   host.on('SIGTERM', () => raise('SIGTERM'))
+  // A closed terminal sends it twice, from the shell and from the kernel. That is no request to hurry.
+  host.on('SIGHUP', () => cause === null && raise('SIGHUP'))
   return {
     signal: controller.signal,
     cause: () => cause,

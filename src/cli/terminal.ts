@@ -157,10 +157,10 @@ const supportsUnicode = (environment: TerminalEnv): boolean => {
   return environment['TERM'] !== 'dumb' && environment['TERM'] !== 'linux' && /utf-?8/i.test(locale)
 }
 
-/** A closed pipe, as after `| head`, is not an error. */
+/** A closed pipe, as after `| head`, is not an error. Nor is a closed terminal: the run must still end in order. */
 const ignoreClosedPipe = (stream: NodeJS.WriteStream): NodeJS.WriteStream =>
   stream.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code !== 'EPIPE') throw error
+    if (error.code !== 'EPIPE' && !(stream.isTTY && error.code === 'EIO')) throw error
   })
 
 export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host: NodeJS.Process): Terminal => {

@@ -3,7 +3,7 @@
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { Journal } from '../engine/journal.ts'
-import { startRun } from '../engine/runner.ts'
+import { executeRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
@@ -91,7 +91,7 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     await saved?.afterFault?.()
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
-    const run = await startRunWithPhases((saved ?? prepared)?.deps ?? deps, phases, settled)
+    const run = await executeRunWithPhases((saved ?? prepared)?.deps ?? deps, phases, settled)
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
     await timed('stop writing', () => ledger.stop())
@@ -166,7 +166,7 @@ const assessLedgerLoss = async (
 }
 
 /** Adds the phases of the run to `phases`, and its settled steps to `settled`. */
-const startRunWithPhases = <Options>(
+const executeRunWithPhases = <Options>(
   deps: RunDeps<Options>,
   phases: { name: string; seconds: number }[],
   settled: RunEvent[],
@@ -176,7 +176,7 @@ const startRunWithPhases = <Options>(
     if (event.type === 'step.settled') settled.push(event)
     deps.events(event)
   }
-  return startRun({ ...deps, events })
+  return executeRun({ ...deps, events })
 }
 
 type DiagnosisDeps = Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose' | 'interrupt'>

@@ -3,16 +3,17 @@
 
 import { formatKdrCommand, kdr } from '../model/kdr-command.ts'
 import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
+import { isIncomplete } from '../model/verdict.ts'
 import type { RunContext } from './context.ts'
 import type { RehearsalDeps } from './interaction.ts'
-import type { RunEnd } from './outcome.ts'
+import type { JudgedRun } from './verdict.ts'
 
 type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'diagnose' | 'interrupt'>
 
 /** Times and counts differ between two endings of the same kind. */
 const stripNumbers = (text: string): string => text.replaceAll(/[\d.]+(?: ?(?:ms|s|min|h)\b ?)?/g, '')
 
-const adviseResume = ({ past, failure }: RunContext, { exit, why }: RunEnd): string | null => {
+const adviseResume = ({ past, failure }: RunContext, { exit, why }: JudgedRun): string | null => {
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
   const resume = kdr('runs', 'resume', past.run)
   if (failure === null) return resume
@@ -52,13 +53,13 @@ export const adviseAfterRefusal = async (
 }
 
 /** The line after `Next:`; null: there is nothing to say. */
-export const adviseAfterRun = async (context: RunContext, end: RunEnd): Promise<string | null> => {
+export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<string | null> => {
   const { deps, world, failure, surveyMemory } = context
   const isSecondFailure = failure?.isSecondFailure === true
   if (end.outcome === 'refused' && !isSecondFailure) return adviseAfterRefusal(deps, world, end.hint)
   const fallback = end.hint ?? adviseResume(context, end)
   if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || namesRepair(end.hint)) return fallback
-  const isRecovered = end.exit === 'ok' || end.exit === 'breached'
+  const isRecovered = end.exit === 'ok' || end.exit === 'breached' || isIncomplete(end.verdict)
   if (!isRecovered && failure === null) return fallback
   // The last step of a recovery has just surveyed the cluster.
   const now = isRecovered

@@ -375,7 +375,7 @@ export const askAtGate = async (
   context.undoSteps.delete(step.id)
   if (step.optional === true) return false
   context.hasDeclinedStart = step.effect === 'restart'
-  if (context.changed)
-    throw new RunHalt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')
-  throw new RunHalt(`declined: ${step.title}`, 'declined', 'declined')
+  const detail = context.changed ? `${step.title}; earlier steps have changed the cluster` : step.title
+  const outcome = context.changed ? 'stopped' : 'declined'
+  throw new RunHalt(`declined: ${detail}`, outcome, outcome, null, { detail })
 }

@@ -9,6 +9,7 @@ import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
+import type { StepFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
@@ -17,7 +18,7 @@ import type { Gate, JournalEntry, RunStarted, TransientEntry } from './events.ts
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
 import type { Journal } from './journal.ts'
 import type { RunState } from './run-state.ts'
-import { type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
+import { isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
 // Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run
 // shows other numbers. It asks the cluster for nothing. A report draws these numbers over the time of the run.
@@ -209,6 +210,17 @@ const listFixedSteps = (parts: readonly RunbookPart[]): readonly Step[] =>
     return part.kind === 'choose' ? part.branches.flatMap((branch) => listFixedSteps(branch.parts)) : []
   })
 
+/** A step that was skipped, declined or left open stays open, and so does one that an older kdr did not have. */
+const listClosedSteps = (steps: readonly Step[], past: RunState): ReadonlySet<string> => {
+  const passed = steps.filter(({ id }) => past.passed.has(id))
+  const last = passed.findLastIndex(({ closes }) => closes === 'earlier-steps')
+  const closed = passed
+    .filter(({ closes }, at) => at <= last || closes === 'itself')
+    .filter((step) => isWriteStep(step) && step.optional !== true && step.recheckOnResume !== 'even-if-closed')
+    .filter(({ id }) => !past.skipped.has(id) && past.steps.get(id)?.status !== 'intent')
+  return new Set(closed.map(({ id }) => id))
+}
+
 export class RunContext {
   readonly deps: RunDeps<never>
   readonly journal: Journal
@@ -226,6 +238,10 @@ export class RunContext {
   readonly open = new Map<string, unknown>()
   /** Keys of the steps that this process has left behind. */
   readonly passed = new Set<string>()
+  /** Keys of the write steps that a resume does not look at again: see `closes`. */
+  readonly closed: ReadonlySet<string>
+  /** Of every step that is done, by key. */
+  readonly findings: Map<string, StepFindings>
   /** The values of the decisions so far, by step key. */
   readonly decided = new Map<string, unknown>()
   /** What steps have asked of their surveys to find their targets, beyond the usual. */
@@ -289,6 +305,8 @@ export class RunContext {
     const steps = listFixedSteps(parts)
     this.order = steps.map(({ id }) => id)
     this.lastProof = steps.findLast(({ proves }) => proves === 'recovery')?.id ?? null
+    this.closed = listClosedSteps(steps, past)
+    this.findings = new Map(past.findings)
     this.changed = past.changed
     this.proved = new Map(past.proved)
     this.clockStopped = this.lastProof !== null && this.proved.has(this.lastProof)
@@ -321,6 +339,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
+      hasSettled: (key) => this.findings.has(key),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)

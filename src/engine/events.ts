@@ -4,6 +4,7 @@ import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
+import type { RunVerdict, StepFindings } from '../model/verdict.ts'
 import type { Effect, StepPreview } from './step.ts'
 
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
@@ -142,7 +143,7 @@ type DurableEntry<Word> =
       readonly preview: StepPreview
       readonly optional?: true
     })
-  | (StepEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess })
+  | (StepEventFields & { readonly type: 'step.acted'; readonly process?: OwnStepProcess; readonly receipt?: unknown })
   | (StepEventFields & {
       readonly type: 'step.settled'
       /** An older kdr does not write it. */
@@ -154,7 +155,9 @@ type DurableEntry<Word> =
       readonly proves: 'recovery' | 'stability' | null
       /** The length of the period whose records are lost, if the step measures it; null: not known. */
       readonly lossSeconds?: number | null
-    })
+      /** The step has found nothing that the operator must know. */
+      readonly routine?: boolean
+    } & StepFindings)
   | (StepEventFields & { readonly type: 'step.nothing'; readonly why: string })
   | (StepEventFields & {
       readonly type: 'step.failed'
@@ -170,7 +173,7 @@ type DurableEntry<Word> =
       readonly by: 'operator' | 'policy'
     })
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
-  | { readonly type: 'note'; readonly text: string }
+  | { readonly type: 'note'; readonly text: string; readonly kind?: 'patience' | 'no-survey' }
   /** kdr calls people: written before the message leaves. */
   | (PageEventFields & { readonly type: 'page.begun'; readonly text: string })
   /** `why` a message was not delivered; null: the service has accepted it. */
@@ -204,6 +207,8 @@ type DurableEntry<Word> =
       /** What a good outcome rests on. An older kdr does not write it. */
       readonly examined?: Pick<Evidence, 'what' | 'count'> | null
       readonly exitCode: number
+      /** An older kdr does not write it: `readRunEnd` derives it. */
+      readonly verdict?: RunVerdict
       readonly rtoSeconds: number | null
       readonly rpoRecords: number | null
       /** An older kdr does not write these two. */
@@ -227,6 +232,8 @@ export type TransientEntry =
       readonly title: string
       readonly why: string
       readonly effect: Effect
+      /** An earlier process of the run has passed the step, so it may have no further event. */
+      readonly passedBefore?: true
     })
   | (StepEventFields & {
       readonly type: 'step.preview'

@@ -2,6 +2,7 @@
 // with a terminal, with flags, or not at all. The engine does not know which.
 import type { ExitName } from '../errors.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
+import type { RunVerdict, SignalName } from '../model/verdict.ts'
 import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { ReadPorts, WritePorts } from '../ports/world.ts'
@@ -65,10 +66,10 @@ export interface FailureHandler {
   choose(failure: FailurePrompt, signal: AbortSignal): Promise<FailureChoice>
 }
 
-/** The first Ctrl-C or SIGTERM: finish the current effect, end the wait, write the journal, stop. */
+/** The first Ctrl-C, SIGTERM or SIGHUP: finish the current effect, end the wait, write the journal, stop. */
 export interface InterruptSource {
   readonly signal: AbortSignal
-  cause(): 'SIGINT' | 'SIGTERM' | null
+  cause(): SignalName | null
 }
 
 /** What flags have granted to a run without a terminal. */
@@ -147,6 +148,7 @@ export interface RunResult {
   readonly run: string
   readonly outcome: RunOutcome
   readonly exit: ExitName
+  readonly verdict: RunVerdict
   readonly rtoSeconds: number | null
   readonly rpoRecords: number | null
   /** The length of the period whose records were lost; null: not known. */

@@ -48,6 +48,16 @@ const isGate = objectWith({
   text: isStringArray,
   flags: isStringArray,
 })
+const areShortfalls = arrayOf(objectWith({ what: isString, records: nullable(isNumber), accepted: isBoolean }))
+const isCoverage = objectWith({ extent: isString, what: isString })
+const isVerdict = objectWith({
+  cause: nullable(isString),
+  detail: nullable(isString),
+  shortfalls: areShortfalls,
+  coverage: arrayOf(isCoverage),
+  missedTargets: isStringArray,
+  ownSteps: objectWith({ leftOut: isStringArray, notDone: isStringArray }),
+})
 const STEP_FIELDS = { step: isString, key: isString }
 const PAGE_FIELDS = {
   role: isString,
@@ -84,6 +94,7 @@ const RUN_FINISHED_FIELDS: FieldChecks = {
   outcome: isString,
   examined: optional(objectWith({ what: isString, count: isNumber })),
   exitCode: isNumber,
+  verdict: optional(isVerdict),
   rtoSeconds: nullable(isNumber),
   rpoRecords: nullable(isNumber),
   rpoSeconds: optional(isNumber),
@@ -125,6 +136,8 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
     seconds: isNumber,
     proves: nullable(isString),
     lossSeconds: optional(isNumber),
+    shortfalls: optional(areShortfalls),
+    coverage: optional(isCoverage),
   },
   'step.nothing': { ...STEP_FIELDS, why: isString },
   'step.failed': { ...STEP_FIELDS, title: optional(isString), why: isString, hint: nullable(isString), kind: isString },
@@ -246,7 +259,7 @@ const redactEntry = (entry: JournalEntry | TransientEntry, redact: (text: string
   const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
   if ('target' in entry)
     return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
-  if (entry.type === 'step.acted') return entry
+  if (entry.type === 'step.acted' && entry.process !== undefined) return entry
   if (entry.type !== 'run.started') return clean
   const ownSteps = entry.ownSteps?.map((own) => ({ ...own, title: redact(own.title) }))
   return { ...clean, options: mapStrings(entry.options, redact, UNREDACTED_OPTIONS), ...(ownSteps && { ownSteps }) }

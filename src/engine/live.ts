@@ -20,7 +20,16 @@ import {
   withLoginFailure,
   wrapStepError,
 } from './outcome.ts'
-import { getOwnStep, isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
+import {
+  type ChoicePart,
+  type ForEachPart,
+  getOwnStep,
+  isHarmlessEffect,
+  isWriteStep,
+  type Step,
+  type StepInterpreter,
+  type WriteStep,
+} from './step.ts'
 import {
   callWithJournalledTarget,
   findSettledStep,
@@ -36,7 +45,7 @@ export const createLiveInterpreter = (
 ): StepInterpreter => {
   const { journal, deps } = context
   return {
-    items: (part) => readWithDecisions(context, async () => part.items(await surveyIfNeeded(context, part.items))),
+    items: (part) => readWithDecisions(context, async () => part.items(await surveyIfNeeded(context, part))),
     phase: async (phase, walkParts) => {
       const start = deps.ports.clock.monotonic()
       journal.record({ type: 'phase.started', phase: phase.id, title: phase.title })
@@ -53,7 +62,7 @@ export const createLiveInterpreter = (
       const past = part.branches.some(({ id }) => id === chosen) ? chosen : undefined
       const picked =
         past === undefined
-          ? await readWithDecisions(context, async () => part.pick(await surveyIfNeeded(context, part.pick)))
+          ? await readWithDecisions(context, async () => part.pick(await surveyIfNeeded(context, part)))
           : { branch: past, because: 'decided before the resume' }
       if ('unknown' in picked)
         throw toRunHalt(new StepFailure('unknown', `${part.title}: ${picked.unknown}`), context.changed)
@@ -75,8 +84,8 @@ export const createLiveInterpreter = (
 /** A function that reads only decisions needs no fresh survey. */
 const surveyIfNeeded = async (
   { surveyMemory, world }: RunContext,
-  reader: (now: Survey) => unknown,
-): Promise<Survey> => (reader.length === 0 && surveyMemory.last !== null ? surveyMemory.last : world.survey())
+  { readsSurvey }: ForEachPart | ChoicePart,
+): Promise<Survey> => (readsSurvey !== true && surveyMemory.last !== null ? surveyMemory.last : world.survey())
 
 /** Reads decisions outside of any step. Those that the current steps cannot read are taken again. */
 const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>): Promise<T> => {
@@ -91,7 +100,15 @@ const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>)
 
 const runStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
   const { journal, deps } = context
-  journal.show({ type: 'step.started', step: step.id, key, title: step.title, why: step.why, effect: step.effect })
+  journal.show({
+    type: 'step.started',
+    step: step.id,
+    key,
+    title: step.title,
+    why: step.why,
+    effect: step.effect,
+    ...(context.past.passed.has(key) && { passedBefore: true }),
+  })
   context.lateDecisionsRead.clear()
   let nextAttempt = () => startOrResumeStep(context, step, key)
   for (;;) {
@@ -165,10 +182,13 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
     return
   }
   if (past !== undefined || context.open.has(key)) registerUndo(context, step)
+  if (context.closed.has(key)) return
+  if (step.receipt !== undefined && step.effect !== 'probe' && step.recheckOnResume === undefined)
+    step.receipt.value ??= context.past.steps.get(key)?.receipt
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
   if (past === undefined || step.effect === 'probe') return attemptStep(context, step, key)
-  if (step.recheckOnResume !== true) return
+  if (step.recheckOnResume === undefined) return
   const now = await takeFullSurvey(context, step)
   const progress = callWithJournalledTarget(key, past.target, (target) => step.done(now, target))
   if (progress?.state === 'done' || progress?.state === 'under-way') return
@@ -176,7 +196,7 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
     progress === undefined
       ? 'another version of kdr settled it, so kdr checks it again'
       : `no longer true: ${progress.detail}`
-  context.journal.note(`${step.title}: done before; ${why}`)
+  context.journal.note(`${step.title}: done before; ${step.receipt === undefined ? why : 'it may not have lasted'}`)
   return attemptStep(context, step, key)
 }
 
@@ -318,7 +338,8 @@ const actOnce = async (
     if (!worked) throw wrapStepError(kind, `${message}; ${fatalReason ?? detail}`, error)
     journal.note(`${message}; but the live system shows the state ${state}: ${detail}`)
   }
-  journal.record({ type: 'step.acted', step: step.id, key })
+  const receipt = step.receipt?.value === undefined ? {} : { receipt: encodeJournalValue(step.receipt.value) }
+  journal.record({ type: 'step.acted', step: step.id, key, ...receipt })
 }
 
 const createStepReporter = ({ deps, journal }: RunContext, step: Step, key: string, { onProgress }: StallTimeout) =>

@@ -1,25 +1,30 @@
-// How a run ends: what it proved, what was lost compared with the objectives, and whether there is something to resume.
-// One exception type, `RunHalt`, carries the outcome of an early end, so that every way out is journalled and mapped
-// to an exit code in one place.
+// How a step fails, and how that ends a run. One exception type, `RunHalt`, carries the outcome of an early end, so that
+// every way out is journalled and mapped to an exit code in one place.
 import { type ExitName, errorMessage, hasCode, KdrError } from '../errors.ts'
-import { claimGoodNews, type Evidence } from '../model/evidence.ts'
-import type { Known } from '../model/known.ts'
-import { formatDuration, type Millis } from '../units.ts'
+import { buildVerdict, type RunVerdict, SIGNAL_EXITS } from '../model/verdict.ts'
 import type { RunContext } from './context.ts'
 import type { BadOutcome, JournalEntry } from './events.ts'
-import type { FailurePrompt, RunResult } from './interaction.ts'
+import type { FailurePrompt } from './interaction.ts'
 import { isWriteStep, type Step, type StepResolution } from './step.ts'
 
 export class RunHalt extends Error {
   readonly outcome: BadOutcome
   readonly exit: ExitName
   readonly hint: string | null
+  readonly verdict: RunVerdict
 
-  constructor(why: string, outcome: BadOutcome, exit: ExitName, hint: string | null = null) {
+  constructor(
+    why: string,
+    outcome: BadOutcome,
+    exit: ExitName,
+    hint: string | null = null,
+    verdict: Partial<RunVerdict> = {},
+  ) {
     super(why)
     this.outcome = outcome
     this.exit = exit
     this.hint = hint
+    this.verdict = buildVerdict({ detail: why, ...verdict })
   }
 }
 
@@ -48,10 +53,14 @@ export class SecondFailure extends StepFailure {
   }
 }
 
+/** The first step has found nothing broken. */
+class NothingToRecover extends StepFailure {}
+
 export const toResolutionFailure = (
   resolution: Extract<StepResolution<unknown>, { blocked: string } | { unknown: string }>,
 ): StepFailure => {
   if ('unknown' in resolution) return new StepFailure('unknown', resolution.unknown, resolution.hint)
+  if (resolution.nothingToRecover) return new NothingToRecover('blocked', resolution.blocked, resolution.hint)
   return resolution.secondFailure
     ? new SecondFailure(resolution.blocked)
     : new StepFailure('blocked', resolution.blocked, resolution.hint)
@@ -75,6 +84,8 @@ const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set([
 export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
   const { message, hint } = failure
   if (failure.kind === 'unknown') return new RunHalt(message, 'unknown', 'unknown', hint)
+  if (failure instanceof NothingToRecover && !changed)
+    return new RunHalt(message, 'refused', 'refused', hint, { cause: 'nothing-to-recover' })
   if (failure.kind === 'blocked' || failure.kind === 'refused')
     return changed ? new RunHalt(message, 'stopped', 'stopped', hint) : new RunHalt(message, 'refused', 'refused', hint)
   // The exit code of a step's error may mean that nothing was changed. After earlier changes this is not true of the
@@ -94,7 +105,9 @@ export const listFailureChoices = (step: Step, failure: StepFailure): FailurePro
 
 export const buildOperatorHalt = (context: RunContext, failure: StepFailure): RunHalt =>
   context.changed
-    ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint)
+    ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint, {
+        detail: failure.message,
+      })
     : toRunHalt(failure, false)
 
 /** An interrupt ends the run between effects. Only steps with an `undo` are undone. */
@@ -102,7 +115,7 @@ export const throwIfInterrupted = (context: RunContext): void => {
   if (context.deps.interrupt.signal.aborted) throw buildInterruptHalt(context)
 }
 
-const buildInterruptHalt = (context: RunContext): RunHalt => {
+export const buildInterruptHalt = (context: RunContext): RunHalt => {
   const { reason } = context.deps.interrupt.signal
   // Another kdr has the cluster, and checks what this one has begun.
   if (reason instanceof KdrError && reason.code === 'lock-lost')
@@ -110,11 +123,12 @@ const buildInterruptHalt = (context: RunContext): RunHalt => {
       ? new RunHalt(reason.message, 'stopped', 'stopped', reason.hint)
       : new RunHalt(reason.message, 'refused', 'locked', reason.hint)
   const cause = context.deps.interrupt.cause() ?? 'SIGINT'
-  const before = cause === 'SIGTERM' ? 'terminated' : 'interrupted'
   return new RunHalt(
     `stopped by ${cause}${context.changed ? ' part-way' : ' before anything changed'}`,
     'stopped',
-    context.changed ? 'stopped' : before,
+    context.changed ? 'stopped' : SIGNAL_EXITS[cause],
+    null,
+    { cause, detail: null },
   )
 }
 
@@ -135,123 +149,3 @@ export const withLoginFailure = (failure: StepFailure, login: KdrError | null = 
 
 export const isFatalRunError = (error: unknown): boolean =>
   error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')
-
-export type RunEnd = Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>
-
-interface MeasuredRunEnd extends RunEnd, Pick<RunResult, 'rtoSeconds' | 'rpoRecords' | 'rpoSeconds' | 'lossAccepted'> {
-  /** What the outcome `recovered` rests on; null for any other. */
-  readonly examined: Evidence | null
-}
-
-export const runToEnd = async (context: RunContext, body: () => Promise<void>): Promise<MeasuredRunEnd> => {
-  const end = await body().then(
-    () => judgeCompletedRun(context),
-    (error: unknown) =>
-      judgeFailedRun(
-        context,
-        context.deps.interrupt.signal.aborted && !(error instanceof RunHalt) ? buildInterruptHalt(context) : error,
-      ),
-  )
-  // An earlier proof covers only a part: a run that ends before the last proof has no RTO.
-  const isTimed = context.clockStopped || end.outcome === 'recovered'
-  const rtoSeconds =
-    context.recoveredAt === null || !isTimed ? null : (context.recoveredAt - context.past.startedAt) / 1000
-  const provenValue = <T>(loss: Known<T> | null): T | null =>
-    loss?.known === true && context.unprovenReason === null ? loss.value : null
-  const window = provenValue(context.lostWindow)
-  const exit =
-    end.outcome === 'recovered' && (missesRto(context, rtoSeconds) || missesRpo(context)) ? 'breached' : end.exit
-  return {
-    ...end,
-    exit,
-    examined: end.outcome === 'recovered' ? context.examined : null,
-    rtoSeconds,
-    rpoRecords: provenValue(context.lost),
-    rpoSeconds: window === null ? null : window / 1000,
-    lossAccepted: [...context.lossAccepted],
-  }
-}
-
-const missesRto = ({ deps: { scenario } }: RunContext, rtoSeconds: number | null): boolean =>
-  rtoSeconds !== null && rtoSeconds * 1000 > scenario.objectives.rto
-
-/**
- * The lost period, if the objective is a period and a step reported it: records written after a backup cannot be
- * counted.
- */
-const getLossWindow = ({
-  deps: { scenario },
-  lostWindow,
-}: RunContext): { readonly lost: Known<Millis>; readonly target: Millis } | null => {
-  const { rpoWindow } = scenario.objectives
-  return rpoWindow === undefined || lostWindow === null ? null : { lost: lostWindow, target: rpoWindow }
-}
-
-/** A loss within the objective counts as met only if the operator accepted it at a gate. */
-const missesRpo = (context: RunContext): boolean => {
-  const { deps, lost, lossAccepted } = context
-  const window = getLossWindow(context)
-  if (window?.lost.known === true && window.lost.value > 0)
-    return window.lost.value > window.target || lossAccepted.size === 0
-  return lost?.known === true && lost.value > deps.scenario.objectives.rpoRecords
-}
-
-/** Why kdr cannot tell whether records were lost; null: it can. */
-const explainUnknownLoss = (context: RunContext): string | null => {
-  const { unprovenReason, lost } = context
-  const loss = getLossWindow(context)?.lost ?? lost
-  return unprovenReason ?? (loss?.known === false ? loss.why : null)
-}
-
-/** The lost period, for the final sentence of the run. */
-const describeLossWindow = (context: RunContext): string => {
-  const window = getLossWindow(context)
-  if (window?.lost.known !== true || window.lost.value === 0) return ''
-  const acceptance = context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'
-  return `; the records of ${formatDuration(window.lost.value)} are lost${acceptance}`
-}
-
-/** Every step has run or had nothing to do. */
-const judgeCompletedRun = (context: RunContext): RunEnd => {
-  const { skipped, recoveredAt, examined, declinedSteps } = context
-  const unverified = (why: string, exit: ExitName = 'failed'): RunEnd => ({
-    outcome: 'unverified',
-    exit,
-    why,
-    hint: null,
-  })
-  if (skipped.size > 0)
-    return unverified(
-      `the recovery is not verified: skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`,
-    )
-  if (recoveredAt === null) return unverified('no step proved the recovery')
-  if (examined === null) return unverified('the verification found nothing to examine')
-  // The cluster works, and another check could not tell more. An objective that is not shown to be met counts as
-  // missed, and there is nothing to resume.
-  const unknownLoss = explainUnknownLoss(context)
-  if (unknownLoss !== null) return unverified(`kdr cannot tell whether records were lost: ${unknownLoss}`, 'breached')
-  const verified = `recovered and verified${describeLossWindow(context)}`
-  const outcome = claimGoodNews('recovered', examined)
-  if (declinedSteps.length === 0) return { outcome, exit: 'ok', why: verified, hint: null }
-  const later = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
-  const why = `${verified}; left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
-  return { outcome, exit: 'ok', why, hint: later.length === 0 ? null : `to do it later: ${later.join('; ')}` }
-}
-
-const judgeFailedRun = (context: RunContext, error: unknown): RunEnd => {
-  if (error instanceof RunHalt)
-    return { outcome: error.outcome, exit: error.exit, why: error.message, hint: error.hint }
-  if (!(error instanceof KdrError)) throw error
-  const { message: why, hint = null } = error
-  if (error.code === 'approval-missing')
-    return context.changed
-      ? { outcome: 'stopped', exit: 'stopped', why, hint }
-      : { outcome: 'refused', exit: 'approvalMissing', why, hint }
-  if (error.code === 'journal-failed' || error.code === 'lock-lost') {
-    if (context.open.size > 0) return { outcome: 'unknown', exit: 'unknown', why, hint }
-    return context.changed
-      ? { outcome: 'stopped', exit: 'stopped', why, hint }
-      : { outcome: 'failed', exit: 'failed', why, hint }
-  }
-  return { outcome: 'failed', exit: error.exit, why, hint }
-}

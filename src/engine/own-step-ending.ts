@@ -4,12 +4,13 @@ import { compact, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { isAfterRun, type OwnStep } from '../model/own-steps.ts'
+import { isIncomplete, listOwnStepRemarks, nameOutcome } from '../model/verdict.ts'
 import type { RunContext } from './context.ts'
-import type { RunResult } from './interaction.ts'
 import type { JournalLine } from './journal.ts'
 import { RunHalt } from './outcome.ts'
 import { getKey, isPending, listKeysOf, type OwnStepRunner, type RunEndFacts, readState } from './own-step-runner.ts'
 import { buildClosingPhase } from './own-steps.ts'
+import type { JudgedRun } from './verdict.ts'
 
 /** `why`: it was tried, or cannot be; null: the run did not get there. */
 interface UndoneStep {
@@ -53,7 +54,7 @@ const runClosingSteps = async (
     const key = findDueKey(own, lines, lastWork, isSuccess)
     // After a take-over, these steps belong to the other kdr.
     if (key === null || context.deps.sharing?.lost.aborted === true) continue
-    // After Ctrl-C or SIGTERM, kdr asks nothing more.
+    // After a signal, kdr asks nothing more.
     const isStopping = context.deps.interrupt.signal.aborted
     if (
       own.when === 'success' ? !isSuccess || isStopping || undone.length > 0 : isStopping && runner.needsAnswer(own)
@@ -97,30 +98,32 @@ const describeUndone = ({ own: { title }, why }: UndoneStep): string =>
   why?.includes(title) ? why : compact([title, why]).join(': ')
 
 /** A verified recovery stays one if a step is not done, but it exits as `stopped`, and can be resumed. */
-export const finishOwnSteps = async <End extends Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>>(
+export const finishOwnSteps = async (
   context: RunContext,
   runner: OwnStepRunner,
-  end: End,
-): Promise<End> => {
+  end: JudgedRun,
+): Promise<JudgedRun> => {
   if (runner.steps.length === 0) return end
-  const isVerified = end.exit === 'ok' || end.exit === 'breached'
+  const isSuccess = end.exit === 'ok' || end.exit === 'breached'
+  const isVerified = isSuccess || isIncomplete(end.verdict)
   // A run that has done nothing has nothing to close.
   if (!isVerified && findLastWork(runner.readLines(), runner.steps) < 0) return end
-  const isIncomplete = isVerified && context.deps.ownSteps?.isIncomplete?.(runner.readLines()) === true
-  const isSuccess = isVerified && !isIncomplete
-  const facts = { outcome: isIncomplete ? 'incomplete' : end.outcome, why: end.why }
+  const facts = { outcome: nameOutcome(end), why: end.why }
   const undone = [
     ...listUnreachedSteps(runner, isVerified),
     ...(await runClosingSteps(context, runner, isSuccess, facts)),
   ].filter(({ own }) => runner.getWithheld(own) === undefined)
-  const skipped = listSkippedSteps(runner)
-  const why = compact([
-    end.why,
-    skipped.length > 0 && `Left out: ${skipped.join('; ')}`,
-    undone.length > 0 && `NOT DONE: ${undone.map(describeUndone).join('; ')}`,
-  ]).join('. ')
+  const ownSteps = { leftOut: listSkippedSteps(runner), notDone: undone.map(describeUndone) }
+  const why = [end.why, ...listOwnStepRemarks(ownSteps)].join('. ')
+  const verdict = { ...end.verdict, ownSteps }
   const [first] = undone
-  if (!isSuccess || first === undefined) return { ...end, why }
+  if (!isSuccess || first === undefined) return { ...end, why, verdict }
   const resume = `kdr runs resume ${shellQuote(context.past.run)}`
-  return { ...end, why, exit: 'stopped', hint: `${resume}; after doing it by hand, add --step ${first.own.id}=done` }
+  return {
+    ...end,
+    why,
+    verdict,
+    exit: 'stopped',
+    hint: `${resume}; after doing it by hand, add --step ${first.own.id}=done`,
+  }
 }

@@ -286,6 +286,7 @@ export class OwnStepRunner {
           error.outcome,
           error.exit,
           `to go on without it: ${this.#formatResume(turn, 'skip')}`,
+          error.verdict,
         )
       if (!limit.aborted || turn.signal.aborted) throw error
       return new StepFailure('deadline', `not ticked off within ${formatDuration(own.timeout)}`)

@@ -10,7 +10,6 @@ import {
   RUN_ANCHOR,
 } from '../model/own-steps.ts'
 import { minutes, seconds } from '../units.ts'
-import type { JournalLine } from './journal.ts'
 import { act, getOwnStep, isHarmlessEffect, phase, type RunbookPart, type RunbookPhase, type Step } from './step.ts'
 
 /** The own steps of one run. */
@@ -18,8 +17,6 @@ export interface OwnStepSet {
   readonly steps: readonly OwnStep[]
   /** `--step ID=ANSWER` */
   readonly answers: ReadonlyMap<string, OwnStepAnswer>
-  /** Whether a verified run has left out a part of its work, as a restore of an incomplete backup does. */
-  readonly isIncomplete?: (lines: readonly JournalLine[]) => boolean
 }
 
 export const NO_OWN_STEPS: OwnStepSet = { steps: [], answers: new Map() }
@@ -104,8 +101,6 @@ export const weaveOwnSteps = (
       if (part.kind === 'choose') return [{ ...part, branches: part.branches.map(inside) }]
       if (part.kind === 'forEach') {
         const items: typeof part.items = (now) => part.items(now).map(inside)
-        // The engine takes a survey only for a function that has a parameter.
-        Object.defineProperty(items, 'length', { value: part.items.length })
         return [{ ...part, items, sample: () => weave(part.sample()) }]
       }
       const [before, after] = [select('before', part.id), select('after', part.id)]

@@ -3,11 +3,13 @@
 // acknowledged. Only a verified recovery resolves the alerts.
 import { errorMessage, TransientError } from '../errors.ts'
 import { type EscalationLevel, formatAlertKey, type OpenedAlert, type PageMessage } from '../model/escalation.ts'
+import { nameOutcome } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { Notifier } from '../ports/services.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { RunEvent } from './events.ts'
+import { readRunEnd } from './old-journals.ts'
 
 // Delivers one message to one channel. PagerDuty, Opsgenie and Slack all ask for a retry after 429, 5xx and network
 // errors.
@@ -135,10 +137,12 @@ class RunPager {
 
   onEvent(event: RunEvent): void {
     if (event.type === 'rto.used') {
-      const { percent, rtoTargetSeconds } = event
+      const { percent, elapsedSeconds, rtoTargetSeconds } = event
       const time = formatDuration(rtoTargetSeconds * 1000)
       const text =
-        percent < 100 ? `has used ${percent} % of its ${time}` : `has missed its time target of ${time} and goes on`
+        elapsedSeconds < rtoTargetSeconds
+          ? `has used ${percent} % of its ${time}`
+          : `has missed its time target of ${time} and goes on`
       this.#trigger(({ at }) => at === percent, { cause: 'time', text: this.#sentence(text), percent })
     } else if (event.type === 'gate.asked')
       this.#startAnswerTimer(`waits for an answer: ${event.gate.text[0] ?? event.key}`)
@@ -175,7 +179,8 @@ class RunPager {
     return `${this.#context.deps.scenario.title} on ${this.#context.cluster} ${rest}`
   }
 
-  #onRunFinished({ outcome, why }: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
+  #onRunFinished(event: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
+    const [outcome, { why }] = [nameOutcome(readRunEnd(event)), event]
     this.#stopAnswerTimer()
     if (outcome === 'recovered') {
       this.#resolve({ cause: 'over', text: this.#sentence(`has ended: ${why}`), outcome })

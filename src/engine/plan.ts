@@ -31,12 +31,13 @@ const isBehind = async (context: RunContext, { world }: RehearsalState, step: St
   if (step.onDecided !== undefined) return repeatDecision(context, step, key)
   // As after a resume, other steps that read run again: later steps may need what they find.
   if (!isWriteStep(step)) return false
-  if (context.passed.has(key)) return true
+  if (context.passed.has(key) || context.closed.has(key)) return true
   if (step.own !== undefined && (step.own.when === 'failure' || context.past.skipped.has(key))) return true
   const past = findSettledStep(context, step, key)
   if (past === undefined || step.effect === 'probe') return false
   return (
-    step.recheckOnResume !== true || ['done', 'under-way'].includes(step.done(await world.survey(), past.target).state)
+    step.recheckOnResume === undefined ||
+    ['done', 'under-way'].includes(step.done(await world.survey(), past.target).state)
   )
 }
 

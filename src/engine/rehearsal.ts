@@ -3,6 +3,7 @@
 // refusal. It has no write ports, so nothing here can act.
 import { EXIT_CODES } from '../errors.ts'
 import type { Survey } from '../model/survey.ts'
+import { buildVerdict } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
@@ -48,6 +49,7 @@ const REHEARSED = {
   exit: 'ok',
   message: 'dry run: kdr changed nothing and did not evaluate the verification',
   hint: null,
+  verdict: buildVerdict({}),
 } as const
 
 /**
@@ -104,15 +106,25 @@ export const rehearse = async <Options>(
   const parts = withOwnSteps(deps.scenario.steps(deps.options as never), deps.ownSteps)
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
   const { halt, lacksData, changes, endsAt } = rehearsal
-  const { outcome, exit, message: why, hint: own } = halt ?? REHEARSED
+  const { outcome, exit, message: why, hint: own, verdict } = halt ?? REHEARSED
   const hint = deps.isDryRun && outcome === 'refused' ? await adviseAfterRefusal(deps, live, own) : own
-  show({ type: 'run.finished', run: 'dry-run', outcome, exitCode: EXIT_CODES[exit].code, ...NOT_MEASURED, why, hint })
+  show({
+    type: 'run.finished',
+    run: 'dry-run',
+    outcome,
+    exitCode: EXIT_CODES[exit].code,
+    ...NOT_MEASURED,
+    why,
+    hint,
+    verdict,
+  })
   return {
     run: 'dry-run',
     outcome,
     exit,
     why,
     hint,
+    verdict,
     ...NOT_MEASURED,
     survey: memory.last,
     finding: {},

@@ -1,12 +1,16 @@
 // Rebuilds the state of a run from its journal: settled steps, intents that were never settled, and losses.
+
+import { pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import type { OpenedAlert } from '../model/escalation.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
+import type { StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
 import { listGateLosses } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { decodeJournalValue } from './journal-values.ts'
+import { readShortfalls } from './old-journals.ts'
 import { type Effect, isHarmlessEffect, type StepPreview } from './step.ts'
 
 export interface PastStep {
@@ -16,6 +20,8 @@ export interface PastStep {
   readonly effect: Effect
   /** For an intent: a description of the planned action, for a kdr that no longer has the step. */
   readonly preview?: StepPreview
+  /** For an intent: what its act has returned, see `perform`. */
+  readonly receipt?: unknown
   /** The journal lines that settled the step: the first, and the latest, from which these values are. */
   readonly settledAt?: { readonly first: number; readonly last: number }
 }
@@ -24,6 +30,10 @@ export interface RunState
   extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest' | 'ownSteps'> {
   readonly startedAt: number
   readonly steps: ReadonlyMap<string, PastStep>
+  /** Keys of the steps that were ever done, or had nothing to do. */
+  readonly passed: ReadonlySet<string>
+  /** Of every step that was ever done, by key. */
+  readonly findings: ReadonlyMap<string, StepFindings>
   readonly choices: ReadonlyMap<string, string>
   /** Whether the run may have changed the target. */
   readonly changed: boolean
@@ -75,7 +85,10 @@ type RunStateDraft = ReturnType<typeof createRunStateDraft>
 
 /** There is nothing left to do, not even a step of the team's own. An objective that was missed stays missed. */
 export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; readonly exitCode: number }): boolean =>
-  (outcome === 'recovered' && exitCode !== EXIT_CODES.stopped.code) || exitCode === EXIT_CODES.breached.code
+  outcome === 'recovered'
+    ? exitCode !== EXIT_CODES.stopped.code
+    : outcome === 'unverified' &&
+      (exitCode === EXIT_CODES.breached.code || exitCode === EXIT_CODES.backupIncomplete.code)
 
 /** null if the journal does not begin with a run. */
 export const replayJournal = (lines: readonly JournalLine[]): RunState | null => {
@@ -84,6 +97,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
   const draft = createRunStateDraft()
   for (const line of lines) applyJournalLine(draft, line)
   const { run, scenario, identity, cluster, options, planDigest, ownSteps = [] } = first
+  const settled = lines.filter((line) => line.type === 'step.settled')
   return {
     run,
     scenario,
@@ -94,6 +108,10 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     ownSteps,
     startedAt: parseInstant(first.at),
     alerts: listOpenedAlerts(lines, run),
+    passed: new Set([...settled, ...lines.filter((line) => line.type === 'step.nothing')].map(({ key }) => key)),
+    findings: new Map(
+      settled.map((line) => [line.key, { ...pick(line, ['coverage']), shortfalls: readShortfalls(line, lines) }]),
+    ),
     ...draft,
   }
 }
@@ -139,6 +157,9 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         effect: line.effect,
         preview: line.preview,
       })
+      return
+    case 'step.acted':
+      if (past !== undefined) draft.steps.set(line.key, { ...past, receipt: decodeJournalValue(line.receipt) })
       return
     case 'step.settled':
       draft.skipped.delete(line.key)

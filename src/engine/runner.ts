@@ -1,6 +1,4 @@
-// Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending. `startRun` and
-// `resumeRun` differ only in their initial state.
-
+// Starts and resumes runs: lock, journal, the walk through the list, and one way out for every ending.
 import { createHash } from 'node:crypto'
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
@@ -27,7 +25,7 @@ import {
   restoreRedactedOptions,
 } from './journal-values.ts'
 import { createLiveInterpreter } from './live.ts'
-import { RunHalt, runToEnd } from './outcome.ts'
+import { RunHalt } from './outcome.ts'
 import { finishOwnSteps } from './own-step-ending.ts'
 import { OwnStepRunner } from './own-step-runner.ts'
 import { outlineOwnSteps, reconcileOwnSteps, requireAnsweredSteps, weaveOwnSteps } from './own-steps.ts'
@@ -38,6 +36,7 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
+import { judgeCompletedRun, judgeHaltedRun } from './verdict.ts'
 
 // Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
 // does not repeat marks that were already reported.
@@ -106,9 +105,17 @@ const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise
   const { baseline, interrupt, redact, timeout } = deps
   if (baseline === undefined) return
   const noteMissingSurvey = (why: unknown) =>
-    journal.note(`no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}`)
+    journal.record({
+      type: 'note',
+      kind: 'no-survey',
+      text: `no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}`,
+    })
   if (timeout !== undefined)
-    journal.note(`kdr saves a survey before the first step: this may take ${formatDuration(timeout)}`)
+    journal.record({
+      type: 'note',
+      kind: 'patience',
+      text: `kdr saves a survey before the first step: this may take ${formatDuration(timeout)}`,
+    })
   // The survey has its own deadline, which depends on the size of the cluster and on --timeout.
   const taken = await raceAbort(baseline(interrupt.signal), interrupt.signal)
     .then((text) => ({ text: redactSavedSurvey(text, redact) }))
@@ -146,8 +153,15 @@ const createRunId = (deps: RunDeps<never>): string => {
 }
 
 /**
- * Runs a scenario from its first step. Throws `locked` (exit 8) before there is a run. Every other ending is a result.
+ * Runs a runbook from its first step, or resumes the run `resumed`. Throws, before any change, if the run cannot begin
+ * or must not continue. Every other ending is a result.
  */
+export const executeRun = <Options>(
+  deps: RunDeps<Options>,
+  resumed?: string,
+  relocate?: (options: Options) => Options,
+): Promise<RunResult> => (resumed === undefined ? startRun(deps) : resumeRun(deps, resumed, relocate))
+
 export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
   requireAnsweredSteps(deps.ownSteps)
@@ -179,7 +193,7 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
       }),
     )
     if (deps.reason) journal.note(`reason: ${deps.reason}`)
-    return await executeRun(deps, { folder, journal, parts, target, lock }, true)
+    return await runLocked(deps, { folder, journal, parts, target, lock }, true)
   } finally {
     await deps.sharing?.end()
     await lock.release()
@@ -240,7 +254,7 @@ export const resumeRun = async <Options>(
     if (computePlanDigest(parts) !== past.planDigest)
       journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
     for (const note of notes) journal.note(note)
-    return await executeRun(deps, { folder, journal, parts, target, lock }, false)
+    return await runLocked(deps, { folder, journal, parts, target, lock }, false)
   } finally {
     await deps.sharing?.end()
     await lock.release()
@@ -267,7 +281,7 @@ interface LockedRun {
   readonly lock: HeldLock
 }
 
-const executeRun = async (
+const runLocked = async (
   deps: RunDeps<never>,
   { folder, journal, parts, target, lock }: LockedRun,
   fresh: boolean,
@@ -280,7 +294,7 @@ const executeRun = async (
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
   const own = new OwnStepRunner(context, folder)
-  const ending = await runToEnd(context, async () => {
+  const walk = async (): Promise<void> => {
     try {
       if (fresh) {
         await runPreflight(deps, journal)
@@ -297,35 +311,25 @@ const executeRun = async (
     )
     await own.runLeftovers()
     noteOpenIntents(context)
-  }).finally(stopRtoWatch)
+  }
+  const thrown = await walk().then(
+    () => null,
+    (error: unknown) => ({ error }),
+  )
+  stopRtoWatch()
+  const ending = thrown === null ? judgeCompletedRun(context) : judgeHaltedRun(context, thrown.error)
   await undoTemporaryChanges(context)
   const ended = await finishOwnSteps(context, own, { ...ending, hint: await adviseAfterRun(context, ending) })
   context.samples.flush()
-  const { outcome, examined, exit, why, hint, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ended
-  const measured = { rtoSeconds, rpoRecords, rpoSeconds, lossAccepted }
-  recordRunFinished(journal, {
-    type: 'run.finished',
-    run: folder.id,
-    outcome,
-    examined,
-    exitCode: EXIT_CODES[exit].code,
-    ...measured,
-    why,
-    hint,
-  })
+  const { exit, examined, ...shared } = { run: folder.id, ...ended }
+  recordRunFinished(journal, { type: 'run.finished', ...shared, examined, exitCode: EXIT_CODES[exit].code })
   await pager?.close()
   journal.close()
-  return {
-    run: folder.id,
-    outcome,
-    exit,
-    ...measured,
-    why,
-    hint,
-    survey: context.surveyMemory.last,
-    finding: context.surveyMemory.finding,
-    gates: context.gates,
-  }
+  // A bug in kdr has taken the same way out. The command reports it with its stack.
+  if (thrown !== null && exit === 'failed' && !(thrown.error instanceof RunHalt || thrown.error instanceof KdrError))
+    throw thrown.error
+  const { last: survey, finding } = context.surveyMemory
+  return { ...shared, exit, survey, finding, gates: context.gates }
 }
 
 /** Shows how a run ended, even if the journal can no longer be written. */
@@ -348,7 +352,7 @@ const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<voi
   if (approver.missingFlags === undefined) return
   const plan = await rehearseWithRetry(deps, journal)
   if (plan.outcome === 'refused' || plan.outcome === 'unknown')
-    throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint)
+    throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint, plan.verdict)
   const missing = approver.missingFlags(plan.gates)
   if (missing.length > 0) throw approvalMissingError(missing)
 }

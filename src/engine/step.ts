@@ -6,6 +6,7 @@ import type { Known } from '../model/known.ts'
 import type { OwnStep } from '../model/own-steps.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import type { ProbeResults, Survey, SurveyAspect, Verdict } from '../model/survey.ts'
+import type { Coverage, Shortfall } from '../model/verdict.ts'
 import type { PlatformCommands } from '../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
@@ -28,7 +29,12 @@ export type StepResolution<T> =
   /** Nothing to do, with the reason. */
   | { readonly nothing: string }
   /** The run must not continue: the reason, and what to do instead. */
-  | { readonly blocked: string; readonly hint?: string; readonly secondFailure?: true }
+  | {
+      readonly blocked: string
+      readonly hint?: string
+      readonly secondFailure?: true
+      readonly nothingToRecover?: true
+    }
   | { readonly unknown: string; readonly hint?: string }
 
 export interface GuardRefusal {
@@ -111,6 +117,8 @@ interface StepDefinition<T> {
    * state that it was resolved against.
    */
   readonly done: (now: Survey, target: T) => StepProgress
+  /** Pure: the target for the next survey of the wait, for a claim that must hold in all of them. */
+  readonly track?: (now: Survey, target: T) => T
   /** `scalesWithCluster`: the deadline is for a small cluster, see `computeStepTimeout`. */
   readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly scalesWithCluster?: true }
   /** A step that reads has found nothing that the operator must know: only `-v` shows its result. */
@@ -127,6 +135,14 @@ interface StepDefinition<T> {
    * verified.
    */
   readonly examined?: (now: Survey, target: T) => Evidence | null
+  /** What the run does not bring back. One that is not accepted makes the run incomplete. */
+  readonly shortfalls?: (now: Survey, target: T) => readonly Shortfall[]
+  readonly coverage?: (now: Survey, target: T) => Coverage
+  /**
+   * Clients may write once this step is done or had nothing to do. From then on, a resume does not look at it again if
+   * it is a write step. `earlier-steps`: nor at the write steps before it.
+   */
+  readonly closes?: 'itself' | 'earlier-steps'
   /** Lost acknowledged records for the RPO, as far as they are known once this step is done. */
   readonly loss?: (now: Survey, target: T) => Known<number>
   /**
@@ -163,7 +179,9 @@ export interface WriteStep<T> extends StepDefinition<T> {
   /** How long its guards may lack information, if that is not `GUARD_RETRY_TIMEOUT_MS`. */
   readonly guardTimeout?: Millis
   /** The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. */
-  readonly recheckOnResume?: true
+  readonly recheckOnResume?: true | 'even-if-closed'
+  /** Set by `perform`: what `act` has returned. The engine journals it, and puts it back at a resume. */
+  readonly receipt?: { value: unknown }
   /** Takes the effect back if the run ends early. It runs without a question, so the preview must announce it. */
   readonly undo?: Step
   /** The recovery works without this step: if the operator declines it, the run continues. */
@@ -204,10 +222,18 @@ export interface RunbookPhase {
   readonly parts: readonly RunbookPart[]
 }
 
+interface SurveyReader {
+  /** true: its function gets a fresh survey. `last`: the last one is enough. Omitted: it reads only decisions. */
+  readonly readsSurvey?: true | 'last'
+}
+
+/** A function that takes the survey must say which one it needs. */
+type SurveyRequirement<Key extends string> = Required<SurveyReader> | Record<Key, () => unknown>
+
 /**
  * Repeats its parts for each item, and lists the items again after each one. The item's key is part of its steps' keys.
  */
-export interface ForEachPart {
+export interface ForEachPart extends SurveyReader {
   readonly kind: 'forEach'
   readonly id: string
   readonly title: string
@@ -232,7 +258,7 @@ interface ChoiceBranch {
 }
 
 /** Takes one of its branches. All are declared, so that the page and the preview can show them. */
-export interface ChoicePart {
+export interface ChoicePart extends SurveyReader {
   readonly kind: 'choose'
   readonly id: string
   readonly title: string
@@ -341,6 +367,38 @@ type ProofRequirement<T> =
 export const inspect = <T>(spec: ReadStepSpec<T> & ProofRequirement<T>): Step => toReadStep<T>(spec)
 export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => toStep(spec, spec.preview)
 
+type PerformSpec<T, Receipt> = Omit<WriteStepSpec<T>, 'act' | 'done' | 'receipt' | 'expect' | 'coverage'> &
+  Partial<Pick<WriteStepSpec<T>, 'expect'>> & {
+    /** Resolves when the work is done. The receipt is plain data. */
+    readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<Receipt>
+    readonly summary: (receipt: Receipt, target: T) => string
+    readonly coverage?: (receipt: Receipt) => Coverage
+  }
+
+/**
+ * A write step whose result no survey shows: it is done when `act` returns its receipt. A resume resolves it again if
+ * the journal has no receipt, and also if it is a probe or has `recheckOnResume`.
+ */
+export const perform = <T, Receipt = string>(spec: PerformSpec<T, Receipt> & NoOptionalFields<T>): Step => {
+  const { summary, coverage, ...shared }: PerformSpec<T, Receipt> = spec
+  const receipt: { value: unknown } = { value: undefined }
+  const step: WriteStepSpec<T> = {
+    expect: (now) => now,
+    ...shared,
+    ...(coverage && { coverage: () => coverage(receipt.value as Receipt) }),
+    receipt,
+    act: async (world, target, signal) => {
+      receipt.value = undefined
+      receipt.value = (await spec.act(world, target, signal)) ?? null
+    },
+    done: (_, target) =>
+      receipt.value === undefined
+        ? { state: 'not-started', detail: 'kdr has not seen it finish' }
+        : { state: 'done', detail: summary(receipt.value as Receipt, target) },
+  }
+  return toStep(step, spec.preview)
+}
+
 /** A step read a decision that was not taken. This happens only in a dry run after a refusal. */
 export class UndecidedError extends Error {
   constructor(step: string) {
@@ -379,8 +437,14 @@ export const phase = (id: string, title: string, ...parts: readonly RunbookPart[
   title,
   parts,
 })
-export const forEach = (definition: Omit<ForEachPart, 'kind'>): ForEachPart => ({ kind: 'forEach', ...definition })
-export const choose = (definition: Omit<ChoicePart, 'kind'>): ChoicePart => ({ kind: 'choose', ...definition })
+export const forEach = (definition: Omit<ForEachPart, 'kind'> & SurveyRequirement<'items'>): ForEachPart => ({
+  kind: 'forEach',
+  ...definition,
+})
+export const choose = (definition: Omit<ChoicePart, 'kind'> & SurveyRequirement<'pick'>): ChoicePart => ({
+  kind: 'choose',
+  ...definition,
+})
 
 /** A write step has guards, a gate and an intent. */
 export const isWriteStep = (step: Step): step is Extract<Step, WriteStep<unknown>> =>

@@ -2,6 +2,8 @@
 // at the deadline (see timeouts.ts), or at once if waiting cannot help. After a timeout the work may still go on, and
 // the message says so. Between two full surveys it may take partial ones, which cost little in a large cluster. Only a
 // full one ends a wait.
+
+import { omitUndefined } from '../collections.ts'
 import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { ProgressUpdate } from '../ports/world.ts'
@@ -188,6 +190,7 @@ export const settleStep = async (
   const { journal, deps, world } = context
   const { clock } = deps.ports
   const deadline = Math.max(computeStepTimeout(context, step), step.minTimeout?.(target) ?? 0)
+  let tracked = target
   const result = await waitUntilDone({
     clock,
     deadline,
@@ -196,7 +199,10 @@ export const settleStep = async (
     signal: deps.interrupt.signal,
     fullSurvey: () => world.survey(step.aspects),
     partialSurvey: createPartialSurvey(world, step),
-    done: (now) => step.done(now, target),
+    done: (now) => {
+      tracked = step.track?.(now, tracked) ?? tracked
+      return step.done(now, tracked)
+    },
   })
   if (result.result === 'second-failure') throw new SecondFailure(result.why)
   if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
@@ -204,6 +210,11 @@ export const settleStep = async (
   if (loss !== undefined) context.lost = loss
   const window = step.lossWindow?.(result.survey, target)
   if (window !== undefined) context.lostWindow = window
+  const findings = omitUndefined({
+    shortfalls: step.shortfalls?.(result.survey, target),
+    coverage: step.coverage?.(result.survey, target),
+  })
+  context.findings.set(key, findings)
   publishDecision(context, step, key, target)
   context.skipped.delete(key)
   const seconds = (clock.monotonic() - since) / 1000
@@ -218,6 +229,8 @@ export const settleStep = async (
     detail: result.detail,
     seconds,
     proves: step.proves ?? null,
+    ...findings,
+    ...omitUndefined({ routine: step.isRoutine?.(target) }),
     ...(window === undefined ? {} : { lossSeconds: window.known ? window.value / 1000 : null }),
   })
   context.open.delete(key)

@@ -7,6 +7,8 @@ export interface RunMeasurements {
   readonly drill: boolean
   /** The run ended with a verified recovery. */
   readonly recovered: boolean
+  /** It is no recovery, but its loss counts. */
+  readonly incomplete?: boolean
   /** null: not known. */
   readonly rtoSeconds: number | null
   readonly rpoRecords: number | null
@@ -21,7 +23,7 @@ export interface RunStatistic {
 }
 
 export interface AchievedObjectives {
-  /** Finished runs, and how many of them recovered the cluster. Only those have figures. */
+  /** Finished runs, and how many of them recovered the cluster. Only those have a time. */
   readonly runs: number
   readonly recovered: number
   readonly rtoSeconds: RunStatistic | null
@@ -48,11 +50,12 @@ export const computeAchievedObjectives = (
 ): AchievedObjectives => {
   const all = runs.filter((run) => run.scenario === scenario && run.drill === drill)
   const recovered = all.filter((run) => run.recovered)
+  const ended = all.filter((run) => run.recovered || run.incomplete)
   return {
     runs: all.length,
     recovered: recovered.length,
     rtoSeconds: computeStatistic(recovered.map(({ rtoSeconds }) => rtoSeconds)),
-    rpoRecords: computeStatistic(recovered.map(({ rpoRecords }) => rpoRecords)),
-    rpoSeconds: computeStatistic(recovered.map(({ rpoSeconds }) => rpoSeconds)),
+    rpoRecords: computeStatistic(ended.map(({ rpoRecords }) => rpoRecords)),
+    rpoSeconds: computeStatistic(ended.map(({ rpoSeconds }) => rpoSeconds)),
   }
 }

@@ -73,6 +73,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
   /** The run's folder, from which these paths lead. Omitted in a dry run. */
   readonly folder?: string
+  /** Whether this run has seen the step with this key done, also before a resume. Omitted in a dry run. */
+  readonly hasSettled?: (key: string) => boolean
   /** Long work may call it at any rate. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }

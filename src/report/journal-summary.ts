@@ -3,8 +3,10 @@
 import { compact } from '../collections.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
+import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES } from '../errors.ts'
+import { isIncomplete, type RunVerdict } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
 export type JournalLineOf<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
@@ -149,29 +151,36 @@ export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'
   return scored?.type === 'drill.scored' && scored.problems.length > 0 ? scored : null
 }
 
-export const isIncompleteRestore = (lines: readonly JournalLine[]): boolean => {
-  const report = lines
-    .filter(isLineType('step.settled'))
-    .findLast(({ target }) => typeof target === 'object' && target !== null && 'notRestored' in target)
-  return (report?.target as { readonly status?: unknown } | undefined)?.status === 'incomplete'
-}
+export type FinishedRun = Extract<RunEvent, { readonly type: 'run.finished' }> & { readonly verdict: RunVerdict }
 
-/** What spoils the good outcome of a run; empty: nothing. */
+/** `at least 500 records`, if a run lacks more than it could count. */
+export const formatLostRecords = ({ rpoRecords, verdict }: FinishedRun): string =>
+  `${verdict.shortfalls.length > 0 ? 'at least ' : ''}${plural(rpoRecords ?? 0, 'record')}`
+
+/** A late resume passes several marks at once. Only the missed target is worth a line. */
+export const isOvertakenMark = (mark: Extract<RunEvent, { readonly type: 'rto.used' }>): boolean =>
+  mark.percent < 100 && mark.elapsedSeconds >= mark.rtoTargetSeconds
+
+/** What spoils the outcome of a run that has reached its end; empty: nothing. */
 export const listRunCaveats = (
   lines: readonly JournalLine[],
   finished: JournalLineOf<'run.finished'>,
+  { withLoss = true } = {},
 ): readonly string[] => {
-  const { rpoRecords, rpoSeconds, rtoSeconds, exitCode } = finished
-  const target = lines.find(isLineType('run.started'))?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY
-  const caveats = compact([
+  const end = readRunEnd(finished, lines)
+  const { rpoRecords, rpoSeconds, verdict } = end
+  if (!hasRunSucceeded(end) && !isIncomplete(verdict)) return []
+  const period = rpoSeconds ? `the records of ${formatSeconds(rpoSeconds)}` : null
+  const lost = rpoRecords ? formatLostRecords(end) : period
+  return compact([
     findDrillFailure(lines) !== null && 'the drill failed',
-    ...(rpoRecords ? [`${plural(rpoRecords, 'record')} lost`] : []),
-    ...(rpoSeconds && !rpoRecords ? [`the records of ${formatSeconds(rpoSeconds)} lost`] : []),
-    isIncompleteRestore(lines) && 'the restore is incomplete',
-    exitCode === EXIT_CODES.stopped.code && 'a step of your own is not done',
-    rtoSeconds !== null && rtoSeconds > target && 'time target missed',
+    withLoss && lost !== null && `${lost} lost`,
+    isIncomplete(verdict) && 'the restore is incomplete',
+    verdict.shortfalls.some(({ accepted }) => accepted) && 'gaps were accepted',
+    end.exitCode === EXIT_CODES.stopped.code && 'a step of your own is not done',
+    verdict.missedTargets.includes('rto') && 'time target missed',
+    verdict.missedTargets.includes('rpo') && lost === null && 'a target was missed',
   ])
-  return caveats.length === 0 && exitCode === EXIT_CODES.breached.code ? ['a target was missed'] : caveats
 }
 
 const SUCCESS_LABELS: Readonly<Record<RunKind, string>> = {
@@ -194,4 +203,4 @@ export const formatRunOutcome = (lines: readonly JournalLine[], finished: Journa
 
 /** The outcome with what spoils it: `recovered, 3 records lost`. */
 export const describeRunResult = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string =>
-  [formatRunOutcome(lines, finished), ...(hasRunSucceeded(finished) ? listRunCaveats(lines, finished) : [])].join(', ')
+  [formatRunOutcome(lines, finished), ...listRunCaveats(lines, finished)].join(', ')

@@ -56,9 +56,9 @@ const describeEarlierRuns = ({ runs, recovered, rtoSeconds }: AchievedObjectives
   return `${recovered === runs ? plural(runs, one) : `${recovered} of ${plural(runs, one)} recovered`}${times}`
 }
 
-const describeLostAmount = ({ records, seconds }: ReportLoss): string => {
+const describeLostAmount = ({ records, seconds, atLeast }: ReportLoss): string => {
   const found = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${formatSeconds(seconds)}`] : [])]
-  if (found.length > 0) return found.join(', ')
+  if (found.length > 0) return `${atLeast ? 'at least ' : ''}${found.join(', ')}`
   return records === null && seconds === null ? 'not known' : 'none'
 }
 

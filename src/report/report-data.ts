@@ -1,6 +1,7 @@
 // The lessons-learned page of the runbook as data. Markdown, HTML and JSON show the same.
 import type { Effect } from '../engine/step.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
+import type { RunVerdict } from '../model/verdict.ts'
 import type { RunKind } from './journal-summary.ts'
 
 /** Something that happened during the run. `seconds` counts from the start of the run. */
@@ -58,6 +59,8 @@ export interface ReportLoss {
   readonly targetSeconds: number | null
   readonly records: number | null
   readonly seconds: number | null
+  /** More may be lost than the run could count. */
+  readonly atLeast?: boolean
   readonly accepted: readonly string[]
 }
 
@@ -74,6 +77,7 @@ export interface IncidentReport {
   readonly outcome: string | null
   /** Why the run ended as it did. */
   readonly why: string | null
+  readonly verdict: RunVerdict | null
   readonly summary: string
   /** What spoils a good outcome, such as lost records. */
   readonly caveats: readonly string[]

@@ -3,9 +3,11 @@
 
 import { compact, unique } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
+import { isRoutineResult, readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { getGuardName } from '../model/guards.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
+import { isIncomplete } from '../model/verdict.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../units.ts'
 import {
   capitalizeSentence,
@@ -40,7 +42,7 @@ type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'a
 /** What was already wrong, as the run noted it before it changed anything; null: nothing. */
 const findEarlierProblems = (lines: readonly JournalLine[]): string | null => {
   const noted = lines.filter(isLineType('step.settled')).find(({ step }) => step === 'note-before')
-  return noted === undefined || noted.detail === 'no other problem' ? null : noted.detail
+  return noted === undefined || isRoutineResult(noted) ? null : noted.detail
 }
 
 const listSkippedSteps = (lines: readonly JournalLine[]): readonly string[] =>
@@ -92,7 +94,7 @@ const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportD
     ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
     ...lines
       .filter(isLineType('note'))
-      .flatMap(({ text }) => (text.startsWith('no survey was saved') ? [capitalizeSentence(text)] : [])),
+      .flatMap((note) => (readNoteKind(note) === 'no-survey' ? [capitalizeSentence(note.text)] : [])),
   ])
 }
 
@@ -190,6 +192,7 @@ const computeLoss = (
     records: lostInDrill > 0 ? lostInDrill : provenLoss(finished?.rpoRecords),
     seconds: provenLoss(finished?.rpoSeconds ?? accepted?.lossSeconds),
     accepted: finished?.lossAccepted ?? [],
+    ...(finished?.verdict?.shortfalls.length ? { atLeast: true } : {}),
   }
 }
 
@@ -208,7 +211,6 @@ const formatSummary = (
   { finished, unreadable, lines }: ReportRequest,
   budget: RtoUsage | null,
   kind: IncidentReport['kind'],
-  caveats: readonly string[],
 ): string => {
   const isTimed = hasObjectives(kind)
   if (budget === null) return 'The beginning of the journal is missing.'
@@ -216,16 +218,20 @@ const formatSummary = (
   const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
   if (finished === null) return `Not finished after ${time}.`
   const outcome = formatRunOutcome(lines, finished)
-  const label = capitalizeSentence(`${OUTCOME_LABELS[outcome] ?? outcome} `).trim()
+  const isWhole = !isIncomplete(readRunEnd(finished, lines).verdict)
+  const label = capitalizeSentence(`${(isWhole && OUTCOME_LABELS[outcome]) || outcome} `).trim()
   const ended = isTimed && budget.verified ? `${label}, in ${time}` : label
   // The loss of a recovery has a sentence of its own.
-  const others = caveats.filter((caveat) => !(kind === 'recovery' && caveat.endsWith(' lost')))
+  const others = listRunCaveats(lines, finished, { withLoss: kind !== 'recovery' })
   return others.length === 0 ? `${ended}.` : `${ended}, but: ${others.join('; ')}.`
 }
 
 /** null: a run that has changed nothing and found no loss has nothing to say about it. */
-const describeLoss = ({ records, seconds }: ReportLoss, finished: ReportRequest['finished']): string | null => {
-  if (records) return `${plural(records, 'record was', 'records were')} lost.`
+const describeLoss = (
+  { records, seconds, atLeast }: ReportLoss,
+  finished: ReportRequest['finished'],
+): string | null => {
+  if (records) return `${atLeast ? 'At least ' : ''}${plural(records, 'record was', 'records were')} lost.`
   if (seconds) return `The records of ${formatSeconds(seconds)} were lost.`
   if (records === 0 || seconds === 0) return 'No record was lost.'
   if (finished === null) return 'It is not known yet whether records were lost.'
@@ -274,7 +280,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
   const { lines, run, finished, detected, earlier, next } = request
   const started = lines.find(isLineType('run.started'))
   const kind = started === undefined ? null : getRunKind(started)
-  const caveats = finished !== null && hasRunSucceeded(finished) ? listRunCaveats(lines, finished) : []
+  const caveats = finished === null ? [] : listRunCaveats(lines, finished)
   const budget = started === undefined ? null : computeRtoUsage(lines, started, finished)
   const loss = started === undefined ? null : computeLoss(lines, started, finished)
   const draft = {
@@ -289,10 +295,11 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     state: getReportState(request),
     outcome: finished?.outcome ?? null,
     summary: compact([
-      formatSummary(request, budget, kind, caveats),
+      formatSummary(request, budget, kind),
       kind === 'recovery' && loss !== null && request.unreadable === null && describeLoss(loss, finished),
     ]).join(' '),
     caveats,
+    verdict: finished?.verdict ?? null,
     missing: listJournalGaps(request),
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,

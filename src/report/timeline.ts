@@ -1,6 +1,7 @@
 // What a journal says about the course of a run: the cause, the timeline, the decisions, and where the time went.
 
 import type { JournalLine } from '../engine/journal.ts'
+import { readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import { getGuardName } from '../model/guards.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
@@ -16,6 +17,7 @@ import {
   formatSeconds,
   formatStepName,
   hasVerifiedRecovery,
+  isOvertakenMark,
   isStepResult,
   type JournalLineOf,
   type StepResultLine,
@@ -138,14 +140,15 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
     case 'drill.scored':
       return describeDrillScore(line)
     case 'rto.used':
+      if (isOvertakenMark(line)) return null
       return line.percent < 100
         ? `${line.percent} % of the time target was used`
         : `The time target of ${formatSeconds(line.rtoTargetSeconds)} was missed`
     case 'note':
-      // The first note only asks for patience. The second one is among the detection gaps.
-      return /^(?:kdr saves a survey|no survey was saved)/.test(line.text) ? null : capitalizeSentence(line.text)
+      // One kind only asks for patience. The other one is among the detection gaps.
+      return readNoteKind(line) === undefined ? capitalizeSentence(line.text) : null
     case 'run.finished':
-      return `The run ended: ${describeEnd(lines, line)}`
+      return `The run ended: ${describeEnd(lines, readRunEnd(line, lines))}`
     default:
       return null
   }

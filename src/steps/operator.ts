@@ -257,8 +257,8 @@ const withOperator = (id: string, title: string, parts: readonly RunbookPart[], 
     title: `if an operator creates the pods: ${title}`,
     isRare: true,
     sample: () => parts,
-    // A function without declared parameters gets the last survey, and costs other platforms no new one.
-    items: (...[now]) => {
+    readsSurvey: 'last',
+    items: (now) => {
       const operator = findOperator(now)
       return operator !== null && applies() ? [{ key: id, title: operator.name, parts }] : []
     },

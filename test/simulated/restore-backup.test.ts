@@ -128,7 +128,7 @@ describe('restore of a backup', () => {
       groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }],
     })
     const { deps, events } = composeRestore(second, store, { name, topicPrefix: 'dr-' })
-    expect((await startRun(deps)).why).toBe('recovered and verified')
+    expect((await startRun(deps)).exit).toBe('backupIncomplete')
     expect(findRestoreReport(events)).toMatchObject({
       status: 'incomplete',
       groups: 0,
@@ -162,7 +162,9 @@ describe('restore of a backup', () => {
       (await backup.groupOffsets(...asked)).map((group) => ({ ...group, state }))
     const ports = { ...again.deps.ports, backup: { ...backup, groupOffsets } }
     const { observe } = composeRun({ ...second, ports }).deps
-    expect((await startRun({ ...again.deps, ports, observe })).exit).toBe('ok')
+    expect((await startRun({ ...again.deps, ports, observe })).exit).toBe(
+      status === 'complete' ? 'ok' : 'backupIncomplete',
+    )
     expect(findRestoreReport(again.events)).toMatchObject({ status, notRestored: { length: said } })
   })
 
@@ -264,7 +266,7 @@ describe('restore of a backup', () => {
     await second.write.restore.deleteRecords(gone, signal)
     const left = await dumpAllPartitions(second)
     const again = composeRestore(second, store, { name })
-    expect((await startRun(again.deps)).exit).toBe('ok')
+    expect(await startRun(again.deps)).toMatchObject({ exit: 'backupIncomplete', rpoRecords: 99 })
     expect(await dumpAllPartitions(second)).toEqual(left)
     const report = findRestoreReport(again.events)
     expect(report).toMatchObject({ status: 'incomplete', records: 350 - 129, offsets: 'preserved', groups: 1 })

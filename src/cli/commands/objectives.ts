@@ -84,8 +84,8 @@ const getRpoColumns = ({ rpoTargetRecords, rpoTargetSeconds }: ObjectiveRow): Ob
 
 const UNVERIFIED_RUNS_NOTE = [
   '',
-  'Only verified recoveries have figures. The other runs may have taken longer or',
-  'lost more: kdr runs list shows them.',
+  'Only verified recoveries have figures, and incomplete ones their known loss.',
+  'The other runs may have taken longer or lost more: kdr runs list shows them.',
 ]
 
 export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string[] => [

@@ -6,6 +6,7 @@ import type { RunEvent } from '../../engine/events.ts'
 import { isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
+import { isOvertakenMark } from '../../report/journal-summary.ts'
 import {
   formatDurationSeconds,
   formatPagingEvent,
@@ -91,6 +92,7 @@ export class Checklist {
       case 'page.ended':
         return this.#formatItem(`${event.delivered ? style.none : style.red(style.bad)} ${formatPagingEvent(event)}`)
       case 'rto.used':
+        if (isOvertakenMark(event)) return []
         return this.#formatItem((event.percent < 100 ? style.yellow : style.red)(formatRtoUsage(event)))
       default:
         return 'key' in event ? this.#belowHeadings(this.#formatStepEvent(event)) : []

@@ -2,7 +2,7 @@
 // it.
 import type { RunEvent } from '../../engine/events.ts'
 import { writeReportFile } from './atomic-file.ts'
-import type { RunEventOfType } from './run-messages.ts'
+import { formatRunVerdict, type RunEventOfType } from './run-messages.ts'
 
 interface JunitCase {
   readonly name: string
@@ -48,18 +48,16 @@ export const formatJunitXml = (suite: string, cases: readonly Readonly<JunitCase
   )
 }
 
+const UNFINISHED = { seconds: 0, result: 'error', message: 'did not finish' } as const
+const PASSED_BEFORE = { result: 'skipped', message: 'passed before the resume' } as const
+
 export const createJunitReport = (): JunitReport => {
   const cases = new Map<string, JunitCase>()
-  let suite = 'kdr'
+  let started: RunEventOfType<'run.started'> | null = null
   let phase = 'run'
+  const suite = () => started?.scenario ?? 'kdr'
   const at = (key: string): JunitCase => {
-    const found = cases.get(key) ?? {
-      name: key,
-      group: `${suite}.${phase}`,
-      seconds: 0,
-      result: 'error',
-      message: 'did not finish',
-    }
+    const found = cases.get(key) ?? { name: key, group: `${suite()}.${phase}`, ...UNFINISHED }
     cases.set(key, found)
     return found
   }
@@ -67,10 +65,14 @@ export const createJunitReport = (): JunitReport => {
     cases.set(key, { ...at(key), result, message, seconds })
   }
   const sink = (event: RunEvent): void => {
-    if (event.type === 'run.started') suite = event.scenario
+    if (event.type === 'run.started') started = event
     else if (event.type === 'phase.started') phase = event.phase
     else if (event.type === 'step.started')
-      cases.set(event.key, { ...at(event.key), name: event.title, result: 'error', message: 'did not finish' })
+      cases.set(event.key, {
+        ...at(event.key),
+        name: event.title,
+        ...(event.passedBefore ? PASSED_BEFORE : UNFINISHED),
+      })
     else if (event.type === 'step.settled') settle(event.key, 'passed', '', event.seconds)
     else if (event.type === 'step.nothing') settle(event.key, 'skipped', event.why)
     else if (event.type === 'step.skipped') settle(event.key, 'skipped', event.reason)
@@ -79,15 +81,24 @@ export const createJunitReport = (): JunitReport => {
       settle(event.key, event.kind === 'failed' || event.kind === 'refused' ? 'failure' : 'error', event.why)
     else if (event.type === 'guard.refused') guard(event)
     else if (event.type === 'run.finished')
-      settle('run', event.exitCode === 0 ? 'passed' : 'failure', event.why, event.rtoSeconds ?? 0)
+      settle(
+        'run',
+        event.exitCode === 0 ? 'passed' : 'failure',
+        formatRunVerdict(event, started).join('\n'),
+        event.rtoSeconds ?? 0,
+      )
   }
   const guard = (event: RunEventOfType<'guard.refused'>): void => {
     const key = `${event.key} ${event.guard}`
     settle(key, event.forced ? 'skipped' : 'failure', `${event.forced ? 'forced: ' : ''}${event.because}`)
-    cases.set(key, { ...at(key), name: `${event.guard} before ${event.key}`, group: `${suite}.guards` })
+    cases.set(key, { ...at(key), name: `${event.guard} before ${event.key}`, group: `${suite()}.guards` })
   }
-  return { sink, text: () => formatJunitXml(suite, [...cases.values()]) }
+  return { sink, text: () => formatJunitXml(suite(), [...cases.values()]) }
 }
 
 export const writeJunit = (file: string, text: string): void =>
   writeReportFile(file, text, { what: 'the JUnit report', code: 'junit-unwritable', mode: 0o666 })
+
+/** The file until the run has finished: CI must not take a killed kdr for a success. */
+export const writeUnfinishedJunit = (file: string): void =>
+  writeJunit(file, formatJunitXml('kdr', [{ name: 'run', group: 'kdr.run', ...UNFINISHED }]))

@@ -1,13 +1,17 @@
 // Sentences that all renderers share: the time against the target, the end of a run, the question of a gate.
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
+import { readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import { isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
   describePageDelivery,
+  type FinishedRun,
+  formatLostRecords,
   getRunKind,
   hasObjectives,
   hasRunSucceeded,
@@ -150,47 +154,28 @@ export const formatResumeCommand = ({
   return scenario === VERIFY_RUNBOOK_ID ? kdr('verify') : kdr('runs', 'resume', run)
 }
 
-const formatOutcomeHeadline = (finished: RunEventOfType<'run.finished'>, dryRun: boolean, kind: RunKind): string => {
-  if (finished.outcome === 'recovered' && finished.exitCode === EXIT_CODES.backupIncomplete.code)
-    return 'RECOVERED, but the restore is INCOMPLETE'
+const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: RunKind): string => {
+  const { cause, missedTargets } = finished.verdict
+  if (cause === 'incomplete') return 'RECOVERED, but the restore is INCOMPLETE'
   const other = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (other !== undefined) return other
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
   if (dryRun && finished.outcome === 'unknown') return 'DRY RUN: kdr cannot see what it needs'
   if (dryRun) return 'DRY RUN: kdr would refuse this recovery'
-  if (finished.exitCode === 130 || finished.exitCode === 143) return 'INTERRUPTED before anything changed'
-  if (finished.exitCode === 4) return 'APPROVAL MISSING, nothing changed'
-  if (finished.outcome === 'unverified' && finished.exitCode === 9)
-    return 'RECOVERED, but kdr cannot tell whether records were lost'
-  return finished.outcome === 'recovered' && finished.exitCode === 9
+  if (cause !== null && cause in SIGNAL_EXITS)
+    return finished.exitCode === EXIT_CODES.stopped.code
+      ? `${OUTCOME_LABELS.stopped}, by ${cause === 'SIGINT' ? 'Ctrl-C' : cause}`
+      : 'INTERRUPTED before anything changed'
+  if (finished.exitCode === EXIT_CODES.approvalMissing.code) return 'APPROVAL MISSING, nothing changed'
+  if (cause === 'loss-unknown') return 'RECOVERED, but kdr cannot tell whether records were lost'
+  return finished.outcome === 'recovered' && missedTargets.length > 0
     ? 'RECOVERED and verified, but a target was missed'
     : getOutcomeLabel(finished.outcome)
 }
 
-/** A refusal ends with everything that its guard protects. The journal has the whole list. */
+/** Shortens a list in brackets at the end, such as all that a guard protects. The journal has the whole list. */
 export const shortenRefusal = (why: string): string =>
-  why.includes(' refuses: ')
-    ? why.replace(/ \[([^[\]]*)\]$/, (_, names: string) => ` [${joinWithLimit(names.split(', '))}]`)
-    : why
-
-/** The parts of a run's reason that its headline, or its line about the loss, already say. */
-const REPEATED_REASON_PATTERNS = [
-  /^(declined|stopped by the operator|the recovery is not verified|kdr cannot tell whether records were lost): /,
-  /^recovered and verified(; the records of [^;,]+ are lost(, as accepted|; no one accepted this loss)?)?(; |$)/,
-]
-
-const formatOutcomeLine = (finished: RunEventOfType<'run.finished'>, dryRun: boolean, kind: RunKind): string => {
-  const head = formatOutcomeHeadline(finished, dryRun, kind)
-  const why = REPEATED_REASON_PATTERNS.reduce((text, pattern) => text.replace(pattern, ''), finished.why)
-  const isRedundant =
-    head === 'PASSED' ||
-    head.startsWith('INTERRUPTED') ||
-    head.toLowerCase().includes(why.toLowerCase()) ||
-    why.startsWith('dry run:')
-  if (isRedundant) return head
-  const signal = /^stopped by (SIG\w+) part-way$/.exec(why)?.[1]
-  return signal === undefined ? `${head}: ${shortenRefusal(why)}` : `${head}, by ${signal.replace('SIGINT', 'Ctrl-C')}`
-}
+  why.replace(/ \[([^[\]]*)\]$/, (_, names: string) => ` [${joinWithLimit(names.split(', '))}]`)
 
 const formatLostPeriod = (lost: number): string => `the records of ${formatDurationSeconds(lost)}`
 
@@ -203,39 +188,40 @@ const formatRpoVerdict = (lost: number, target: number | null, isMet: boolean): 
 }
 
 /** Only a verified recovery meets or misses its target. Any other run has used a part of it. */
-const formatTimeResult = (
-  finished: RunEventOfType<'run.finished'>,
-  started: RunEventOfType<'run.started'>,
-): string | null => {
+const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string | null => {
   const { rtoSeconds } = finished
   const rto = `RTO ${formatDurationSeconds(started.rtoTargetSeconds)}`
   if (rtoSeconds === null || !hasVerifiedRecovery(finished)) {
     const elapsed = Date.parse(finished.at) - Date.parse(started.at)
     return Number.isNaN(elapsed) ? null : `Time: ${formatDuration(elapsed)} so far; ${rto}`
   }
-  const verdict = rtoSeconds <= started.rtoTargetSeconds ? 'target met' : 'TARGET MISSED'
+  const verdict = finished.verdict.missedTargets.includes('rto') ? 'TARGET MISSED' : 'target met'
   const past = formatPastRtos(started.pastRunsSeconds)
   return `Time: ${formatDurationSeconds(rtoSeconds)}; ${rto}: ${verdict}${past === null ? '' : ` (${past})`}`
 }
 
 /** A run that did not recover shows the losses that it has found, and never that there are none. */
-const describeLoss = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'>): string => {
-  const { outcome, exitCode, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
-  const isFinal = outcome === 'recovered'
-  const records = rpoRecords ? plural(rpoRecords, 'acknowledged record') : null
+const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string => {
+  const { outcome, verdict: judged, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
+  const isFinal = outcome === 'recovered' && !isIncomplete(judged)
+  const records = rpoRecords ? formatLostRecords(finished) : null
   if (rpoSeconds) {
     const isAccepted = lossAccepted.length > 0
     const acceptance = isAccepted ? ', as accepted' : ', which no one has accepted'
-    const verdict = formatRpoVerdict(rpoSeconds, started.rpoTargetSeconds ?? null, isFinal && isAccepted)
+    const verdict = formatRpoVerdict(
+      rpoSeconds,
+      started.rpoTargetSeconds ?? null,
+      isFinal && !judged.missedTargets.includes('rpo'),
+    )
     return `${compact([records, formatLostPeriod(rpoSeconds)]).join(', ')}${acceptance}${verdict}`
   }
   if (records !== null) {
     const target = started.rpoTargetRecords
-    const isMissed = target !== null && rpoSeconds === null && (rpoRecords ?? 0) > target
+    const isMissed = target !== null && judged.missedTargets.includes('rpo')
     return isMissed ? `${records}; RPO ${plural(target, 'record')}: TARGET MISSED` : records
   }
-  if (isFinal && (rpoRecords === 0 || rpoSeconds === 0)) return 'no acknowledged record'
-  return outcome === 'unverified' && exitCode === 9 ? 'not known' : 'not measured'
+  if (isFinal && (rpoRecords === 0 || rpoSeconds === 0)) return 'none'
+  return judged.cause === 'loss-unknown' || isIncomplete(judged) ? 'not known' : 'not measured'
 }
 
 /** For a run that has no advice of its own. */
@@ -244,7 +230,29 @@ const formatUsualNext = (finished: RunEventOfType<'run.finished'>, started: RunE
   return finished.outcome === 'refused' ? kdr('diagnose') : formatResumeCommand(started)
 }
 
-/** The result of a run for a person: outcome, time, loss and next command, once each. */
+/** The verdict of a run for a person: outcome, time and loss, once each. */
+export const formatRunVerdict = (
+  event: RunEventOfType<'run.finished'>,
+  started: RunEventOfType<'run.started'> | null,
+): readonly string[] => {
+  const finished = readRunEnd(event, compact([started]))
+  const { detail, ownSteps, coverage } = finished.verdict
+  const dryRun = started?.mode === 'dry-run'
+  const kind = started === null ? 'recovery' : getRunKind(started)
+  const isMeasured = started !== null && !dryRun && hasObjectives(kind)
+  return compact([
+    compact([formatOutcomeHeadline(finished, dryRun, kind), detail !== null && shortenRefusal(detail)]).join(': '),
+    ...listOwnStepRemarks(ownSteps),
+    ...coverage.map(
+      ({ extent, what }) =>
+        extent !== 'all' && `${extent === 'sample' ? 'Checked in a sample' : 'Not checked'}: ${what}`,
+    ),
+    isMeasured && formatTimeResult(finished, started),
+    isMeasured && `Loss: ${describeLoss(finished, started)}`,
+  ])
+}
+
+/** The verdict, and the next command. */
 export const formatRunEnding = (
   finished: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
@@ -254,13 +262,8 @@ export const formatRunEnding = (
   const isMeasured = started !== null && !dryRun && hasObjectives(kind)
   const next = finished.hint ?? (isMeasured ? formatUsualNext(finished, started) : null)
   const isReportNext = isMeasured && finished.hint === null && isRunFinal(finished)
-  // The team's own steps that are left out or not done get a line each, whatever the outcome.
-  const [why = '', ...ownSteps] = finished.why.split(/\. (?=Left out: |NOT DONE: )/)
   return compact([
-    formatOutcomeLine({ ...finished, why }, dryRun, kind),
-    ...ownSteps,
-    isMeasured && formatTimeResult(finished, started),
-    isMeasured && `Loss: ${describeLoss(finished, started)}`,
+    ...formatRunVerdict(finished, started),
     !dryRun && !isReportNext && finished.run !== '' && `Record: ${kdr('runs', 'show', finished.run)}`,
     next !== null && `Next: ${next}`,
   ])

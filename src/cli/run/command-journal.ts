@@ -4,6 +4,7 @@ import type { EventSink, JournalOutcome } from '../../engine/events.ts'
 import { Journal } from '../../engine/journal.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { Evidence } from '../../model/evidence.ts'
+import { buildVerdict } from '../../model/verdict.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { formatInstant, type Instant } from '../../units.ts'
 import type { RunEventOfType } from '../output/run-messages.ts'
@@ -70,6 +71,7 @@ export const openCommandJournal = (
         rpoRecords: null,
         why,
         hint,
+        verdict: buildVerdict({ detail: why }),
       })
       journal.close()
     },

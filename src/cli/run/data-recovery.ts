@@ -3,7 +3,6 @@
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
-import type { RunResult } from '../../engine/interaction.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -17,8 +16,6 @@ import {
   type TopicReport,
 } from '../../steps/data/context.ts'
 import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
-import type { GroupRestorePlan } from '../../steps/restore/consumer-groups.ts'
-import type { ChosenBackup } from '../../steps/restore/context.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
 import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
@@ -34,7 +31,6 @@ import {
   toBackupName,
 } from '../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
-import { applyRestoreStatus } from './session.ts'
 
 interface DataRecoveryFlags extends CommonOptions {
   readonly group?: string
@@ -166,27 +162,19 @@ export const createDataRecoveryReporter = (columns: number) => {
     sink,
     lines,
     json: (run: object) => ({ ...run, recovery: getReport() }),
-    applyStatus: (result: RunResult): RunResult => applyRestoreStatus(result, getReport()),
   }
 }
 
-/**
- * For a rebuilt cluster: names what applications lack, with exit 20. Gaps of the backup itself do not count, because
- * the operator has accepted their loss at a gate.
- */
+/** For a rebuilt cluster: names what applications lack. */
 export const createRebuildReporter = (columns: number) => {
   let restore: RestoreReport | null = null
-  let isBackupIncomplete = false
-  let areGroupsBehind = false
+  let isLacking = false
   const sink: EventSink = (event) => {
-    if (event.type !== 'step.settled' || event.target === null) return
-    const read = <T>() => decodeJournalValue(event.target) as T
-    if (event.step === RESTORE_REPORT_STEP_ID) restore = read<RestoreReport>()
-    if (event.step === 'choose-backup') isBackupIncomplete = read<ChosenBackup>().status === 'incomplete'
-    if (event.step === 'map-groups') areGroupsBehind = read<GroupRestorePlan>().behind.length > 0
+    if (event.type === 'run.finished') isLacking = event.verdict?.shortfalls.some(({ accepted }) => !accepted) === true
+    if (event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID)
+      restore = decodeJournalValue(event.target) as RestoreReport | null
   }
-  const getReport = () =>
-    restore?.status === 'incomplete' && (areGroupsBehind || restore.undone > 0 || !isBackupIncomplete) ? restore : null
+  const getReport = () => (isLacking ? restore : null)
   return {
     sink,
     lines: (): readonly string[] => {
@@ -195,6 +183,5 @@ export const createRebuildReporter = (columns: number) => {
       return lines.length === 0 ? [] : ['', 'The cluster is back, but the restore is INCOMPLETE', ...lines]
     },
     json: (run: object) => ({ ...run, ...omitUndefined({ notRestored: getReport()?.notRestored }) }),
-    applyStatus: (result: RunResult): RunResult => applyRestoreStatus(result, getReport()),
   }
 }

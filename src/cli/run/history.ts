@@ -1,11 +1,19 @@
 // Reads the journals of earlier runs. A damaged journal is reported as unreadable; kdr never guesses from it.
 import { type JournalContents, type JournalLine, readJournal } from '../../engine/journal.ts'
+import { readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../../engine/run-state.ts'
 import { EXIT_CODES, errorMessage, usageError } from '../../errors.ts'
 import type { RunMeasurements } from '../../judgement/run-statistics.ts'
 import { toSharedIdentity } from '../../model/node.ts'
+import { isIncomplete } from '../../model/verdict.ts'
 import type { RunFolder, RunStore, SharedRunInfo } from '../../ports/run-store.ts'
-import { findDrillFailure, getRunKind, hasObjectives, type JournalLineOf } from '../../report/journal-summary.ts'
+import {
+  type FinishedRun,
+  findDrillFailure,
+  getRunKind,
+  hasObjectives,
+  type JournalLineOf,
+} from '../../report/journal-summary.ts'
 import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
 import { hours, parseInstant } from '../../units.ts'
 import { formatResumeCommand } from '../output/run-messages.ts'
@@ -14,7 +22,7 @@ export interface RunSummary {
   readonly run: string
   readonly path: string
   readonly started: JournalLineOf<'run.started'> | null
-  readonly finished: JournalLineOf<'run.finished'> | null
+  readonly finished: (JournalLineOf<'run.finished'> & FinishedRun) | null
   /** `unfinished` covers running and crashed runs: only the lock knows which. */
   readonly state: 'finished' | 'unfinished' | 'unreadable'
   readonly lines: readonly JournalLine[]
@@ -35,16 +43,15 @@ const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<
 const findRunEnd = (
   lines: readonly JournalLine[],
   started: JournalLineOf<'run.started'> | null,
-): JournalLineOf<'run.finished'> | null => {
+): RunSummary['finished'] => {
   const last = lines.findLast(
     (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> =>
       line.type === 'run.finished' || line.type === 'run.resumed',
   )
   if (last?.type !== 'run.finished') return null
+  const end = readRunEnd(last, lines)
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
-  return started?.platform === 'simulated' && last.hint !== null
-    ? { ...last, hint: formatResumeCommand(started) }
-    : last
+  return started?.platform === 'simulated' && last.hint !== null ? { ...end, hint: formatResumeCommand(started) } : end
 }
 
 /** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
@@ -121,14 +128,21 @@ export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: 
     )
 
 /**
- * Whether the run can be resumed: it has not finished, or it ended early after it had changed something. A run on a
- * store cannot be resumed, because kdr makes a new plan instead. Nor can a verification: only a new one shows the
+ * Whether a resume continues the run. A run on a store gets a new plan instead, and only a new verification shows the
  * current state. A simulated cluster ends with its drill.
  */
-export const isResumable = ({ state, started, folded, finished }: RunSummary): boolean =>
+export const acceptsResume = ({ state, started, folded, finished }: RunSummary): boolean =>
   started?.platform === 'store' || started?.platform === 'simulated' || started?.scenario === VERIFY_RUNBOOK_ID
     ? false
-    : state === 'unfinished' || (folded !== null && finished !== null && !isRunFinal(finished) && folded.changed)
+    : state === 'unfinished' ||
+      (folded !== null &&
+        finished !== null &&
+        !isRunFinal(finished) &&
+        (folded.changed || finished.outcome !== 'refused'))
+
+/** The run waits for a resume: it has not finished, or it ended early after it had changed something. */
+export const isResumable = (summary: RunSummary): boolean =>
+  acceptsResume(summary) && (summary.finished === null || summary.folded?.changed === true)
 
 /**
  * The latest run that can be resumed, on `cluster` if that is given. A run whose cluster flags have all `flagValues`
@@ -139,7 +153,9 @@ export const findLatestResumableRun = (
   cluster?: string,
   flagValues: readonly string[] = [],
 ): RunSummary => {
-  const open = listReportableRuns(store, cluster).filter(isResumable)
+  const runs = listReportableRuns(store, cluster)
+  // A run that has changed nothing counts only while it is the latest.
+  const open = [...runs.filter(isResumable), ...runs.slice(0, 1).filter(acceptsResume)]
   const found = open.find(({ started }) => flagValues.every((each) => started?.clusterFlags?.includes(each))) ?? open[0]
   if (found !== undefined) return found
   const where = cluster === undefined ? '' : ` on ${cluster}`
@@ -168,7 +184,8 @@ export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
     {
       scenario: started.scenario,
       drill: started.mode === 'drill',
-      recovered: hasRunRecovered(summary),
+      recovered: hasRunRecovered(summary) && !isIncomplete(finished.verdict),
+      ...(isIncomplete(finished.verdict) && { incomplete: true }),
       rtoSeconds,
       rpoRecords,
       rpoSeconds,
@@ -182,7 +199,7 @@ const isIncidentRun = ({ started, finished }: RunSummary): boolean =>
   getRunKind(started) === 'recovery' &&
   started.mode !== 'drill' &&
   finished?.exitCode !== EXIT_CODES.locked.code &&
-  !(finished?.outcome === 'refused' && finished.why.includes('nothing to recover'))
+  finished?.verdict.cause !== 'nothing-to-recover'
 
 /** The command was given again after its recovery, and was refused because its work is done. */
 const isRefusedRepeat = ({ started, finished }: RunSummary, earlier: readonly RunSummary[]): boolean =>

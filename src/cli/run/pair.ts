@@ -266,8 +266,7 @@ export const runPairMove = async (
       const { rehearse } = await import('../../engine/rehearsal.ts')
       return rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
     }
-    for (const line of past?.lines ?? []) reporter.sink(line)
-    if (past?.started) session.recall(past.started)
+    session.recall(past?.lines ?? [])
     const { baseline: _, ...built } = await buildRunDeps(invocation, world, session, {
       scenario,
       options,
@@ -276,8 +275,8 @@ export const runPairMove = async (
       storeOf: settings.primary.cluster,
     })
     const deps = { ...built, notifier: await openRunNotifier(invocation, pair.worlds[settings.primary.alias] ?? world) }
-    const { startRun, resumeRun } = await import('../../engine/runner.ts')
-    const result = await (past === undefined ? startRun(deps) : resumeRun(deps, past.run))
+    const { executeRun } = await import('../../engine/runner.ts')
+    const result = await executeRun(deps, past?.run)
     if (!session.ownSteps(scenario.id).some(({ anchor, withheld }) => anchor === 'redirect' && !withheld))
       reporter.addOpenItem(`no step of yours redirects the clients: point them to ${reporter.report()?.to}`)
     // The last survey of a run that has failed may be from before its last change.

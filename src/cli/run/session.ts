@@ -1,18 +1,14 @@
-// What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and
-// the result.
-import type { RestoreReport } from '../../backup/restore/options.ts'
 import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
-import type { EventSink } from '../../engine/events.ts'
+import type { EventSink, RunEvent } from '../../engine/events.ts'
 import type { RehearsalDeps, RunDeps, RunResult } from '../../engine/interaction.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
-import { isIncompleteRestore } from '../../report/journal-summary.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { seconds } from '../../units.ts'
-import { createJunitReport, writeJunit } from '../output/junit.ts'
+import { createJunitReport, writeJunit, writeUnfinishedJunit } from '../output/junit.ts'
 import {
   combineSinks,
   createDryRunRenderer,
@@ -64,8 +60,8 @@ export interface RunSession {
   readonly ownSteps: (runbook: string) => readonly OwnStep[]
   /** Writes the JUnit file, prints the result, returns the exit. */
   finish(result: RunResult): ExitName
-  /** Takes the clock, the target and the name from the beginning of a resumed run. */
-  recall(started: RunEventOfType<'run.started'>): void
+  /** Takes the clock, the target, the name and the report so far from the journal of a resumed run. */
+  recall(lines: readonly RunEvent[]): void
   close(): void
 }
 
@@ -76,12 +72,6 @@ export interface RunResultReport {
   json(run: Readonly<Record<string, unknown>>): unknown
   /** Lines for a person, printed before the result. */
   lines(): readonly string[]
-}
-
-/** An incomplete restore exits 20, even if it also missed its time target. */
-export const applyRestoreStatus = (result: RunResult, report: Pick<RestoreReport, 'status'> | null): RunResult => {
-  const isRestored = result.exit === 'ok' || result.exit === 'breached'
-  return isRestored && report?.status === 'incomplete' ? { ...result, exit: 'backupIncomplete' } : result
 }
 
 const NO_REPORT: RunResultReport = { sink: () => {}, json: (run) => run, lines: () => [] }
@@ -110,7 +100,7 @@ const selectPromptRenderer = (invocation: SessionInvocation, style: TextStyle): 
 const toRunOutcome = (result: RunResult) => ({
   outcome: result.outcome,
   exitCode: EXIT_CODES[result.exit].code,
-  ...pick(result, ['rtoSeconds', 'rpoRecords', 'rpoSeconds', 'lossAccepted', 'why', 'hint']),
+  ...pick(result, ['rtoSeconds', 'rpoRecords', 'rpoSeconds', 'lossAccepted', 'why', 'hint', 'verdict']),
 })
 
 /** The result of a run for scripts; docs/json.md describes it. */
@@ -147,7 +137,7 @@ export const openRunSession = async (
   const jsonRenderer = terminal.format === 'ndjson' ? createNdjsonRenderer(terminal) : SILENT_RENDERER
   const file = invocation.options.junit
   // Written first, so that a wrong path is a usage error and does not end a recovery later.
-  if (file !== undefined) writeJunit(file, createJunitReport().text())
+  if (file !== undefined) writeUnfinishedJunit(file)
   const junit = file === undefined ? null : createJunitReport()
   const remember: EventSink = (event) => {
     if (event.type === 'run.started') started = event
@@ -155,13 +145,7 @@ export const openRunSession = async (
   }
   const finish = (result: RunResult): ExitName => {
     renderer.close()
-    const outcome = toRunOutcome(result)
-    // The exit code can differ from that of the journal: see `applyRestoreStatus`.
-    const end: RunEventOfType<'run.finished'> =
-      finished === null
-        ? { type: 'run.finished', at: '', run: result.run, ...outcome }
-        : { ...finished, exitCode: outcome.exitCode }
-    if (result.exit === 'backupIncomplete') junit?.sink({ ...end, why: 'the restore is incomplete' })
+    const end = finished ?? { type: 'run.finished' as const, at: '', run: result.run, ...toRunOutcome(result) }
     if (junit !== null && file !== undefined) writeJunit(file, terminal.redact(junit.text()))
     if (terminal.format === 'json') terminal.json(report.json(toRunResultJson(result, started)))
     else if (terminal.format === 'text') {
@@ -193,8 +177,11 @@ export const openRunSession = async (
     promptRenderer.sink,
     junit?.sink ?? SILENT_RENDERER.sink,
   ]
+  const events = combineSinks(...sinks, jsonRenderer.sink)
   // A recalled event is not printed as JSON again.
-  const [events, recall] = [combineSinks(...sinks, jsonRenderer.sink), combineSinks(...sinks)]
+  const recall: RunSession['recall'] = (lines) => {
+    for (const line of lines) (line.type === 'run.started' ? combineSinks(...sinks) : report.sink)(line)
+  }
   return { localState, style, events, observe, ownSteps, finish, recall, close: () => renderer.close() }
 }
 
@@ -220,7 +207,6 @@ export const buildRehearsalDeps = <Options>(
   ownSteps: {
     steps: session.ownSteps(scenario.id),
     answers: new Map(invocation.options.step),
-    isIncomplete: isIncompleteRestore,
   },
 })
 

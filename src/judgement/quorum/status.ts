@@ -373,6 +373,7 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (broken.length === 0)
     return {
       blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`,
+      nothingToRecover: true,
       hint: 'kdr diagnose',
     }
   if (broken.every(({ serves }) => serves === null))

@@ -71,6 +71,7 @@ const identifyStuckPartitions = () =>
       if (unclear !== undefined) return describeUnclear(unclear)
       return {
         blocked: 'no partition is stuck: there is nothing to recover',
+        nothingToRecover: true,
         hint: 'kdr diagnose',
       }
     },

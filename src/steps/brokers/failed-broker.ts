@@ -83,7 +83,8 @@ const resolveFailedBroker = (
     )
   const candidates = down.length > 0 ? down.map(({ id }) => id) : (serving?.(now) ?? [])
   const [first, second] = candidates
-  if (first === undefined) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
+  if (first === undefined)
+    return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true, hint: 'kdr diagnose' }
   if (second === undefined) return toFailedBroker(now, first, diagnosis.verdict)
   if (down.length === 0)
     return { blocked: `brokers ${candidates.join(' and ')} need it: name one of them`, hint: `--broker ${first}` }

@@ -102,7 +102,8 @@ const explainNotMultiBroker = (
         'every other broker is up',
       hint: `if it will never come back: ${formatGoneCommand(unrun)}`,
     }
-  if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
+  if (dead.length === 0)
+    return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true, hint: 'kdr diagnose' }
   const leaderless = listPartitionRows(now).some(({ leader }) => leader < 0)
   // One dead broker and one without a node are two, and this recovery handles both.
   return dead.length === 1 && unrun.length === 0 && !leaderless

@@ -222,7 +222,5 @@ export const endWhenNodesFail = (subjects: RunSubjects, ...parts: readonly Runbo
     if (part.kind === 'step') return watchStep(part, subjects)
     if (part.kind === 'phase') return watch(part)
     if (part.kind === 'choose') return { ...part, branches: part.branches.map(watch) }
-    // The engine takes a survey only for a function that has a parameter.
-    const items = (now: Survey) => part.items(now).map(watch)
-    return { ...part, items: Object.defineProperty(items, 'length', { value: part.items.length }) }
+    return { ...part, items: (now) => part.items(now).map(watch) }
   })

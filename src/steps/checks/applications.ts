@@ -1,5 +1,5 @@
 // Checks that every application is back, and names what is left to do if one is not.
-import { act, type Decision, inspect, type Step } from '../../engine/step.ts'
+import { type Decision, inspect, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -38,9 +38,8 @@ export const checkApplicationHealth = (
   listApplications: (now: Survey) => readonly ApplicationNameAndRole[],
   healthUrls: ApplicationHealthUrls,
   problems: ApplicationProblems,
-): Step => {
-  let checked = false
-  return act<ApplicationNamesTarget>({
+): Step =>
+  perform<ApplicationNamesTarget, number>({
     id: 'ask-applications',
     title: 'Ask every application whether it is healthy',
     why: 'The recovery is complete only when the applications work again.',
@@ -56,16 +55,10 @@ export const checkApplicationHealth = (
       const selected = listApplications(await world.survey(['applications'])).filter(({ name }) => names.includes(name))
       for (const { name, role } of selected)
         recordProblem(problems, name, await findApplicationProblem(world, name, role, healthUrls, signal))
-      checked = true
+      return names.filter((name) => !problems.has(name)).length
     },
-    expect: (now) => now,
-    done: (_, { names }) => {
-      if (!checked) return { state: 'not-started', detail: 'no application was asked' }
-      const healthy = names.filter((name) => !problems.has(name)).length
-      return { state: 'done', detail: `${healthy} of ${plural(names.length, 'application')} ready and healthy` }
-    },
+    summary: (healthy, { names }) => `${healthy} of ${plural(names.length, 'application')} ready and healthy`,
   })
-}
 
 /** The recovered data stays. The run ends as one that can be resumed once the named problems are repaired. */
 export const requireApplicationsBack = (found: Decision<FoundApplications>, problems: ApplicationProblems): Step =>
@@ -165,9 +158,8 @@ const sendAndFindEvent = async (
   return unread === null ? `${accepted} does not have it` : `${accepted} could not be read completely: ${unread}`
 }
 
-export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problems: ApplicationProblems): Step => {
-  let result: string | null = null
-  return act<TestEventTarget>({
+export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problems: ApplicationProblems): Step =>
+  perform<TestEventTarget, string | null>({
     id: 'send-event',
     title: 'Send one test event and find it in its topic',
     why: 'An application can answer although it cannot reach Kafka.',
@@ -185,10 +177,7 @@ export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problem
     act: async (world, sent, signal) => {
       const problem = await sendAndFindEvent(world, sent, signal).catch(unlessAborted(signal, errorMessage))
       recordProblem(problems, TEST_EVENT_KEY, problem)
-      result = problem ?? `${sent.topic} has the event ${sent.id}`
+      return problem
     },
-    expect: (now) => now,
-    done: () =>
-      result === null ? { state: 'not-started', detail: 'no event was sent' } : { state: 'done', detail: result },
+    summary: (problem, { topic, id }) => problem ?? `${topic} has the event ${id}`,
   })
-}

@@ -1,6 +1,6 @@
 // Probes of `kdr verify`: a short load test in a topic of its own, and a wrapper that makes a step report its failure.
 // A recovery stops where a probe fails. A verification reports it and goes on.
-import { act, isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
+import { isWriteStep, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import type { LoadTestResult } from '../../judgement/performance.ts'
@@ -77,9 +77,8 @@ const measureThroughput = async (
 }
 
 /** `onResult` gets the result, or the reason why there is none. */
-export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadTestResult>) => void): Step => {
-  let detail: string | null = null
-  return act<CanaryTarget>({
+export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadTestResult>) => void): Step =>
+  perform<CanaryTarget, LoadTestResult | string>({
     id: 'send-load',
     title: 'Measure how fast the brokers store records',
     why: 'A cluster that works may still be much slower than before.',
@@ -119,14 +118,12 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
       const load = await measuring.finally(() =>
         world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined),
       )
-      detail =
-        typeof load === 'string' ? load : `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`
       onResult(typeof load === 'string' ? unknown(load, LOAD_TEST_SOURCE) : known(load, LOAD_TEST_SOURCE))
+      return load
     },
-    expect: (now) => now,
-    done: () => (detail === null ? { state: 'not-started', detail: 'no record was sent' } : { state: 'done', detail }),
+    summary: (load) =>
+      typeof load === 'string' ? load : `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`,
   })
-}
 
 /** Why a probe could not do its work, by the id of its step. */
 export type ProbeFailures = Map<string, string>

@@ -133,25 +133,29 @@ const summarizeVerification = (now: Survey, brokers: readonly number[], all: rea
 }
 
 interface StabilitySample {
-  readonly since: Instant
+  /** Every survey from this time on was healthy; null: the last one was not. */
+  readonly since: Instant | null
+  readonly interruptions: number
   /** null: the incarnation could not be read. */
   readonly brokers: readonly { readonly id: number; readonly incarnation: string | null }[]
 }
 
 /**
- * Compares two samples an interval apart, and every survey between them. The result is reported separately, outside the
- * RTO.
+ * Every survey of an interval must be healthy: after one that is not, the interval begins again. The result is reported
+ * separately, outside the RTO.
  */
 export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { readonly interval: Millis }): Step => {
   const { through, extraAspects = [], interval } = criteria
   const runChecks = createHealthChecker(criteria)
+  const listProblems = (checks: readonly HealthCheck[]) =>
+    describeFailedChecks(checks.filter(({ id }) => !ADVISORY_CHECKS.has(id)))
   return inspect<StabilitySample>({
     id: 'check-stability',
     title: `Check that the cluster stays healthy for ${formatDuration(interval)}`,
     why: 'A node that comes back and fails again has not recovered.',
     proves: 'stability',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...extraAspects],
-    budget: { expected: interval, deadline: interval + minutes(2), scalesWithCluster: true },
+    budget: { expected: interval, deadline: 2 * interval + minutes(2), scalesWithCluster: true },
     resolve: async (world) => {
       const listUnreadable = (now: Survey) =>
         isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null)
@@ -162,21 +166,28 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
         return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: 'kdr doctor' }
       return {
         target: {
-          since: now.takenAt,
+          since: null,
+          interruptions: 0,
           brokers: through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) })),
         },
       }
     },
     preview: () => `watch the cluster for ${formatDuration(interval)}`,
-    done: (now, { since, brokers }) => {
+    track: (now, sample) =>
+      listProblems(runChecks(now)).length === 0
+        ? { ...sample, since: sample.since ?? now.takenAt }
+        : { ...sample, since: null, interruptions: sample.interruptions + (sample.since === null ? 0 : 1) },
+    done: (now, { since, interruptions, brokers }) => {
       const checks = runChecks(now)
-      const wrong = describeFailedChecks(checks.filter(({ id }) => !ADVISORY_CHECKS.has(id))).join('; ')
-      const settled = wrong === '' && now.takenAt - since >= interval
+      const wrong = listProblems(checks).join('; ')
+      const healthyFor = now.takenAt - (since ?? now.takenAt)
+      const settled = wrong === '' && healthyFor >= interval
+      const again = interruptions === 0 ? '' : `, after ${plural(interruptions, 'interruption')}`
       const skewed = describeFailedChecks(checks.filter(({ id }) => id === LEADER_BALANCE_CHECK)).map(
         (text) => `; also: ${text}`,
       )
       const detail = settled
-        ? `healthy for ${formatDuration(now.takenAt - since)}${skewed.join('')}`
+        ? `healthy for ${formatDuration(healthyFor)}${again}${skewed.join('')}`
         : wrong || 'healthy so far'
       const restarted = brokers
         .filter(({ id, incarnation }) => ![null, incarnation].includes(getBrokerIncarnation(now, id)))
@@ -195,7 +206,7 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
           detail,
           fatalReason: `broker ${joinTruncated(fenced)} left the cluster during the check`,
         }
-      const remaining = interval - (now.takenAt - since)
+      const remaining = interval - healthyFor
       return { state: settled ? 'done' : 'under-way', detail, ...(remaining > 0 && { remaining }) }
     },
   })

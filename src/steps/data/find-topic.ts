@@ -31,6 +31,7 @@ import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { listKnownValues } from '../../model/known.ts'
 import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, hours, type Instant, MIB, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { retryWhileUnknown } from '../polling.ts'
@@ -374,6 +375,14 @@ export const combineTopicRecords = (
       ]).join('; '),
   })
 
+const listTopicShortfalls = ({ sources, unsaved }: TopicIncident, { warnings }: CombinedRecords) => [
+  ...sources.damage.map((what) => shortfall('backup-gap', what)),
+  ...warnings.map((what) => shortfall('doubt', what)),
+  ...unsaved.flatMap((period) =>
+    period.atLeast ? shortfall('records-lost', describeUnsavedPeriod(period), { records: period.atLeast }) : [],
+  ),
+]
+
 export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: Decision<CombinedRecords>): Step =>
   decide<TopicReport>({
     id: DATA_REPORT_STEP_ID,
@@ -382,12 +391,8 @@ export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: 
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
       const { topic, sources, unsaved } = incident.value()
-      const { restored, appended, removed, saved, groups, warnings: doubts } = records.value()
-      const warnings = [
-        ...sources.damage,
-        ...doubts,
-        ...unsaved.filter(({ atLeast }) => (atLeast ?? 0) > 0).map(describeUnsavedPeriod),
-      ]
+      const { restored, appended, removed, saved, groups } = records.value()
+      const warnings = listTopicShortfalls(incident.value(), records.value()).map(({ what }) => what)
       const status = getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: 1 })
       const backups = listSourceBackups(sources)
       return {
@@ -405,5 +410,6 @@ export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: 
         },
       }
     },
+    shortfalls: () => listTopicShortfalls(incident.value(), records.value()),
     summary: ({ topic, restored, appended }) => `${plural(restored + appended, 'record')} for ${topic}`,
   }).step

@@ -19,6 +19,7 @@ import { toEvidence } from '../../model/evidence.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
@@ -205,6 +206,7 @@ const describeMoves = (offsets: readonly OffsetChange[]): readonly string[] => {
 export const setOffsets = (plan: Decision<OffsetPlan>): Step =>
   act<{ readonly group: string; readonly offsets: readonly OffsetChange[] }>({
     id: 'set-offsets',
+    closes: 'itself',
     title: 'Commit the old offsets',
     why:
       'Kafka accepts them only while the group is stopped. ' +
@@ -260,7 +262,13 @@ export const verifyOffsets = (plan: Decision<OffsetPlan>): Step =>
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async () => ({ target: { partitions: plan.value().offsets.length } }),
     preview: ({ partitions }) => `compare ${plural(partitions, 'committed offset')}`,
-    done: (now) => checkOffsetsSet(now, plan.value()),
+    done: (now) => {
+      // The step before has seen the old offsets, so a higher one is the work of consumers that have returned.
+      const moved = listUnsetOffsets(now, plan.value()) ?? []
+      return moved.length > 0 && moved.every(({ before, offset }) => before !== null && before > offset)
+        ? { state: 'done', detail: `${plan.value().group} had its old offsets, and has committed higher ones since` }
+        : checkOffsetsSet(now, plan.value())
+    },
   })
 
 export const reportOffsets = (plan: Decision<OffsetPlan>): Step =>
@@ -283,5 +291,6 @@ export const reportOffsets = (plan: Decision<OffsetPlan>): Step =>
       })
       return { target: { group, status, source, offsets, warnings } }
     },
+    shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
     summary: ({ group, source }) => `the offsets that ${group} had at ${source.at}`,
   }).step

@@ -6,7 +6,15 @@ import { maxOffset } from '../../backup/offsets.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../../backup/read/chain-ids.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, sumBy } from '../../collections.ts'
-import { act, type Decision, decide, type GuardRefusal, type Step, type StepProgress } from '../../engine/step.ts'
+import {
+  act,
+  type Decision,
+  decide,
+  type GuardRefusal,
+  perform,
+  type Step,
+  type StepProgress,
+} from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
@@ -85,9 +93,8 @@ export const saveCopy = async (
   )
 }
 
-export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: RecoveryStoreOpener): Step => {
-  let saved: string | null = null
-  return act<{ readonly topic: string }>({
+export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: RecoveryStoreOpener): Step =>
+  perform<{ readonly topic: string }, { readonly name: string; readonly records: number }>({
     id: 'save-topic',
     title: 'Save the topic as it is now',
     why: 'Its records and the offsets of its groups are in no backup yet. kdr deletes nothing that the store lacks.',
@@ -113,12 +120,10 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
     }),
     act: async (world, { topic }, signal) => {
       const { name, records } = await saveCopy(world, openStore, { topics: [topic] }, signal)
-      saved = `${plural(records, 'record')} saved as ${name}`
+      return { name, records }
     },
-    expect: (now) => now,
-    done: () => (saved === null ? { state: 'not-started', detail: 'not saved' } : { state: 'done', detail: saved }),
+    summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
   })
-}
 
 const withoutTopic = (now: Survey, name: string): Survey =>
   projectTopics(now, [{ name, partitions: 0, replicationFactor: 0 }], () => null)

@@ -19,6 +19,7 @@ export const repairFailedLogDirs = ({ from, disks }: BrokerStartInputs): Runbook
     id: 'failed-log-dirs',
     title: 'if the broker serves without a log directory: check the files in it',
     sample: () => repairDamagedFiles({ member: () => SAMPLE_NAME, disks, round: 'failed-dirs' }).parts,
+    readsSurvey: true,
     items: (now) => {
       const member = from.valueOrNull()?.member
       if (member === undefined || !isServing(now, member) || listFailedDirPaths(now, member).length === 0) return []

@@ -1,7 +1,7 @@
 // Sets the consumer groups on the target. When in doubt, a group reads again; it never skips.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
-import { act, type Decision, decide, type Step } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
@@ -197,10 +197,9 @@ const commitUntilSettled = async (
 }
 
 export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decision<MovedPositions>): Step => {
-  let isSettled = false
   const listPositions = ({ running }: SetGroupsTarget) =>
     found.value().positions.filter(({ group }) => !running.includes(group))
-  return act<SetGroupsTarget>({
+  return perform<SetGroupsTarget, void>({
     id: 'set-groups',
     title: `Set the consumer groups on ${move.incoming.target.cluster}`,
     why: 'MirrorMaker never lowers an offset, so a group that was rewound would skip records with its offsets.',
@@ -225,15 +224,8 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, found: Decisio
     },
     act: async (world, target, signal) => {
       await commitUntilSettled(world, listPositions(target), target.settle, signal)
-      isSettled = true
     },
-    expect: (now) => now,
-    done: (_, { running }) =>
-      isSettled
-        ? {
-            state: 'done',
-            detail: `committed and read back${running.length === 0 ? '' : `; NOT SET: ${joinTruncated(running)}`}`,
-          }
-        : { state: 'not-started', detail: 'this process has not read the offsets back' },
+    summary: (_, { running }) =>
+      `committed and read back${running.length === 0 ? '' : `; NOT SET: ${joinTruncated(running)}`}`,
   })
 }

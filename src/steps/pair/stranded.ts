@@ -5,7 +5,7 @@ import { maxOffset } from '../../backup/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { verifyArchiveFiles } from '../../backup/verify/verify-file.ts'
 import { compact, pick, sumBy, unique } from '../../collections.ts'
-import { act, type Decision, decide, type Guard, type Step } from '../../engine/step.ts'
+import { type Decision, decide, type Guard, perform, type Step } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, listGroupsOf } from '../../judgement/guards/pair.ts'
@@ -205,9 +205,8 @@ interface ArchiveSpec {
   readonly isRecorded?: (now: Survey) => boolean
 }
 
-const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Step => {
-  let saved: string | null = null
-  return act<{ readonly chain: string }>({
+const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Step =>
+  perform<{ readonly chain: string }>({
     id: `save-${id}`,
     title: `Save the ${noun}s as an archive`,
     why: 'The old primary has their only copy, and its retention goes on deleting.',
@@ -228,13 +227,11 @@ const saveRecords = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpe
       const selection = { topics, chainId: chain, startAt: (at: TopicPartition) => starts.get(at) ?? MAX_OFFSET }
       const { name, gaps } = await saveCopy(world, () => move.openStranded(true), selection, signal)
       if (gaps.length > 0) throw new Error(`${name} lacks records of ${joinTruncated(gaps.map(formatPartition))}`)
-      saved = name
+      return name
     },
     expect: (now) => projectRecord(now, {}),
-    done: () =>
-      saved === null ? { state: 'not-started', detail: 'not saved' } : { state: 'done', detail: `saved as ${saved}` },
+    summary: (name) => `saved as ${name}`,
   })
-}
 
 const verifyArchive = (move: PairMove, { id, noun, found, isRecorded }: ArchiveSpec): Decision<SavedStranded> =>
   decide<SavedStranded>({

@@ -6,7 +6,7 @@
 // A run that ends half-way leaves copies with that later epoch, and the next one chooses one of those.
 
 import { compact, unique } from '../../collections.ts'
-import { act, type Decision, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
@@ -276,8 +276,7 @@ const projectInstalled = (now: Survey, { members }: NodesTarget): Survey => {
 /** It plans again each time, also after a resume: an old plan could replace a log that has grown since. */
 const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>) => {
   let prepared: (PreparedRebuild & { readonly table: string }) | null = null
-  let isInstalled = false
-  const step = act<InstallTarget & { readonly lostClaims: readonly string[] }>({
+  const step = perform<InstallTarget & { readonly lostClaims: readonly string[] }, void>({
     id: 'install-metadata-log',
     title: 'Put the best copy of the metadata log on every controller',
     why: 'Controllers without the log would elect each other and forget every topic (apache/kafka#12597).',
@@ -319,13 +318,9 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
       if (prepared === null) throw new Error('no copy of the metadata log was chosen')
       world.saveEvidence('metadata-logs.tsv', prepared.table)
       await installOnNodes(world, prepared, signal)
-      isInstalled = true
     },
     expect: projectInstalled,
-    done: (_, { members, source }) =>
-      isInstalled
-        ? { state: 'done', detail: `${source} is on ${joinTruncated(members)}` }
-        : { state: 'not-started', detail: 'not every controller is known to have the copy' },
+    summary: (_, { members, source }) => `${source} is on ${joinTruncated(members)}`,
   })
   const doubt = () => (prepared === null ? (compared.valueOrNull()?.doubt ?? null) : prepared.plan.doubt)
   return { step, doubt }

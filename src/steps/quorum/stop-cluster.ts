@@ -123,6 +123,7 @@ export const stopEmptyZooKeepers = ({ from }: QuorumStepInputs): RunbookPart =>
     id: 'running-empty',
     title: 'each ZooKeeper node that runs on an empty disk: stop it',
     sample: () => [stopNode('stop-empty-member', SAMPLE_NAME)],
+    readsSurvey: true,
     items: (now) =>
       (from.valueOrNull()?.broken ?? [])
         .filter(

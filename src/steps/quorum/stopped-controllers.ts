@@ -1,7 +1,7 @@
 // On Kubernetes no survey shows the disk of a stopped controller: it may have the log of an empty quorum, for example
 // after an interrupted rebuild. So kdr mounts these claims, and decides the case again before any controller starts.
 import { compact } from '../../collections.ts'
-import { act, type Decision, decide, type Step } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { joinTruncated, listNames } from '../../judgement/findings.ts'
 import { isController, isInstalledCopy, listBrokerFolders } from '../../judgement/quorum/metadata-copies.ts'
 import { describeUnwitnessedWrites } from '../../judgement/quorum/rebuild-plan.ts'
@@ -26,9 +26,8 @@ const listNodesToMount = (now: Survey): readonly string[] => {
   return listNames(controllers.length > 0 && listBrokerFolders(now).length === 0 ? stopped : controllers)
 }
 
-const mountStoppedControllers = (first: Decision<FailedQuorum>, mounted: MountedCopies): Step => {
-  let hasLooked = false
-  return act<{ readonly members: readonly string[] }>({
+const mountStoppedControllers = (first: Decision<FailedQuorum>, mounted: MountedCopies): Step =>
+  perform<{ readonly members: readonly string[] }, void>({
     id: 'look-at-quorum-claims',
     title: 'Look at the volume claims of the quorum that no pod uses',
     why: 'Only its log shows whether a stopped controller knows this cluster.',
@@ -48,15 +47,10 @@ const mountStoppedControllers = (first: Decision<FailedQuorum>, mounted: Mounted
           mapKnown(copy, (whole) => ({ ...whole, content: null })),
         ),
       )
-      hasLooked = true
     },
     expect: (now, { members }) => projectDisksInspected(now, members),
-    done: (_, { members }) =>
-      hasLooked
-        ? { state: 'done', detail: `kdr has looked at the disks of ${joinTruncated(members)}` }
-        : { state: 'not-started', detail: `kdr has not read the disks of ${joinTruncated(members)}` },
+    summary: (_, { members }) => `kdr has looked at the disks of ${joinTruncated(members)}`,
   })
-}
 
 interface ConfirmedQuorum {
   readonly quorum: FailedQuorum

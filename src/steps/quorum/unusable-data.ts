@@ -227,6 +227,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
     id: 'exited-members',
     title: 'each node that exited again: find out why, repair it, start it',
     sample: () => repairExitedNode({ ...inputs, member: SAMPLE_NAME }),
+    readsSurvey: true,
     items: (now) =>
       listFailedNodesWithData(inputs.from.valueOrNull())
         .filter((member) => hasExited(now, { ...inputs, member }) || isCrashingController(now, member))

@@ -159,9 +159,11 @@ const resolveRegistryIncident = async (
         blocked:
           `the schema registry works: ${row.because}, and it has every schema of the manifest; ` +
           'there is nothing to recover',
+        nothingToRecover: true,
       }
     return {
       blocked: `the schema registry works: ${row.because}; without a manifest, kdr finds nothing to recover`,
+      nothingToRecover: true,
       hint: 'to check for lost schemas, run this again with --schemas <file>, a manifest that kdr schemas export wrote',
     }
   }

@@ -74,6 +74,7 @@ const stopAllInstances = (incident: RegistryDecision): ForEachPart =>
     id: 'stop-registries',
     title: 'Every instance',
     sample: () => [stopInstance(SAMPLE_NAME, incident)],
+    readsSurvey: true,
     items: (now) =>
       incident.manifest === null
         ? []
@@ -165,6 +166,7 @@ const START_ALL_INSTANCES: ForEachPart = forEach({
   id: 'start-registries',
   title: 'Every instance',
   sample: () => [startInstance(SAMPLE_NAME)],
+  readsSurvey: true,
   items: (now) =>
     listRegistryNodes(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startInstance(name)] })),
 })

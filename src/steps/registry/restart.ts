@@ -265,6 +265,7 @@ export const rollRegistryInstances = (id: string, incident: RegistryDecision): F
     id: `${id}-rolling`,
     title: 'Each instance that does not work, one at a time',
     sample: () => [buildRestartStep(id, SAMPLE_NAME, incident)],
+    readsSurvey: true,
     items: (now) =>
       listNeededRestarts(now, incident).map(({ member }) => ({
         key: member.name,

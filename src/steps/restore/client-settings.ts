@@ -3,7 +3,7 @@
 // Surveys do not have them: Kafka 4.0 shows the settings of a missing group only to a request that names it.
 import { type BackupMetadata, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import { act, type Step } from '../../engine/step.ts'
+import { perform, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
@@ -83,9 +83,11 @@ const setClientSettings = async (
   return results
 }
 
-export const restoreClientSettings = (restore: RestoreContext): Step => {
-  let result: string | null = null
-  return act<{ readonly settings: readonly ClientSettings[] }>({
+export const restoreClientSettings = (restore: RestoreContext): Step =>
+  perform<
+    { readonly settings: readonly ClientSettings[] },
+    { readonly made: number; readonly problems: readonly string[] }
+  >({
     id: 'restore-client-settings',
     title: 'Restore the settings of groups and client metrics',
     why: 'Since Kafka 4, the cluster decides where a share group begins to read, and when a consumer times out.',
@@ -116,13 +118,11 @@ export const restoreClientSettings = (restore: RestoreContext): Step => {
         signal,
       })
       const problems = [...results.flatMap(({ refusal }) => refusal ?? []), ...missing.map(describeResource)]
-      const restored = plural(accepted.length - missing.length, 'change')
-      result = problems.length === 0 ? `${restored} made` : `${restored} made; NOT SET: ${joinTruncated(problems)}`
+      return { made: accepted.length - missing.length, problems }
     },
-    expect: (now) => now,
-    done: () => (result === null ? { state: 'not-started', detail: 'not set' } : { state: 'done', detail: result }),
+    summary: ({ made, problems }) =>
+      `${plural(made, 'change')} made${problems.length === 0 ? '' : `; NOT SET: ${joinTruncated(problems)}`}`,
   })
-}
 
 const listLostTokens = async (world: ReadWorld, { delegationTokens = [] }: BackupMetadata) => {
   const valid = delegationTokens.filter(({ validUntil }) => validUntil > world.clock.now())

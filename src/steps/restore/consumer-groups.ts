@@ -258,6 +258,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
   const refused = new Map<string, string>()
   return act<{ readonly groups: readonly string[] }>({
     id: 'commit-groups',
+    closes: 'itself',
     title: 'Commit the offsets of the consumer groups',
     why:
       'Consumers then continue where they stopped. ' +

@@ -373,13 +373,13 @@ export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[])
   sumBy(partitions, ({ gone }) => gone)
 
 /** Done when every partition ends at its planned offset. */
-export const checkLoadProgress = (restore: RestoreContext, now: Survey): StepProgress => {
+export const checkLoadProgress = (restore: RestoreContext, now: Survey, mayHaveGrown = false): StepProgress => {
   if (!now.contents.known) return { state: 'unknown', detail: `${TOPICS_UNREADABLE}: ${now.contents.why}` }
   const { partitions } = restore.plan.value()
   const unreadable = describeUnreadableOffsets(now, partitions)
   if (unreadable !== null) return { state: 'unknown', detail: unreadable }
   const overfull = partitions.find((plan) => (findTargetExtent(now, plan)?.end ?? 0n) > getPlannedEndOffset(plan))
-  if (overfull !== undefined) {
+  if (overfull !== undefined && !mayHaveGrown) {
     const name = formatTargetPartition(overfull)
     const fatalReason = `${name} has more records than the backup: another client writes to it`
     return { state: 'under-way', detail: `${name} holds more than the backup`, fatalReason }
@@ -393,3 +393,5 @@ export const checkLoadProgress = (restore: RestoreContext, now: Survey): StepPro
   const expired = gone === 0 ? '' : `, ${gone} loaded earlier have expired since`
   return { state: 'done', detail: `${plural(total, 'record')} in place${expired}`, measure }
 }
+
+export const LOAD_STEP_ID = 'load-data'

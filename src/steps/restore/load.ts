@@ -23,6 +23,7 @@ import {
   findTargetExtent,
   formatTargetPartition,
   getPlannedEndOffset,
+  LOAD_STEP_ID,
   listPartitionsBeforeBaseOffset,
   maxBigInt,
   noForeignRecordsGuard,
@@ -126,7 +127,8 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     title: 'Advance the partitions to the offsets of their first records',
     why: 'Every record keeps its offset. Consumers, Flink and Connect continue without translated offsets.',
     effect: 'change',
-    recheckOnResume: true,
+    // A broker that dies can forget the deletion of the empty records.
+    recheckOnResume: 'even-if-closed',
     aspects: ['contents'],
     guards: [noForeignRecordsGuard(restore)],
     budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS },
@@ -186,7 +188,8 @@ const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['
 
 export const loadRecords = (restore: RestoreContext): Step =>
   act<RestoreLoadScope>({
-    id: 'load-data',
+    id: LOAD_STEP_ID,
+    closes: 'earlier-steps',
     title: 'Load the records',
     why:
       'kdr loads records unchanged, with their checksums. ' +

@@ -198,7 +198,7 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
     desired: ({ load }) => load,
     removedInPreview: () => [],
     removable: () => [],
-    // Once the final settings are restored, a resumed run does not suspend them again.
+    // An earlier run may have loaded everything.
     skip: (now) => {
       if (!restoresData(restore)) return 'no data is restored'
       return checkLoadProgress(restore, now).state === 'done' &&

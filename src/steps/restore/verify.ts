@@ -16,14 +16,15 @@ import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact } from '../../collections.ts'
-import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { type Decision, decide, inspect, perform, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { findLack } from '../../model/capabilities.ts'
-import { keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
+import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -40,6 +41,7 @@ import {
   findTopicOverrides,
   formatTargetPartition,
   getStoredPartition,
+  LOAD_STEP_ID,
   listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
   omitManagedTopics,
@@ -174,8 +176,8 @@ const describeComparison = (compared: number, sampled: number): string => {
 
 export const compareRestoredRecords = (restore: RestoreContext): Step => {
   const sample = () => samplePartitionPlans(restore.plan.value().partitions)
-  let compared: string | null = null
-  return act<{ readonly partitions: number }>({
+  // The receipt counts the compared partitions.
+  return perform<{ readonly partitions: number }, number | 'by-pods'>({
     id: 'compare-records',
     title: 'Compare first and last records with the backup',
     why: 'A matching count does not prove that the records are the same.',
@@ -187,20 +189,16 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
       return length === 0 ? { nothing: 'no records to compare' } : { target: { partitions: length } }
     },
     preview: ({ partitions }) => `compare the first and the last record of ${plural(partitions, 'partition')}`,
-    act: async (world, { partitions }, signal) => {
-      if ((await restore.sharing?.loaders?.finished(world.run, signal)) === true) {
-        compared = 'each pod has compared the partitions that it loaded'
-        return
-      }
+    act: async (world, _, signal) => {
+      if ((await restore.sharing?.loaders?.finished(world.run, signal)) === true) return 'by-pods'
       const stored = await openStoredPartitions(restore, world, signal)
-      compared = describeComparison(
-        await compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal),
-        partitions,
-      )
+      return compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal)
     },
-    expect: (now) => now,
-    done: () =>
-      compared === null ? { state: 'not-started', detail: 'not compared' } : { state: 'done', detail: compared },
+    summary: (compared, { partitions }) =>
+      compared === 'by-pods'
+        ? 'each pod has compared the partitions that it loaded'
+        : describeComparison(compared, partitions),
+    coverage: (compared) => ({ extent: compared === 0 ? 'nothing' : 'sample', what: 'the contents of the records' }),
   })
 }
 
@@ -257,24 +255,37 @@ const listMismatchedConfigs = (restore: RestoreContext, now: Survey): readonly s
     return matches ? [] : [plan.target]
   })
 
+interface RestoreCheck {
+  readonly topics: number
+  /** Every partition was seen to end after its last record, so later records are those of clients. */
+  readonly wasLoaded: boolean
+  /** Since then, the settings belong to the owners of the topics again. */
+  readonly wasVerified: boolean
+}
+
 /** `skipReason` says why the result can no longer be checked, for example because applications write again. */
 export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now: Survey) => string | null): Step =>
-  inspect<{ readonly topics: number }>({
+  inspect<RestoreCheck>({
     id: 'verify-restore',
     title: 'Verify the restore',
     why: 'Every topic must have its settings, and every partition must end after its last record.',
     proves: 'recovery',
+    closes: 'earlier-steps',
+    coverage: () => ({ extent: 'all', what: 'the log end offsets and topic settings' }),
     examined: (now, { topics }) => toEvidence(topics - listUnreadableConfigs(restore, now).length, 'topic'),
     aspects: ['contents', 'declarations'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
       const nothing = skipReason === undefined ? null : skipReason(await world.survey())
-      return nothing === null ? { target: { topics: restore.plan.value().topics.length } } : { nothing }
+      if (nothing !== null) return { nothing }
+      const wasVerified = world.hasSettled?.('verify-restore') === true
+      const wasLoaded = wasVerified || world.hasSettled?.(LOAD_STEP_ID) === true
+      return { target: { topics: restore.plan.value().topics.length, wasLoaded, wasVerified } }
     },
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`,
-    done: (now, { topics }) => {
+    done: (now, { topics, wasLoaded, wasVerified }) => {
       if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
-      const loaded = checkLoadProgress(restore, now)
+      const loaded = checkLoadProgress(restore, now, wasLoaded)
       if (loaded.state !== 'done')
         return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
       const [returned] = listPartitionsBeforeBaseOffset(restore, now)
@@ -285,11 +296,14 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
         return { state: 'not-started', detail, fatalReason: detail }
       }
       const [mismatch] = describeTopicMismatches(now, omitManagedTopics(now, restore.plan.value().topics))
-      if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
+      if (mismatch !== undefined && !wasVerified)
+        return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
       const unreadable = listUnreadableConfigs(restore, now)
       if (unreadable.length > 0)
         return { state: 'unknown', detail: `the settings of ${joinTruncated(unreadable, 3)} could not be read` }
-      const mismatched = listMismatchedConfigs(restore, now)
+      const mismatched = listMismatchedConfigs(restore, now).filter(
+        (topic) => !wasVerified || hasLoadModeConfigs(findTopicOverrides(now, topic) ?? new Map()),
+      )
       if (mismatched.length > 0)
         return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
       return { state: 'done', detail: `the backup matches ${plural(topics, 'topic')}; ${loaded.detail}` }
@@ -360,7 +374,7 @@ export const reportRestore = (
   groupPlan: Decision<GroupRestorePlan>,
   listUnrestored = listUnrestoredPasswords,
 ): Step =>
-  decide<RestoreReport>({
+  decide<RestoreReport & { readonly shortfalls: readonly Shortfall[] }>({
     id: RESTORE_REPORT_STEP_ID,
     title: 'List what was restored and what was not',
     why:
@@ -377,20 +391,34 @@ export const reportRestore = (
       const settings = await listUnrestoredClientSettings(restore, world)
       const declared = listOperatorChanges(restore, now)
       const undone = [...declared.lost, ...(await listUnkeptAccess(restore, world, now))]
-      const lacks =
-        consistency.inconsistent.length > 0 ||
-        shareGroups.length + settings.lost.length + undone.length > 0 ||
-        restore.chosen.value().status === 'incomplete' ||
-        restore.options.earlierTopics !== undefined ||
-        countExpiredRecords(plan.partitions) > 0 ||
-        groupPlan.value().behind.length > 0
+      const { name, status } = restore.chosen.value()
+      const { behind } = groupPlan.value()
+      const expired = countExpiredRecords(plan.partitions)
+      const shortfalls = compact([
+        // The gate of a complete loss covers all records that the backup lacks.
+        status === 'incomplete' &&
+          shortfall('backup-gap', `${name} is incomplete`, { accepted: world.hasSettled?.('accept-loss') === true }),
+        expired > 0 &&
+          shortfall('records-lost', `${plural(expired, 'record')} of an earlier restore expired or were deleted`, {
+            records: expired,
+          }),
+        consistency.inconsistent.length > 0 &&
+          shortfall('inconsistent', `${joinTruncated(consistency.inconsistent)} may be inconsistent`),
+        behind.length > 0 && shortfall('not-restored', `not restored: the offsets of ${joinTruncated(behind)}`),
+        ...[...undone, ...shareGroups, ...settings.lost, ...(restore.options.earlierTopics ?? [])].map(({ what }) =>
+          shortfall('not-restored', `not restored: ${what}`),
+        ),
+      ])
       const report: RestoreReport = {
         schema: 'kdr/restore/1',
-        name: restore.chosen.value().name,
+        name,
         what: restore.options.what,
-        status: getBackupStatus({ status: lacks ? 'incomplete' : 'complete', topics: plan.topics.length }),
+        status: getBackupStatus({
+          status: shortfalls.length > 0 ? 'incomplete' : 'complete',
+          topics: plan.topics.length,
+        }),
         topics: plan.topics.length,
-        records: plan.records - countExpiredRecords(plan.partitions),
+        records: plan.records - expired,
         offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',
         groups: groupPlan.value().groups.length - shareGroups.length,
         partitions: await listRestoredPartitions(restore, world, now, signal),
@@ -414,8 +442,9 @@ export const reportRestore = (
         ],
       }
       world.saveEvidence('restore-report.json', () => `${JSON.stringify(report, null, 2)}\n`)
-      return { target: report }
+      return { target: { ...report, shortfalls } }
     },
+    shortfalls: (_, { shortfalls }) => shortfalls,
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
     summary: ({ records, topics, notRestored }) => {
       const restored = `${plural(topics, 'topic')}, ${plural(records, 'record')}`

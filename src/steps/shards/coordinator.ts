@@ -47,7 +47,7 @@ import {
   type ShardedLoadSetup,
 } from '../../backup/restore/shard-markers.ts'
 import { isSameTarget } from '../../engine/journal-values.ts'
-import { act, isWriteStep, type Step } from '../../engine/step.ts'
+import { isWriteStep, perform, type Step } from '../../engine/step.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { poll } from '../../ports/retry.ts'
 import type { RestoreWorkerPods } from '../../ports/workers.ts'
@@ -322,9 +322,8 @@ export const coordinateLoaderPods = async (
 // The pods start before the first change: a missing image, Secret or Kubernetes node must not leave a cluster half
 // restored.
 
-export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Step => {
-  let started = false
-  return act<{ readonly workers: number }>({
+export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Step =>
+  perform<{ readonly workers: number }, void>({
     id: 'start-pods',
     title: 'Start the pods that load the records',
     why: 'Pods first read the whole backup. If it is damaged, or pods cannot start, kdr has changed nothing yet.',
@@ -349,12 +348,6 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
     }),
     act: async (world, _, signal) => {
       await loaders.start(world.run, reportTo(world), withInterrupt(world, signal))
-      started = true
     },
-    expect: (now) => now,
-    done: (_, { workers }) =>
-      started
-        ? { state: 'done', detail: `${plural(workers, 'pod')} will load the records` }
-        : { state: 'not-started', detail: 'no pod runs' },
+    summary: (_, { workers }) => `${plural(workers, 'pod')} will load the records`,
   })
-}

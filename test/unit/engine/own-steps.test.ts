@@ -7,6 +7,7 @@ import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
 import { decide, forEach, phase } from '../../../src/engine/step.ts'
 import type { OwnStep, OwnStepAnswer, OwnStepFacts } from '../../../src/model/own-steps.ts'
+import { shortfall } from '../../../src/model/verdict.ts'
 import type { OwnCallResult } from '../../../src/ports/services.ts'
 import {
   createRoom,
@@ -59,6 +60,7 @@ const createHouse = (steps: readonly OwnStep[]) => {
         id: 'each',
         title: 'Each dark lamp',
         sample: () => [],
+        readsSurvey: true,
         items: (now) =>
           ['a', 'b']
             .filter((lamp) => getLampState(now, lamp) !== 'on')
@@ -287,7 +289,9 @@ describe('steps after the run', () => {
 
   it('do not take an incomplete restore for a success', async () => {
     const house = createHouse(steps)
-    await house.start({ deps: { ownSteps: { steps, answers: new Map(), isIncomplete: () => true } } })
+    const { scenario } = house.prepare().deps
+    const lacking = { ...verifyLight('a'), id: 'count', shortfalls: () => [shortfall('not-restored', 'one bulb')] }
+    await house.start({ deps: { scenario: { ...scenario, steps: () => [...scenario.steps(null), lacking] } } })
     expect([house.log.join(' '), house.facts.at(-1)?.outcome]).toEqual(['silence a b alarm end', 'incomplete'])
   })
 })

@@ -75,6 +75,7 @@ describe('a rehearsal', () => {
     const which = choose({
       id: 'which',
       title: 'Which',
+      readsSurvey: true,
       pick: (now) => ({ branch: getLampState(now, 'hall') === 'on' ? 'a' : 'b', because: 'so' }),
       branches: [
         { id: 'a', when: 'lit', parts: [switchOn(room, 'a')] },

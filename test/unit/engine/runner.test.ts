@@ -316,6 +316,7 @@ describe('a run', () => {
       id: 'each',
       title: 'Every dark lamp',
       sample: () => [],
+      readsSurvey: true,
       items: (now) =>
         ['a', 'b']
           .filter((lamp) => getLampState(now, lamp) === 'off')

@@ -8,7 +8,7 @@ import { type PairDrillRequest, type PairDrillResult, runPairDrill } from '../..
 import { createDrillBackup } from '../../../drill/prepare.ts'
 import type { DrillReport } from '../../../drill/report.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
-import { startRun } from '../../../engine/runner.ts'
+import { executeRun } from '../../../engine/runner.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { LabPair } from '../../../model/lab.ts'
@@ -135,7 +135,7 @@ const createMover =
           need: 'look',
         })
         const events = combineSinks(deps.events, sink)
-        const result = await startRun({ ...deps, events, approver: createDrillApprover(true), mode: 'drill' })
+        const result = await executeRun({ ...deps, events, approver: createDrillApprover(true), mode: 'drill' })
         return { result, claims: reporter.report() }
       } finally {
         session.close()

@@ -84,11 +84,11 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
         const { rehearse } = await import('../../../engine/rehearsal.ts')
         return session.finish(await rehearse(buildRehearsalDeps(invocation, world, session, scenario, options)))
       }
-      const { startRun } = await import('../../../engine/runner.ts')
-      const result = await startRun(
+      const { executeRun } = await import('../../../engine/runner.ts')
+      const result = await executeRun(
         await buildRunDeps(invocation, world, session, { scenario, options, need: entry.need(options) }),
       )
-      return session.finish(report?.applyStatus(result) ?? result)
+      return session.finish(result)
     })
   } finally {
     session.close()

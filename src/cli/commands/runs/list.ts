@@ -6,7 +6,13 @@ import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { formatTable, printLines, printWrapped } from '../../output/text.ts'
-import { describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
+import {
+  acceptsResume,
+  describeUnreadableRun,
+  isResumable,
+  listRunSummaries,
+  type RunSummary,
+} from '../../run/history.ts'
 import { formatOpenRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({
@@ -40,7 +46,8 @@ export const toRunListJson = (summary: RunSummary) => {
     rpoRecords: finished?.rpoRecords ?? null,
     rpoSeconds: finished?.rpoSeconds ?? null,
     lossAccepted: finished?.lossAccepted ?? [],
-    resumable: isResumable(summary),
+    verdict: finished?.verdict ?? null,
+    resumable: acceptsResume(summary),
     path: summary.path,
     shared: shared ? { store: shared.store, alive: shared.lock?.alive ?? null, copy: shared.copy } : null,
   }

@@ -17,8 +17,8 @@ import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { printWrapped } from '../../output/text.ts'
 import {
+  acceptsResume,
   findLatestResumableRun,
-  isResumable,
   type RunSummary,
   readRunSummary,
   resolveRunId,
@@ -66,7 +66,7 @@ const findRunToResume = async (invocation: ResumeInvocation): Promise<ResumedRun
     findTeamOfRun(withClusterOfSummary(invocation, own), { name: own.started.cluster, kind: 'found' }, own, () => {})
   const history = await openRunHistory(invocation, { quick: own !== null, also: also ?? null })
   const current = own && readRunSummary(history.store, own.run)
-  if (current !== null && (named !== undefined || isResumable(current))) return { past: current, history }
+  if (current !== null && (named !== undefined || acceptsResume(current))) return { past: current, history }
   if (current !== null) invocation.terminal.err(`note: ${current.shared?.copy?.by} has ended run ${current.run}`)
   return { past: chooseRun(history.store, invocation), history }
 }
@@ -125,7 +125,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
       `${formatResumeCommand(past.started)} begins a new one`,
       'not-resumable',
     )
-  const { resumeRun, loadRunState } = await import('../../../engine/runner.ts')
+  const { executeRun, loadRunState } = await import('../../../engine/runner.ts')
   // Throws `journal-corrupt` before kdr connects to a cluster.
   const { cluster, scenario: id, options } = loadRunState(history.store.find(past.run))
   const { cluster: requested = cluster } = invocation.globals
@@ -148,21 +148,20 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
   const report = await openScenarioReport(runInvocation, entry)
-  for (const line of past.lines) report?.sink(line)
   const session = await openRunSession(runInvocation, world, false, report)
   try {
-    if (past.started !== null) session.recall(past.started)
+    session.recall(past.lines)
     const given = await buildResumedOptions(options, world.settings, entry)
     if (given.rebuild?.fromBackup !== undefined)
       await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
     const need = entry.need(given)
     return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) => {
-      const result = await resumeRun(
+      const result = await executeRun(
         await buildRunDeps(runInvocation, world, session, { scenario, options: given, need, resumed }),
         past.run,
         isFromColleague(past) ? relocateDeployment(world) : undefined,
       )
-      return session.finish(report?.applyStatus(result) ?? result)
+      return session.finish(result)
     })
   } finally {
     session.close()

@@ -1,17 +1,17 @@
 // kdr runs show [run]: prints the timeline of a run from its journal.
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
-import { isRunFinal } from '../../../engine/run-state.ts'
-import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { readRunEnd } from '../../../engine/old-journals.ts'
+import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import {
   describeDrillScore,
+  describeRunResult,
   findDrillFailure,
-  formatRunOutcome,
   hasRunSucceeded,
-  isIncompleteRestore,
+  isOvertakenMark,
   type JournalLineOf,
 } from '../../../report/journal-summary.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'
@@ -43,7 +43,7 @@ export const spec = defineCommand({
 const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'run.finished'>): string => {
   const evidence = line.examined ? ` (${plural(line.examined.count, line.examined.what)})` : ''
   const verb = hasRunSucceeded(line) ? 'finished' : 'ended'
-  return `${verb}: ${formatRunOutcome(lines, line)}, exit ${line.exitCode}${evidence}`
+  return `${verb}: ${describeRunResult(lines, line)}, exit ${readRunEnd(line, lines).exitCode}${evidence}`
 }
 
 const formatResumedLine = ({ actor, mode, reason }: JournalLineOf<'run.resumed'>): string =>
@@ -61,12 +61,10 @@ const formatSettledLine = ({ key, seconds, detail, proves }: JournalLineOf<'step
 const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
-  const isIncomplete = finished.outcome === 'recovered' && isRunFinal(finished) && isIncompleteRestore(lines)
-  const end = isIncomplete ? { ...finished, exitCode: EXIT_CODES.backupIncomplete.code } : finished
   return compact([
     '',
     failure !== null && `${describeDrillScore(failure)}. The run itself said:`,
-    ...formatRunEnding(end, started),
+    ...formatRunEnding(finished, started),
   ])
 }
 
@@ -113,7 +111,7 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'cluster.sampled':
       return formatClusterSample(line)
     case 'rto.used':
-      return formatRtoUsage(line)
+      return isOvertakenMark(line) ? null : formatRtoUsage(line)
     case 'run.finished':
       return formatFinishedLine(lines, line)
     case 'drill.scored':

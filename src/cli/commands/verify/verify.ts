@@ -9,7 +9,7 @@ import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import type { EventSink } from '../../../engine/events.ts'
 import type { Approver, RunDeps } from '../../../engine/interaction.ts'
-import { startRun } from '../../../engine/runner.ts'
+import { executeRun } from '../../../engine/runner.ts'
 import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { computeOverallGrade } from '../../../judgement/findings.ts'
 import { withChecksum } from '../../../model/checksum.ts'
@@ -33,7 +33,7 @@ import { formatInstant, type Millis, parseInstant, seconds } from '../../../unit
 import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { toSafeFileName, writeOutputFile } from '../../output/atomic-file.ts'
-import { writeJunit } from '../../output/junit.ts'
+import { writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
 import { type BusyLine, openBusyLine } from '../../output/progress.ts'
 import { combineSinks } from '../../output/renderers.ts'
 import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
@@ -289,7 +289,7 @@ const runVerification = async (
     pace: { poll: seconds(0.5), heartbeat: seconds(15) },
     timeout: world.timeout,
   }
-  return { result: await startRun(deps), parts }
+  return { result: await executeRun(deps), parts }
 }
 
 const WATCH_INTERVAL_MS: Millis = seconds(60)
@@ -317,7 +317,7 @@ const createVerifier = async (
   const options = await buildVerifyOptions(invocation, world, parts, target)
   const { saveBaseline: saves, junit: file } = invocation.options
   // Written first, so that a wrong path is a usage error before kdr does anything.
-  if (file !== undefined) writeJunit(file, toVerificationJunit([]))
+  if (file !== undefined) writeUnfinishedJunit(file)
   const style = await loadTextStyle(terminal)
   return async (signal) => {
     const busy = openBusyLine(terminal, style)

@@ -8,6 +8,7 @@ import type { Footer } from '../../../../src/cli/screen.ts'
 import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
 import type { Gate, RunEvent } from '../../../../src/engine/events.ts'
 import type { StepPreview } from '../../../../src/engine/step.ts'
+import { buildVerdict } from '../../../../src/model/verdict.ts'
 
 interface TestTerminal extends Terminal {
   readonly text: () => string
@@ -393,7 +394,10 @@ describe('the ending', () => {
   const begun = started as Extract<RunEvent, { type: 'run.started' }>
   it.each([
     [finished, 'RECOVERED and verified'],
-    [{ ...finished, exitCode: 20 }, 'RECOVERED, but the restore is INCOMPLETE'],
+    [
+      { ...finished, exitCode: 20, verdict: buildVerdict({ cause: 'incomplete' }) },
+      'RECOVERED, but the restore is INCOMPLETE',
+    ],
     [{ ...finished, exitCode: 9, rtoSeconds: 700 }, 'RECOVERED and verified, but a target was missed'],
     [
       { ...finished, outcome: 'declined', exitCode: 3, why: 'declined: Start', rtoSeconds: null },
@@ -428,7 +432,7 @@ describe('the ending', () => {
     expect(formatRunEnding(finished, begun)).toEqual([
       'RECOVERED and verified',
       'Time: 32 s; RTO 10 min: target met (past runs took 48.2 s, 52 s)',
-      'Loss: no acknowledged record',
+      'Loss: none',
       'Next: kdr runs report r1',
     ])
     expect(formatRunObjectives(inTime)).toContain('recovered within 10 min, at most the records of 1 h lost')
@@ -459,7 +463,7 @@ describe('the ending', () => {
 
   it.each([
     [{ rtoSeconds: 700 }, begun, /^Time: 11 min 40 s; RTO 10 min: TARGET MISSED/m],
-    [{ rpoRecords: 3 }, begun, /^Loss: 3 acknowledged records; RPO 0 records: TARGET MISSED$/m],
+    [{ rpoRecords: 3 }, begun, /^Loss: 3 records; RPO 0 records: TARGET MISSED$/m],
     [{ ...lost, rpoSeconds: 4000 }, inTime, /^Loss: .*RPO 1 h: TARGET MISSED$/m],
     [{ ...lost, lossAccepted: [] }, inTime, /^Loss: the records of 35 min, which no one has accepted; RPO 1 h$/m],
     [{ outcome: 'unverified', rpoRecords: null }, begun, /^Loss: not known$/m],
@@ -473,7 +477,7 @@ it('JUnit has a case for each step, each guard and the run', () => {
   for (const event of [
     ...RUN.slice(0, 4),
     ...REFUSED,
-    { ...(RUN.at(-1) as RunEvent), exitCode: 5, why: '<refused> & "over"' } as RunEvent,
+    { ...(RUN.at(-1) as RunEvent), outcome: 'refused', exitCode: 5, why: '<refused> & "over"' } as RunEvent,
   ])
     report.sink(event)
   expect(report.text()).toMatchInlineSnapshot(`
@@ -483,7 +487,7 @@ it('JUnit has a case for each step, each guard and the run', () => {
         <testcase classname="single-broker.look" name="Check cluster status" time="1.200"/>
         <testcase classname="single-broker.look" name="Start the failed broker" time="0.000"><failure message="min-isr refuses: broker 3 is down too [t-0, t-1, t-2, t-3, t-4, t-5, t-6, t-7, t-8, t-9, t-10, t-11, t-12, t-13]"/></testcase>
         <testcase classname="single-broker.guards" name="G1 before start-broker" time="0.000"><failure message="broker 3 is down too"/></testcase>
-        <testcase classname="single-broker.look" name="run" time="32.000"><failure message="&lt;refused&gt; &amp; &quot;over&quot;"/></testcase>
+        <testcase classname="single-broker.look" name="run" time="32.000"><failure message="REFUSED, nothing changed: &lt;refused&gt; &amp; &quot;over&quot;&#10;Time: 32 s so far; RTO 10 min&#10;Loss: not measured"/></testcase>
       </testsuite>
     </testsuites>
     "

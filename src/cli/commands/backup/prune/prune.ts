@@ -10,6 +10,7 @@ import type { Gate } from '../../../../engine/events.ts'
 import type { GateAnswer } from '../../../../engine/interaction.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
+import { SIGNAL_EXITS } from '../../../../model/verdict.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { formatBytes, type Instant, plural } from '../../../../units.ts'
 import { collectRepeated, parseEffectsFlag, STORE_FLAG } from '../../../flags.ts'
@@ -263,11 +264,7 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
       terminal.err('Stopping: kdr finishes the current deletion. Press Ctrl-C again to exit at once.'),
     )
     const pruned = await removePlanned(task, plan, run)
-    const { exit, why } = summarisePrune(
-      plan,
-      pruned,
-      interruption.cause() === 'SIGTERM' ? 'terminated' : 'interrupted',
-    )
+    const { exit, why } = summarisePrune(plan, pruned, SIGNAL_EXITS[interruption.cause() ?? 'SIGINT'])
     run.finish(exit, why)
     if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, run.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))

@@ -36,13 +36,7 @@ import { IN_CLUSTER_FLAGS, isInClusterRequested, parseWorkersFlag, readJobWorker
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../../run/history.ts'
-import {
-  applyRestoreStatus,
-  buildRehearsalDeps,
-  buildRunDeps,
-  openRunSession,
-  type RunResultReport,
-} from '../../../run/session.ts'
+import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
 import type { ResumedRun } from '../../../run/team-deps.ts'
 import {
   type ChosenStore,
@@ -214,7 +208,6 @@ export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name
   }
   return {
     sink,
-    report: () => report,
     json: (run: object) => ({ ...run, schema: 'kdr/restore/1', name, what, ...(report ?? EMPTY_RESTORE_JSON) }),
     lines: () => (report === null ? [] : formatRestoreReport(report, columns)),
   }
@@ -303,7 +296,7 @@ const coordinateRestore = async (
   try {
     const result = await work(opened)
     await opened.settlePods()
-    return opened.session.finish(applyRestoreStatus(result, report.report()))
+    return opened.session.finish(result)
   } finally {
     await opened.close()
   }
@@ -320,15 +313,15 @@ const startRestore = (
       return (await import('../../../../engine/rehearsal.ts')).rehearse(
         buildRehearsalDeps(invocation, world, session, scenario, options),
       )
-    const { startRun, resumeRun } = await import('../../../../engine/runner.ts')
+    const { executeRun } = await import('../../../../engine/runner.ts')
     const interrupted = await findInterrupted()
     const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
-    if (interrupted === null) return startRun(deps)
-    if ('takeOver' in interrupted) return startRun({ ...deps, takeOver: deps.takeOver ?? interrupted.takeOver })
-    const { run, started } = interrupted.resume
+    if (interrupted === null) return executeRun(deps)
+    if ('takeOver' in interrupted) return executeRun({ ...deps, takeOver: deps.takeOver ?? interrupted.takeOver })
+    const { run, lines } = interrupted.resume
     invocation.terminal.err(`Resuming ${run}: this restore was stopped before it finished.`)
-    if (started !== null) session.recall(started)
-    return resumeRun(deps, run)
+    session.recall(lines)
+    return executeRun(deps, run)
   })
 
 /** Resumes a restore. `invocation` must name the run's cluster. The journal names the store. */
@@ -342,9 +335,9 @@ export const resumeRestore = async (
     { chosen: chooseStoreByLocation(invocation, options.store), options, dryRun: false },
     async ({ world, session, scenario }) => {
       const { past } = resumed
-      if (past.started !== null) session.recall(past.started)
-      const { resumeRun } = await import('../../../../engine/runner.ts')
-      return resumeRun(
+      session.recall(past.lines)
+      const { executeRun } = await import('../../../../engine/runner.ts')
+      return executeRun(
         await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED, resumed }),
         past.run,
       )

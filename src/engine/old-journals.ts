@@ -1,0 +1,82 @@
+// Journals of an older kdr have no verdict and no shortfalls. This file derives them from sentences and reports, and is
+// the only one that may. Its patterns describe stored files: they do not follow today's wording.
+import { compact, isPlainObject } from '../collections.ts'
+import { EXIT_CODES } from '../errors.ts'
+import { buildVerdict, type RunVerdict, type Shortfall, type SignalName, shortfall } from '../model/verdict.ts'
+import type { RunEvent } from './events.ts'
+
+type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
+
+const findTarget = (lines: readonly RunEvent[], step: string): Readonly<Record<string, unknown>> => {
+  const line = lines.findLast((each) => each.type === 'step.settled' && each.step === step)
+  return line?.type === 'step.settled' && isPlainObject(line.target) ? line.target : {}
+}
+
+export const readShortfalls = (line: EventOf<'step.settled'>, lines: readonly RunEvent[]): readonly Shortfall[] => {
+  const { shortfalls, step, target } = line
+  if (shortfalls) return shortfalls
+  const isReport = step === 'report-restore' || step === 'report-recovery'
+  if (!isReport || !isPlainObject(target) || target['status'] !== 'incomplete') return []
+  const { behind } = findTarget(lines, 'map-groups')
+  // The gate of a complete loss covered the gaps of the backup.
+  const accepted =
+    'from' in findTarget(lines, 'accept-loss') &&
+    findTarget(lines, 'choose-backup')['status'] === 'incomplete' &&
+    !target['undone'] &&
+    !(Array.isArray(behind) && behind.length > 0)
+  const { warnings } = target
+  return [shortfall('not-restored', Array.isArray(warnings) ? warnings.join('; ') : line.detail, { accepted })]
+}
+
+const HEADLINE_PATTERNS = [
+  /^(declined|stopped by the operator|the recovery is not verified|kdr cannot tell whether records were lost): /,
+  /^recovered and verified(; the records of [^;,]+ are lost(, as accepted|; no one accepted this loss)?)?(; |$)/,
+  /^stopped by SIG.*/,
+]
+
+const decodeCause = ({ outcome, exitCode, why }: EventOf<'run.finished'>): RunVerdict['cause'] => {
+  if (outcome === 'unverified' && exitCode === EXIT_CODES.breached.code) return 'loss-unknown'
+  if (outcome === 'refused' && why.includes('nothing to recover')) return 'nothing-to-recover'
+  return (/^stopped by (SIGINT|SIGTERM)/.exec(why)?.[1] as SignalName | undefined) ?? null
+}
+
+/** The end of a run with its verdict, and with the exit code that its process had. */
+export const readRunEnd = <End extends EventOf<'run.finished'>>(
+  end: End,
+  lines: readonly RunEvent[] = [],
+): End & { readonly verdict: RunVerdict } => {
+  if (end.verdict) return { ...end, verdict: end.verdict }
+  const [why = '', ...remarks] = end.why.split(/\. (?=Left out: |NOT DONE: )/)
+  const listRemarks = (label: string) =>
+    remarks.flatMap((text) => (text.startsWith(label) ? text.slice(label.length) : []))
+  const shortfalls = lines.flatMap((line) => (line.type === 'step.settled' ? readShortfalls(line, lines) : []))
+  const started = lines.find((line) => line.type === 'run.started')
+  const isBreached = end.exitCode === EXIT_CODES.breached.code
+  const isLate = (end.rtoSeconds ?? 0) > (started?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY)
+  const isOverRpo = end.rpoSeconds
+    ? end.rpoSeconds > (started?.rpoTargetSeconds ?? 0) || !end.lossAccepted?.length
+    : Boolean(end.rpoRecords)
+  const verdict = buildVerdict({
+    cause: decodeCause(end),
+    detail: HEADLINE_PATTERNS.reduce((text, pattern) => text.replace(pattern, ''), why) || null,
+    shortfalls,
+    missedTargets: compact([isLate && 'rto', isBreached && (isOverRpo || !isLate) && 'rpo']),
+    ownSteps: { leftOut: listRemarks('Left out: '), notDone: listRemarks('NOT DONE: ') },
+  })
+  if ((end.exitCode !== 0 && !isBreached) || shortfalls.every(({ accepted }) => accepted)) return { ...end, verdict }
+  return {
+    ...end,
+    exitCode: EXIT_CODES.backupIncomplete.code,
+    why: end.why.replace('recovered and verified', 'the restore is incomplete'),
+    verdict: { ...verdict, cause: 'incomplete' },
+  }
+}
+
+export const readNoteKind = ({ kind, text }: EventOf<'note'>): EventOf<'note'>['kind'] => {
+  if (kind !== undefined) return kind
+  if (text.startsWith('kdr saves a survey')) return 'patience'
+  return text.startsWith('no survey was saved') ? 'no-survey' : undefined
+}
+
+export const isRoutineResult = ({ routine, detail }: EventOf<'step.settled'>): boolean =>
+  routine ?? detail === 'no other problem'

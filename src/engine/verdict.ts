@@ -1,0 +1,158 @@
+// Decides how a run has ended: what it proved, what it lacks, and what was lost compared with the objectives. This
+// happens once, before the journal gets the last line.
+import { compact, sumBy } from '../collections.ts'
+import { errorMessage, KdrError } from '../errors.ts'
+import { claimGoodNews, type Evidence } from '../model/evidence.ts'
+import type { Known } from '../model/known.ts'
+import { buildVerdict, type Shortfall } from '../model/verdict.ts'
+import { formatDuration, type Millis } from '../units.ts'
+import type { RunContext } from './context.ts'
+import type { RunResult } from './interaction.ts'
+import { buildInterruptHalt, RunHalt } from './outcome.ts'
+
+export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' | 'gates'> {
+  /** What the outcome `recovered` rests on; null for any other. */
+  readonly examined: Evidence | null
+}
+
+const collectFindings = ({ findings }: RunContext) => ({
+  shortfalls: [...findings.values()].flatMap(({ shortfalls = [] }) => shortfalls),
+  coverage: [...findings.values()].flatMap(({ coverage }) => coverage ?? []),
+})
+
+const measureRun = (context: RunContext, shortfalls: readonly Shortfall[], isTimed: boolean) => {
+  const { recoveredAt, past, unprovenReason } = context
+  // A run that lacks something never claims that nothing was lost.
+  const provenValue = (loss: Known<number> | null): number | null =>
+    loss?.known === true && unprovenReason === null && (loss.value > 0 || shortfalls.length === 0) ? loss.value : null
+  const [lost, window] = [provenValue(context.lost), provenValue(context.lostWindow)]
+  const lacking = sumBy(shortfalls, ({ records }) => records ?? 0)
+  return {
+    rtoSeconds: recoveredAt === null || !isTimed ? null : (recoveredAt - past.startedAt) / 1000,
+    rpoRecords: lacking > (lost ?? 0) ? lacking : lost,
+    rpoSeconds: window === null ? null : window / 1000,
+    lossAccepted: [...context.lossAccepted],
+  }
+}
+
+/**
+ * The lost period, if the objective is a period and a step reported it: records written after a backup cannot be
+ * counted.
+ */
+const getLossWindow = ({
+  deps: { scenario },
+  lostWindow,
+}: RunContext): { readonly lost: Known<Millis>; readonly target: Millis } | null => {
+  const { rpoWindow } = scenario.objectives
+  return rpoWindow === undefined || lostWindow === null ? null : { lost: lostWindow, target: rpoWindow }
+}
+
+/** A loss within the objective counts as met only if the operator accepted it at a gate. */
+const missesRpo = (context: RunContext, records: number | null): boolean => {
+  const { deps, lossAccepted } = context
+  const window = getLossWindow(context)
+  if (window?.lost.known === true && window.lost.value > 0)
+    return window.lost.value > window.target || lossAccepted.size === 0
+  return (records ?? 0) > deps.scenario.objectives.rpoRecords
+}
+
+/** Why kdr cannot tell whether records were lost; null: it can. */
+const explainUnknownLoss = (context: RunContext): string | null => {
+  const { unprovenReason, lost } = context
+  const loss = getLossWindow(context)?.lost ?? lost
+  return unprovenReason ?? (loss?.known === false ? loss.why : null)
+}
+
+/** The lost period, for the final sentence of the run. */
+const describeLossWindow = (context: RunContext): string => {
+  const window = getLossWindow(context)
+  if (window?.lost.known !== true || window.lost.value === 0) return ''
+  const acceptance = context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'
+  return `; the records of ${formatDuration(window.lost.value)} are lost${acceptance}`
+}
+
+const MAX_NAMED_SHORTFALLS = 3
+
+const describeShortfalls = (all: readonly Shortfall[]): string => {
+  const more = all.length - MAX_NAMED_SHORTFALLS
+  return compact([...all.slice(0, MAX_NAMED_SHORTFALLS).map(({ what }) => what), more > 0 && `and ${more} more`]).join(
+    '; ',
+  )
+}
+
+const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun => {
+  const { declinedSteps, deps } = context
+  const findings = collectFindings(context)
+  const measured = measureRun(context, findings.shortfalls, true)
+  // Another check could not tell more. An objective that is not shown to be met counts as missed.
+  const unknownLoss = explainUnknownLoss(context)
+  const missedTargets = compact<'rto' | 'rpo'>([
+    (measured.rtoSeconds ?? 0) * 1000 > deps.scenario.objectives.rto && 'rto',
+    (unknownLoss !== null || missesRpo(context, measured.rpoRecords)) && 'rpo',
+  ])
+  const lacking = findings.shortfalls.filter(({ accepted }) => !accepted)
+  const isWhole = lacking.length === 0
+  const leftOut = declinedSteps.length > 0 && `left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
+  const later = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
+  const [exit, cause] = [
+    missedTargets.length > 0 ? 'breached' : 'ok',
+    unknownLoss === null ? null : 'loss-unknown',
+  ] as const
+  return {
+    ...(unknownLoss === null
+      ? { outcome: claimGoodNews('recovered', examined), examined }
+      : { outcome: 'unverified', examined: null }),
+    exit: isWhole ? exit : 'backupIncomplete',
+    ...measured,
+    why: compact([
+      !isWhole && `the restore is incomplete: ${describeShortfalls(lacking)}`,
+      unknownLoss !== null && `kdr cannot tell whether records were lost: ${unknownLoss}`,
+      isWhole && unknownLoss === null && `recovered and verified${describeLossWindow(context)}`,
+      leftOut,
+    ]).join('; '),
+    hint: later.length === 0 ? null : `to do it later: ${later.join('; ')}`,
+    verdict: buildVerdict({
+      cause: isWhole ? cause : 'incomplete',
+      detail: compact([!isWhole && describeShortfalls(lacking), unknownLoss, leftOut]).join('; ') || null,
+      ...findings,
+      missedTargets,
+    }),
+  }
+}
+
+/** Every step has run or had nothing to do. */
+export const judgeCompletedRun = (context: RunContext): JudgedRun => {
+  const { skipped, recoveredAt, examined } = context
+  const unverified = (detail: string, why = detail) =>
+    judgeHaltedRun(context, new RunHalt(why, 'unverified', 'failed', null, { detail }))
+  if (skipped.size > 0) {
+    const detail = `skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`
+    return unverified(detail, `the recovery is not verified: ${detail}`)
+  }
+  if (recoveredAt === null) return unverified('no step proved the recovery')
+  return examined === null
+    ? unverified('the verification found nothing to examine')
+    : judgeVerifiedRun(context, examined)
+}
+
+const toHalt = (context: RunContext, error: unknown): RunHalt => {
+  if (error instanceof RunHalt) return error
+  if (context.deps.interrupt.signal.aborted) return buildInterruptHalt(context)
+  if (!(error instanceof KdrError)) return new RunHalt(errorMessage(error), 'failed', 'failed')
+  const halt = (outcome: RunHalt['outcome'], exit: RunHalt['exit']) =>
+    new RunHalt(error.message, outcome, exit, error.hint)
+  if (error.code === 'approval-missing')
+    return context.changed ? halt('stopped', 'stopped') : halt('refused', 'approvalMissing')
+  if (error.code !== 'journal-failed' && error.code !== 'lock-lost') return halt('failed', error.exit)
+  if (context.open.size > 0) return halt('unknown', 'unknown')
+  return context.changed ? halt('stopped', 'stopped') : halt('failed', 'failed')
+}
+
+/** `error` has ended the run early. */
+export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun => {
+  const { outcome, exit, message: why, hint, verdict } = toHalt(context, error)
+  const findings = collectFindings(context)
+  // An earlier proof covers only a part: a run that ends before the last proof has no RTO.
+  const measured = measureRun(context, findings.shortfalls, context.clockStopped)
+  return { outcome, examined: null, exit, ...measured, why, hint, verdict: { ...verdict, ...findings } }
+}

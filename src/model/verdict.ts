@@ -1,0 +1,72 @@
+// The verdict of a run as data. Steps report facts, the engine judges them once and journals the result, and every view
+// only displays it.
+
+/** Something that a recovery did not bring back. */
+export interface Shortfall {
+  /** `doubt`: it is back, but may not be as it was. */
+  readonly kind: 'backup-gap' | 'records-lost' | 'not-restored' | 'inconsistent' | 'doubt'
+  readonly what: string
+  /** At least this many records are lost by it; null: they were not counted. */
+  readonly records: number | null
+  /** The operator has accepted it at a gate, so it does not make the run incomplete. */
+  readonly accepted: boolean
+}
+
+export const shortfall = (
+  kind: Shortfall['kind'],
+  what: string,
+  { records = null, accepted = false }: Partial<Pick<Shortfall, 'records' | 'accepted'>> = {},
+): Shortfall => ({ kind, what, records, accepted })
+
+/** How much of its subject a step has examined. */
+export interface Coverage {
+  readonly extent: 'all' | 'sample' | 'nothing'
+  /** The subject: `the restored records`. */
+  readonly what: string
+}
+
+/** What one step adds to the verdict. */
+export interface StepFindings {
+  readonly shortfalls?: readonly Shortfall[]
+  readonly coverage?: Coverage
+}
+
+/** The signals that stop a run, each with its exit if nothing has changed yet. */
+export const SIGNAL_EXITS = { SIGINT: 'interrupted', SIGTERM: 'terminated', SIGHUP: 'hungUp' } as const
+export type SignalName = keyof typeof SIGNAL_EXITS
+
+export interface RunVerdict {
+  /**
+   * What the outcome alone does not tell. `incomplete` and `loss-unknown`: the run has reached its end, and the cluster
+   * was seen to work.
+   */
+  readonly cause: 'incomplete' | 'loss-unknown' | 'nothing-to-recover' | SignalName | null
+  /** The reason, without what outcome, cause and the other fields say. */
+  readonly detail: string | null
+  readonly shortfalls: readonly Shortfall[]
+  readonly coverage: readonly Coverage[]
+  readonly missedTargets: readonly ('rto' | 'rpo')[]
+  /** The team's own steps, each with its reason. */
+  readonly ownSteps: { readonly leftOut: readonly string[]; readonly notDone: readonly string[] }
+}
+
+export const buildVerdict = (given: Partial<RunVerdict>): RunVerdict => ({
+  cause: null,
+  detail: null,
+  shortfalls: [],
+  coverage: [],
+  missedTargets: [],
+  ownSteps: { leftOut: [], notDone: [] },
+  ...given,
+})
+
+export const isIncomplete = ({ cause }: RunVerdict): boolean => cause === 'incomplete'
+
+/** The outcome in one word, for programs that get no exit code: own steps and pagers. */
+export const nameOutcome = (end: { readonly outcome: string; readonly verdict: RunVerdict }): string =>
+  isIncomplete(end.verdict) ? 'incomplete' : end.outcome
+
+export const listOwnStepRemarks = ({ leftOut, notDone }: RunVerdict['ownSteps']): readonly string[] => [
+  ...(leftOut.length > 0 ? [`Left out: ${leftOut.join('; ')}`] : []),
+  ...(notDone.length > 0 ? [`NOT DONE: ${notDone.join('; ')}`] : []),
+]

@@ -27,6 +27,7 @@ export default defineConfig({
       tier('real', ['test/real/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('docker', ['test/docker/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('kubernetes', ['test/kubernetes/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
+      tier('deployments', ['test/deployments/**/*.test.ts'], { hookTimeout: 600_000 }),
       tier('hosts', ['test/hosts/**/*.test.ts'], { testTimeout: 900_000, hookTimeout: 600_000 }),
       tier('pages', ['test/pages/**/*.test.ts'], { testTimeout: 60_000, hookTimeout: 120_000 }),
       tier('long', ['test/long/**/*.test.ts'], { testTimeout: 3_600_000, hookTimeout: 600_000 }),

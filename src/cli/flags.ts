@@ -158,6 +158,7 @@ export const STORE_FLAG = {
 export const CLUSTER_FLAGS = {
   '--bootstrap <addresses>': 'brokers of the cluster, as kafka-1:9092,kafka-2:9092, or SSL://kafka-1:9093 for TLS',
   '--namespace <name>': 'Kubernetes namespace of the cluster',
+  '--release <name>': 'Helm release, if the namespace has several clusters',
   '--context <name>': 'context of the kubeconfig (default: the current one)',
   '--project <name>': 'compose project of the cluster',
   '--kafka-user <name>': "log in with the Secret of this user, under Strimzi or Bitnami's chart",

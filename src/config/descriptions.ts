@@ -27,6 +27,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   kubeconfig: 'The path of a kubeconfig. Default: as for kubectl.',
   'kubernetes.context': 'A context of the kubeconfig. Default: the current one.',
   selectors: 'Label selectors by role, for pods with labels of your own.',
+  'selectors.release': 'The Helm release, if the namespace has several clusters. Separate several by commas.',
   'selectors.broker': 'Selects the brokers.',
   'selectors.controller': 'Selects the KRaft controllers.',
   'selectors.zookeeper': 'Selects the ZooKeeper servers.',

@@ -6,7 +6,7 @@ import { dirname, join, resolve } from 'node:path'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import type { Known } from '../model/known.ts'
-import type { NodeRole } from '../model/node.ts'
+import type { PodSelectors } from '../model/node.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { parseConfig } from './parse.ts'
@@ -178,7 +178,7 @@ export type PlatformSettings =
       readonly context: string | null
       readonly namespace: string
       /** Label selectors by role; other roles have the defaults. */
-      readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
+      readonly selectors: PodSelectors
     }
 
 /** A REST service beside Kafka. */

@@ -36,6 +36,7 @@ const kubernetesSchema = strictObjectSchema({
   namespace: textSchema('a namespace'),
   selectors: v.optional(
     strictObjectSchema({
+      release: v.optional(textSchema('the name of a release')),
       broker: selectorSchema,
       controller: selectorSchema,
       zookeeper: selectorSchema,

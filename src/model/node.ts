@@ -38,6 +38,9 @@ export type NodeSettings = Readonly<Record<string, string>>
 
 export type NodeRole = 'broker' | 'controller' | 'zookeeper' | 'schema-registry' | 'connect' | 'service'
 
+/** Label selectors by role. `release`: the Helm releases or the Kafka of Strimzi that are the cluster, with commas. */
+export type PodSelectors = Readonly<Partial<Record<NodeRole | 'release', string>>>
+
 /** `paused`: exists but does not run (SIGSTOP, docker pause). `pending`: should run but does not yet. */
 export type NodeState = 'running' | 'stopped' | 'paused' | 'pending'
 
@@ -75,7 +78,7 @@ export interface NodeVolume {
 /** Kubernetes: volume claim, volume and reclaim policy. Docker: the named volume. */
 export interface VolumeBacking {
   readonly claim: string
-  /** Bound, Pending, Lost. Docker's volumes are always Bound. */
+  /** Bound, Pending, Lost, or `STRANDED_PHASE`. Docker's volumes are always Bound. */
   readonly phase: string
   /** null: the claim has no volume yet. */
   readonly volume: string | null
@@ -106,6 +109,8 @@ export interface ManagingTool {
   readonly name: string
   /** `restart`: it restarts nodes in its own way. `spec`: it restores its declared values (replicas, templates). */
   readonly minds: 'restart' | 'spec'
+  /** It acts only when a person runs it, so it undoes nothing during a recovery: Helm. */
+  readonly isPassive?: true
   /** How to do the same with this tool: an annotation to set. */
   readonly instead: string
   /** How to pause it during a recovery; null: it cannot be paused. */
@@ -196,6 +201,16 @@ export const isScaleDownLeftover = ({ state, waiting, id }: ClusterNode): boolea
 /** The platform proves that the node does not run. An unknown state is not down. */
 export const isNodeDown = ({ state }: ClusterNode): boolean => state.known && state.value !== 'running'
 
+/** Why the platform cannot keep the node running, and what a person can do about it. */
+export interface ManualRepair {
+  /** The platform cannot see `heap`: that holds only if the node's log says so. */
+  readonly cause: 'machine' | 'memory' | 'heap' | 'probe'
+  readonly because: string
+  /** Leads up to the command. */
+  readonly advice: string
+  readonly command: string
+}
+
 export interface ClusterNode {
   /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
   readonly name: string
@@ -221,6 +236,7 @@ export interface ClusterNode {
   readonly node: Known<string | null>
   /** NotReady, cordoned, deleted … as text; null: the machine has no problem. */
   readonly nodeTrouble: Known<string | null>
+  readonly repair?: ManualRepair
   /** Why a PodDisruptionBudget does not permit a stop now; null: it does. */
   readonly disruption: Known<string | null>
   readonly workload: Known<NodeWorkload | null>
@@ -262,11 +278,18 @@ export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boole
 
 const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.known && backing?.phase === 'Bound'
 
-/** Volume claims whose volume is proven lost, and that kdr replaces when it starts the node. */
+/** Of a volume claim whose local volume is on a Kubernetes node that no longer exists. No pod can mount it. */
+export const STRANDED_PHASE = 'Stranded'
+
+export const listStrandedVolumes = ({ volumes }: Pick<ClusterNode, 'volumes'>): readonly VolumeBacking[] =>
+  volumes.flatMap(({ backing }) => (backing?.phase === STRANDED_PHASE ? [backing] : []))
+
+/** Volume claims that kdr replaces when it starts the node: their volume is stranded, or proven lost. */
 export const listLostClaims = ({ operator, volumes }: Pick<ClusterNode, 'operator' | 'volumes'>): readonly string[] =>
-  volumes.flatMap(({ state, backing }) =>
-    operator && backing && isKnownAs(state, 'gone') && backing.phase !== 'Released' ? [backing.claim] : [],
-  )
+  volumes.flatMap(({ state, backing }) => {
+    const isLost = operator && isKnownAs(state, 'gone') && backing?.phase !== 'Released'
+    return backing && (isLost || backing.phase === STRANDED_PHASE) ? [backing.claim] : []
+  })
 
 // How a platform runs a node, as far as this decides what a disaster costs, and how to change that.
 

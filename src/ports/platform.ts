@@ -253,8 +253,6 @@ export interface OperatorWriter {
    * Before that it passes the entry of the node to `saveManifest`.
    */
   hold(node: string, saveManifest: (manifest: string) => void, signal: AbortSignal): Promise<void>
-  /** Gives these volume claims new, empty volumes. A claim that has its volume stays as it is. */
-  replaceVolumes(node: string, claims: readonly string[], signal: AbortSignal): Promise<void>
 }
 
 export interface PlatformWriter {
@@ -308,6 +306,8 @@ export interface PlatformWriter {
   readonly mountMetadataLog?: (node: NodeRef, signal: AbortSignal) => Promise<MetadataLogCopy>
   /** null: the platform has none. */
   readonly workloads: WorkloadWriter | null
+  /** Gives these volume claims new, empty volumes. A claim whose volume a pod can mount stays as it is. */
+  readonly replaceVolumes?: (node: string, claims: readonly string[], signal: AbortSignal) => Promise<void>
   /** Omitted if no node can have an operator. */
   readonly operator?: OperatorWriter
   /** null: kdr cannot rebuild clusters here. */

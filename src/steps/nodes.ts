@@ -4,6 +4,7 @@ import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type Step, type StepPreview, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
+import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
 import { isKnownFalse, known, valueOr } from '../model/known.ts'
 import {
@@ -117,20 +118,21 @@ export const buildStopStep = <T extends NodeTarget>(
     done: spec.done ?? checkIncarnationEnded,
   })
 
-/** What the start of a node with an operator takes. */
+/** What the start of a node takes that has an operator, or a lost volume. */
 export interface OperatedStart {
   readonly lostClaims: readonly string[]
   /** The pause that has to end, and what that starts; null: none has to. */
   readonly unpause: string | null
 }
 
-/** null: the node has no operator. */
+/** null: the node has neither. */
 export const planOperatedStart = (now: Survey, name: string): OperatedStart | null => {
   const node = findNodeByName(now, name)
-  if (node?.operator === undefined) return null
+  const lostClaims = node === undefined ? [] : listLostClaims(node)
+  if (node?.operator === undefined) return lostClaims.length === 0 ? null : { lostClaims, unpause: null }
   const started = joinTruncated(listNames([node, ...listNodesStartedWith(node, valueOr(now.members, []))]))
   const unpause = `${describePause(node.operator)}. kdr ends that pause: the operator then starts ${started}`
-  return { lostClaims: listLostClaims(node), unpause: node.operator.heldDown === 'together' ? unpause : null }
+  return { lostClaims, unpause: node.operator.heldDown === 'together' ? unpause : null }
 }
 
 export const describeClaimReplacement = (claim: string): string =>
@@ -160,6 +162,7 @@ export const buildStartStep = <T extends { readonly member: string; readonly ope
   act<T>({
     ...spec,
     effect: 'restart',
+    guards: [strandedClaimsGuard<T>(), ...spec.guards],
     recheckOnResume: true,
     raiseEffect: (target) => {
       if (target.operated?.lostClaims.length) return 'delete'
@@ -178,7 +181,7 @@ export const buildStartStep = <T extends { readonly member: string; readonly ope
     act: async (world, target, signal) => {
       const { member: name, operated } = target
       spec.onStart(target)
-      if (operated?.lostClaims.length) await getOperatorWriter(world).replaceVolumes(name, operated.lostClaims, signal)
+      if (operated?.lostClaims.length) await world.change.platform.replaceVolumes?.(name, operated.lostClaims, signal)
       await world.change.platform.start({ name, uid: null }, signal)
     },
     expect: (now, target) => spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target),

@@ -6,7 +6,7 @@ import { createDrillApprover } from '../../src/engine/approval.ts'
 import { KdrError } from '../../src/errors.ts'
 import { isKnownAs, known, unknown } from '../../src/model/known.ts'
 import type { ClusterNode, NodeOperator, OperatorPause } from '../../src/model/node.ts'
-import type { OperatorWriter } from '../../src/ports/platform.ts'
+import type { OperatorWriter, PlatformWriter } from '../../src/ports/platform.ts'
 import { seconds } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { openSimulation } from './harness.ts'
@@ -58,7 +58,10 @@ const describeNode = (operator: SimOperator, node: ClusterNode): ClusterNode => 
   }
 }
 
-const createWriter = ({ clock }: Simulation, operator: SimOperator): OperatorWriter => {
+const createWriter = (
+  { clock }: Simulation,
+  operator: SimOperator,
+): OperatorWriter & Required<Pick<PlatformWriter, 'replaceVolumes'>> => {
   const call = async (what: string, change: () => unknown): Promise<void> => {
     await clock.sleep(20)
     operator.calls.push(what)
@@ -81,7 +84,7 @@ const createWriter = ({ clock }: Simulation, operator: SimOperator): OperatorWri
 
 const attach = (simulation: Simulation, operator: SimOperator): OperatedSimulation => {
   const { ports, write, clock, state } = simulation
-  const writer = createWriter(simulation, operator)
+  const { replaceVolumes, ...writer } = createWriter(simulation, operator)
   const members: typeof ports.platform.members = async (signal) =>
     (await ports.platform.members(signal)).map((node) => describeNode(operator, node))
   const start: typeof write.platform.start = async ({ name }, signal) => {
@@ -94,7 +97,7 @@ const attach = (simulation: Simulation, operator: SimOperator): OperatedSimulati
     ...simulation,
     operator,
     ports: { ...ports, platform: { ...ports.platform, members } },
-    write: { ...write, platform: { ...write.platform, start, operator: writer } },
+    write: { ...write, platform: { ...write.platform, start, replaceVolumes, operator: writer } },
     reboot: () => attach(simulation.reboot(), operator),
   }
 }

@@ -87,7 +87,7 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
       )
     },
     restart: remove,
-    deleteClaim: (claim) => format(`delete pvc ${claim}  # its operator creates it again`),
+    deleteClaim: (claim) => format(`delete pvc ${claim}  # it is created again, empty`),
     reconnect: (node) => `# pod ${node} cannot lose its network by itself`,
     // The images' own entrypoints format an empty disk.
     format: () => null,

@@ -3,7 +3,7 @@
 import { KdrError } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
 import type { NodeOperator } from '../../model/node.ts'
-import { type ClusterNode, extendOrdinalRange, type NodeRole } from '../../model/node.ts'
+import { type ClusterNode, extendOrdinalRange, type PodSelectors } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
@@ -31,6 +31,7 @@ import {
   readMetadataLogOnClaims,
   readUnmountedDisks,
 } from './disks/disk-pod.ts'
+import { replaceStrandedClaims } from './disks/stranded-claims.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { buildKubectlCommands, createKubectlFormatter, type KubectlNode } from './kubectl-commands.ts'
 import { openKubeDialer } from './network/dial.ts'
@@ -41,6 +42,7 @@ import { getClaimsFingerprint, openPodInspector, type PodInspector } from './rea
 import { readPodNodes } from './read/nodes.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
 import { listKubePrecautions } from './read/precautions.ts'
+import { requireOneCluster } from './read/releases.ts'
 import {
   type ExpectedPod,
   getOrdinalRange,
@@ -125,6 +127,9 @@ const createKubeReader = (
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
   const listNodes = async (signal: AbortSignal): Promise<readonly ClusterNode[]> => {
     const listed = await readPodNodes(client, inspector, selectors, signal, settings, listener.setRoster)
+    // Only at first: a disaster during a run must not look like a second cluster.
+    if (lastNodes.size === 0 && settings.selectors.release === undefined)
+      requireOneCluster(listed.roster, listed.members)
     onRoster(listed.roster)
     const members = await listener.arrange(listed, signal)
     const entries = new Map(listed.roster.map((entry) => [entry.name, entry]))
@@ -223,6 +228,7 @@ const createKubeWriter = (
       throw new KdrError(`${ref.name} does not run, so kdr cannot run a command in it`, { code: 'exec-failed' })
     return execInPod(client, ref.name, container.name, argv, signal)
   }
+  const { replaceVolumes, ...operator } = createStrimziWriter(client, findWithClaims)
   return {
     stop: async (ref, options, signal) => {
       const entry = await find(ref.name, signal)
@@ -238,7 +244,13 @@ const createKubeWriter = (
       }
       return startNodePod(client, findToStart, ref, signal)
     },
-    operator: createStrimziWriter(client, findWithClaims),
+    operator,
+    replaceVolumes: async (name, claims, signal) => {
+      const fresh = await findWithClaims(name, signal)
+      return fresh.entry.strimzi
+        ? replaceVolumes(name, claims, signal)
+        : replaceStrandedClaims(client, fresh, claims, signal)
+    },
     reconnect: async ({ name }) => {
       throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, {
         code: 'not-on-this-platform',
@@ -306,7 +318,7 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly cluster: string
   readonly namespace: string
   /** Label selectors that replace a role's defaults. */
-  readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
+  readonly selectors: PodSelectors
   /** Omitted: nothing is configured. */
   readonly connection?: ListenerRequest
 }

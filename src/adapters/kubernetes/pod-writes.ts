@@ -68,7 +68,7 @@ export const checkPodReplaceable = (pod: V1Pod, roles: readonly NodeRole[]): Kdr
  * Deletes exactly the pod that was just read. Its resourceVersion must match, too, because a container that
  * was restarted in place is another incarnation under the same pod UID. False when the pod has changed.
  */
-const deleteExactPod = (
+export const deleteExactPod = (
   client: KubeClient,
   pod: V1Pod,
   graceSeconds: number,

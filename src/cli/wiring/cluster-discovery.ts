@@ -3,7 +3,7 @@
 // flags, or say where kdr searched.
 import { existsSync } from 'node:fs'
 import type { KubeconfigChoice } from '../../adapters/kubernetes/kubeconfig-files.ts'
-import { compact } from '../../collections.ts'
+import { compact, omitUndefined } from '../../collections.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -63,10 +63,11 @@ const failedSearch = (place: SearchPlace, problem: string, at: string | null = n
 export const buildNamespaceLocation = (
   context: string,
   namespace: string,
+  release?: string,
 ): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
-  name: `${context}/${namespace}`,
-  flags: ['--context', context, '--namespace', namespace],
-  platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
+  name: `${context}/${namespace}${release === undefined ? '' : `:${release}`}`,
+  flags: ['--context', context, '--namespace', namespace, ...(release === undefined ? [] : ['--release', release])],
+  platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: omitUndefined({ release }) },
 })
 
 export const buildComposeLocation = (project: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({

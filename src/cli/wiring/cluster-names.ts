@@ -181,7 +181,7 @@ export const chooseFromNamedClusters = (clusters: NamedClusters, labs: LabLookup
 export const chooseNamedCluster = (invocation: Invocation, labs: LabLookup): ChosenCluster =>
   chooseFromNamedClusters(readNamedClusters(invocation, labs), labs)
 
-const CLUSTER_FLAG_NAMES = ['bootstrap', 'namespace', 'context', 'project'] as const
+const CLUSTER_FLAG_NAMES = ['bootstrap', 'namespace', 'release', 'context', 'project'] as const
 
 export type ClusterFlags = Pick<CommonOptions, (typeof CLUSTER_FLAG_NAMES)[number]>
 
@@ -215,6 +215,11 @@ export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlag
       `--namespace ${flags.namespace} is not the name of a namespace`,
       'kubectl get namespaces lists them',
     )
+  if (flags.release !== undefined && flags.namespace === undefined)
+    throw usageError(
+      '--release needs --namespace',
+      'add the namespace of that release: helm list --all-namespaces shows it',
+    )
   return flags
 }
 
@@ -224,12 +229,12 @@ export const hasClusterFlags = ({ options }: Pick<Invocation, 'options'>): boole
 
 /** The same command for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {
-  const { bootstrap, namespace, context, project, commandConfig, kafkaUser, ...options } = invocation.options
+  const { bootstrap, namespace, release, context, project, commandConfig, kafkaUser, ...options } = invocation.options
   return { ...invocation, options, globals: { ...invocation.globals, cluster }, isOtherCluster: true }
 }
 
 /** These names cannot change during a run; addresses can. */
-const STABLE_CLUSTER_FLAGS = ['namespace', 'context', 'project'] as const
+const STABLE_CLUSTER_FLAGS = ['namespace', 'release', 'context', 'project'] as const
 
 interface ClusterOfRun {
   readonly cluster: string

@@ -103,6 +103,7 @@ export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
     'installMetadataLog',
     'mountMetadataLog',
     'workloads',
+    'replaceVolumes',
     'operator',
     'builder',
     'diskSpace',

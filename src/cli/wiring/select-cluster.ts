@@ -169,13 +169,13 @@ const selectClusterByFlags = async (
   flags: ClusterFlags,
   { client, access }: ClusterRequest,
 ): Promise<ChosenCluster> => {
-  const { bootstrap, namespace, context, project } = flags
+  const { bootstrap, namespace, release, context, project } = flags
   // Checked before kdr asks anything of a platform.
   resolveKafkaAccess(bootstrap, client)
   if (project !== undefined) return buildAdHocCluster(buildComposeLocation(project), client, bootstrap)
   if (namespace !== undefined)
     return buildAdHocCluster(
-      buildNamespaceLocation(context ?? (await readCurrentKubeContext(invocation.env)), namespace),
+      buildNamespaceLocation(context ?? (await readCurrentKubeContext(invocation.env)), namespace, release),
       client,
       bootstrap,
     )
@@ -194,10 +194,11 @@ const findAdHocCluster = async (
   const slash = name.lastIndexOf('/')
   if (slash > 0) {
     const context = name.slice(0, slash)
+    const [namespace = '', release] = name.slice(slash + 1).split(':')
     const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
     return findApiServer({ kubeconfig: null, context, env }) === null
       ? null
-      : buildAdHocCluster(buildNamespaceLocation(context, name.slice(slash + 1)), client)
+      : buildAdHocCluster(buildNamespaceLocation(context, namespace, release), client)
   }
   const searches = await discoverClusters(
     { env, context: null, places: ['docker'], hasOther: false },

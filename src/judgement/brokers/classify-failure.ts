@@ -3,7 +3,7 @@
 import { compact } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, getFullLine } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, type ManualRepair } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import {
   type BrokerFailure,
@@ -20,7 +20,14 @@ import {
   findLogSignal,
   getLogSource,
 } from './failure-rules.ts'
-import { findConnectionFailure, getBrokerStatus, hasQuorum, isBrokerUp, listFailedLogDirs } from './status.ts'
+import {
+  findConnectionFailure,
+  findManualRepair,
+  getBrokerStatus,
+  hasQuorum,
+  isBrokerUp,
+  listFailedLogDirs,
+} from './status.ts'
 
 // Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the
 // platform waits for.
@@ -154,6 +161,18 @@ const classifyByKubernetesNode = ({
     `bring ${where} back. Only if its machine is certainly off, delete the Kubernetes node: ` +
     'its pods are then scheduled elsewhere'
   return buildFailure('node', 'no', `${name} is on ${where}: ${nodeTrouble.value}`, instead, state.by)
+}
+
+const KIND_BY_REPAIR = { machine: 'node', memory: 'oom', heap: 'oom', probe: 'log-recovery' } as const
+
+export const formatManualRepair = ({ advice, command }: ManualRepair): string => `${advice}: ${command}`
+
+const classifyByRepair = ({ node }: Pick<FailureFacts, 'node'>): BrokerFailure | null => {
+  const repair = findManualRepair(node)
+  return (
+    repair &&
+    buildFailure(KIND_BY_REPAIR[repair.cause], 'no', repair.because, formatManualRepair(repair), node.state.by)
+  )
 }
 
 const classifyByOldRegistration: FailureRule = (facts) => {
@@ -310,6 +329,7 @@ const skipWhileStarting =
 
 /** Current measurements count more than what a dead process wrote. */
 const FAILURE_RULES: readonly FailureRule[] = [
+  classifyByRepair,
   classifyByWaitingReason,
   classifyPending,
   classifyByPause,
@@ -342,7 +362,12 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   const node = findBrokerNode(survey, id)
   const status = getBrokerStatus(survey, id)
   if (node === undefined) return buildUnknownFailure(status.because, broker.member.by)
-  if (!node.state.known) return classifyByKubernetesNode(node) ?? buildUnknownFailure(status.because, broker.member.by)
+  if (!node.state.known)
+    return (
+      classifyByRepair({ node }) ??
+      classifyByKubernetesNode(node) ??
+      buildUnknownFailure(status.because, broker.member.by)
+    )
   const all = valueOr(node.signals, [])
   const started = all.findLastIndex((signal) => signal.kind === 'started')
   const running = node.state.value === 'running'

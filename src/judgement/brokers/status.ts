@@ -3,7 +3,7 @@
 // registered. Everything else is unknown.
 import { isFullVolume } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, type NodeVolume } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import {
   type DiagnosisClue,
@@ -92,6 +92,26 @@ type BrokerStateReason = Omit<BrokerStatus, 'evidence'>
 const isRecoveringLogs = (node: ClusterNode): boolean => {
   const kinds = valueOr(node.signals, []).map((signal) => signal.kind)
   return kinds.lastIndexOf('log-recovery') > kinds.lastIndexOf('started')
+}
+
+/**
+ * What a person has to repair, because another start would end like the last ones; null: a start may help. A probe also
+ * kills a broker that only waits for its quorum, so it counts only during log recovery.
+ */
+export const findManualRepair = (node: ClusterNode | undefined): ManualRepair | null => {
+  if (node?.repair === undefined) return null
+  const { repair, signals } = node
+  if (repair.cause === 'heap') return valueOr(signals, []).some(({ kind }) => kind === 'out-of-memory') ? repair : null
+  if (repair.cause !== 'probe') return repair
+  return isRecoveringLogs(node) ? { ...repair, because: `${repair.because}, before it has recovered its logs` } : null
+}
+
+/** The end of a sentence about a node that does not serve; empty if the platform knows no cause. */
+const describePlatformCause = (node: ClusterNode | undefined): string => {
+  const waiting = node && valueOr(node.waiting, null)
+  const isTelling = ['Unschedulable', 'VolumeLost', 'NodeLost'].includes(waiting?.reason ?? '')
+  const cause = findManualRepair(node)?.because ?? (isTelling ? waiting?.message : undefined)
+  return cause === undefined ? '' : `: ${cause}`
 }
 
 const computeUptime = (survey: Survey, node: ClusterNode): number | null =>
@@ -214,7 +234,9 @@ export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
   if (broker === undefined)
     return { status: 'unknown', because: `broker ${id} is not one of the known brokers`, evidence: [] }
   const node = findBrokerNode(survey, id)
-  return { ...classifyBroker(survey, broker, node), evidence: collectStatusEvidence(broker, node) }
+  const { status, because } = classifyBroker(survey, broker, node)
+  const cause = status === 'up' || status === 'unknown' ? '' : describePlatformCause(node)
+  return { status, because: because + cause, evidence: collectStatusEvidence(broker, node) }
 }
 
 export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStatus(survey, id).status === 'up'

@@ -40,7 +40,7 @@ const checkUnmanaged = ({ name, owner, operator }: ClusterNode): GuardRefusal | 
   if (operator !== undefined) return null
   if (!owner.known)
     return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
-  if (owner.value === null) return null
+  if (owner.value === null || owner.value.isPassive) return null
   const { name: tool, instead, pause } = owner.value
   const because = `${name} is managed by ${tool}, which would undo the changes of kdr or conflict with them`
   return buildForcibleRefusal(
@@ -60,7 +60,7 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
 
 /**
  * OWNER: operators have their own way to do this. kdr goes Strimzi's way if it can read its resources, and competes with
- * no other. Argo CD, Flux and Helm restore declared values (replicas, templates), but a restart does not change those.
+ * no other. Argo CD and Flux restore declared values (replicas, templates), but a restart does not change those.
  */
 export const noToolManagesNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
   name: 'OWNER',

@@ -162,10 +162,7 @@ interface RepairQuestion {
  */
 const LOG_TIMESTAMP_PATTERN =
   /^\[?\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?\]?\s*(?:\[?(?:FATAL|ERROR|WARN|INFO)\]?\s+)?/
-/** The message in a JSON log line: the timestamp is in another field. */
-const JSON_MESSAGE_PATTERN = /"(?:message|msg)"\s*:\s*"((?:[^"\\]|\\.)+)/
-const stripTimestamp = (line: string): string =>
-  (JSON_MESSAGE_PATTERN.exec(line)?.[1] ?? line).replace(LOG_TIMESTAMP_PATTERN, '')
+const stripTimestamp = (line: string): string => line.replace(LOG_TIMESTAMP_PATTERN, '')
 
 /** null: the gate has nothing to ask before this start. */
 export const findRepairQuestion = (now: Survey, broker: number): RepairQuestion | null => {
@@ -200,7 +197,7 @@ interface StartBrokerTarget extends NodeTarget {
 /** `blank`: the broker will copy everything. `intact` needs proof for every volume. */
 const classifyStartDisk = (node: ClusterNode): StartBrokerTarget['disk'] => {
   const states = node.volumes.map(({ state }) => valueOr(state, 'unknown'))
-  if (states.some((state) => state === 'blank' || state === 'gone')) return 'blank'
+  if (listLostClaims(node).length > 0 || states.some((state) => state === 'blank' || state === 'gone')) return 'blank'
   return states.length > 0 && states.every((state) => state === 'intact') ? 'intact' : 'unknown'
 }
 

@@ -12,7 +12,7 @@ import {
   type ZooKeeperContent,
 } from '../../../model/disks.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
-import { type NodeVolume, parsePodOrdinal, type VolumeBacking } from '../../../model/node.ts'
+import { type NodeVolume, parsePodOrdinal, STRANDED_PHASE, type VolumeBacking } from '../../../model/node.ts'
 import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
 import type { KubeSnapshot } from '../read/snapshot.ts'
 import { findByName } from '../resources.ts'
@@ -70,17 +70,20 @@ export const listDataMounts = (entry: ExpectedPod): readonly PodDataMount[] => {
   )
 }
 
+/** Drivers of local disks have keys of their own: topology.topolvm.io/node, openebs.io/nodename. */
+const KUBE_NODE_KEY_PATTERN = /^metadata\.name$|\/(?:hostname|node|nodename)$/
+
 /** Local and zonal disks name their Kubernetes node in the node affinity, by host name or by node name. */
 export const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nodes }: KubeSnapshot): string | null => {
   const terms = volume?.spec?.nodeAffinity?.required?.nodeSelectorTerms ?? []
   const [host, ...others] = terms.flatMap(({ matchExpressions = [], matchFields = [] }) =>
     [...matchExpressions, ...matchFields].flatMap(({ key, operator, values = [] }) =>
-      operator === 'In' && (key === 'kubernetes.io/hostname' || key === 'metadata.name') ? values : [],
+      operator === 'In' && KUBE_NODE_KEY_PATTERN.test(key) ? values.map((value) => ({ key, value })) : [],
     ),
   )
   if (host === undefined || others.length > 0) return null
-  const named = valueOr(nodes, []).find(({ metadata }) => metadata?.labels?.['kubernetes.io/hostname'] === host)
-  return named?.metadata?.name ?? host
+  const named = valueOr(nodes, []).find(({ metadata }) => metadata?.labels?.[host.key] === host.value)
+  return named?.metadata?.name ?? host.value
 }
 
 const getClaimPhase = (claim: V1PersistentVolumeClaim): string =>
@@ -112,19 +115,34 @@ const getAbsentClaimPhase = ({ claims }: KubeSnapshot, released: V1PersistentVol
   return released === undefined ? 'Missing' : 'Released'
 }
 
+/** While a pod is on that Kubernetes node, it may still run there. */
+const isStranded = ({ statefulSet, pod }: ExpectedPod, kubeNode: string | null, { nodes }: KubeSnapshot): boolean =>
+  statefulSet !== null &&
+  pod?.spec?.nodeName === undefined &&
+  kubeNode !== null &&
+  nodes.known &&
+  findByName(nodes, kubeNode) === undefined
+
 /** For a claim that is gone, this still names the volume that it left behind. */
-const getClaimBacking = (name: string, namespace: string, snapshot: KubeSnapshot): VolumeBacking => {
+export const getClaimBacking = (
+  entry: ExpectedPod,
+  name: string,
+  namespace: string,
+  snapshot: KubeSnapshot,
+): VolumeBacking => {
   const { claims, volumes } = snapshot
   const claim = findByName(claims, name)
   const bound = findByName(volumes, claim?.spec?.volumeName)
   const [released] = claim === undefined ? listReleasedVolumes(name, namespace, snapshot) : []
   const volume = bound ?? released
+  const phase = claim === undefined ? getAbsentClaimPhase(snapshot, released) : getClaimPhase(claim)
+  const node = findVolumeKubeNode(volume, snapshot)
   return {
     claim: name,
-    phase: claim === undefined ? getAbsentClaimPhase(snapshot, released) : getClaimPhase(claim),
+    phase: phase === 'Bound' && isStranded(entry, node, snapshot) ? STRANDED_PHASE : phase,
     volume: claim?.spec?.volumeName ?? volume?.metadata?.name ?? null,
     reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
-    node: findVolumeKubeNode(volume, snapshot),
+    node,
   }
 }
 
@@ -248,6 +266,7 @@ const getStateFromBacking = (
   if (backing?.phase === 'Missing' || backing?.phase === 'Released')
     return known('gone', 'PersistentVolumeClaims: there is no such volume claim')
   if (backing?.phase === 'Lost') return known('gone', 'PersistentVolumeClaims: it is Lost: its volume no longer exists')
+  if (backing?.phase === STRANDED_PHASE) return unknown(`its Kubernetes node ${backing.node} no longer exists`, 'Nodes')
   return unknown(why, 'reading its disk')
 }
 
@@ -324,7 +343,7 @@ export const buildPodVolumes = (
   const isJbodController = entry.strimzi !== undefined && entry.roles.includes('controller') && relevant.length > 1
   const metadataDir = isJbodController ? getContainerEnv(entry.container, 'KAFKA_METADATA_LOG_DIR') : undefined
   return relevant.map((mount) => {
-    const backing = mount.claim === null ? null : getClaimBacking(mount.claim, namespace, snapshot)
+    const backing = mount.claim === null ? null : getClaimBacking(entry, mount.claim, namespace, snapshot)
     const volume = buildVolume(mount, entry.roles.includes('zookeeper'), context, backing)
     const state = mentionReleasedVolumes(volume.state, backing, namespace, snapshot)
     // The controller would vote without a log, whatever its other volumes have.

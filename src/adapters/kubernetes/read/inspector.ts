@@ -5,7 +5,8 @@ import type { V1Container, V1Pod } from '@kubernetes/client-node'
 import { errorMessage, hasCode } from '../../../errors.ts'
 import type { ReplicaOnDisk } from '../../../model/disks.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
-import type { NodeRole } from '../../../model/node.ts'
+import { unfoldLogLine } from '../../../model/log-lines.ts'
+import { type NodeRole, parsePodOrdinal } from '../../../model/node.ts'
 import { KIB, seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { buildDiskCommand, parseDiskScriptOutput } from '../disks/contents.ts'
@@ -17,8 +18,8 @@ import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
-// A node's id by observation: from its disk, else its own log, else its container's environment. Never
-// from the ordinal: pod kafka-2 may be broker 3.
+// A node's id by observation: from its disk, else its own log, else its container's environment. From
+// the ordinal only where the pod says so: pod kafka-2 may be broker 3.
 
 /**
  * Where brokers and controllers print their own id: in the configuration that they log at start, and in
@@ -38,7 +39,10 @@ const ZOOKEEPER_ID_PATTERNS = [/\[myid:(\d+)\]/]
 export const findNodeIdInLog = (lines: readonly string[], roles: readonly NodeRole[]): number | null => {
   const patterns = roles.includes('zookeeper') ? ZOOKEEPER_ID_PATTERNS : KAFKA_ID_PATTERNS
   const found = new Set(
-    lines.flatMap((line) => patterns.flatMap((pattern) => pattern.exec(line)?.[1] ?? [])).map(Number),
+    lines
+      .flatMap(unfoldLogLine)
+      .flatMap((line) => patterns.flatMap((pattern) => pattern.exec(line)?.[1] ?? []))
+      .map(Number),
   )
   const [only, ...others] = found
   return only === undefined || others.length > 0 ? null : only
@@ -47,12 +51,31 @@ export const findNodeIdInLog = (lines: readonly string[], roles: readonly NodeRo
 const KAFKA_ID_VARIABLES = ['KAFKA_BROKER_ID', 'KAFKA_NODE_ID', 'KAFKA_CFG_BROKER_ID', 'KAFKA_CFG_NODE_ID']
 const ZOOKEEPER_ID_VARIABLES = ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
 
-export const findNodeIdInEnv = (container: V1Container | undefined, roles: readonly NodeRole[]): Known<number> => {
+const FIELD_PATH_PATTERN = /^metadata\.(labels|annotations)\['(.+)'\]$/
+
+/** A variable that the kubelet fills from a label or an annotation, such as the pod's index. */
+const findIdInPodFields = (pod: V1Pod, container: V1Container | undefined, names: readonly string[]) => {
+  const path = container?.env?.find(({ name }) => names.includes(name))?.valueFrom?.fieldRef?.fieldPath
+  const [, field, key = ''] = FIELD_PATH_PATTERN.exec(path ?? '') ?? []
+  return pod.metadata?.[field === 'labels' ? field : 'annotations']?.[key]
+}
+
+/** The init container of Bitnami's chart adds the ordinal to its lowest id. */
+const findIdInInitContainer = (pod: V1Pod): string | undefined => {
+  const lowest = pod.spec?.initContainers?.map((each) => getContainerEnv(each, 'KAFKA_MIN_ID')).find(Boolean)
+  return lowest && String(Number(lowest) + parsePodOrdinal(getPodName(pod)))
+}
+
+/** Without a pod no id is computed: the volume claims may be left from a broker that was removed long ago. */
+export const findNodeIdInEnv = (
+  container: V1Container | undefined,
+  roles: readonly NodeRole[],
+  pod: V1Pod = {},
+): Known<number> => {
   const by = 'environment of its container'
-  const text = getContainerEnv(
-    container,
-    ...(roles.includes('zookeeper') ? ZOOKEEPER_ID_VARIABLES : KAFKA_ID_VARIABLES),
-  )
+  const names = roles.includes('zookeeper') ? ZOOKEEPER_ID_VARIABLES : KAFKA_ID_VARIABLES
+  const text =
+    getContainerEnv(container, ...names) ?? findIdInPodFields(pod, container, names) ?? findIdInInitContainer(pod)
   return text !== undefined && /^\d+$/.test(text)
     ? known(Number(text), by)
     : unknown('kdr found no id on its disk, in its log or in its environment', by)
@@ -264,7 +287,8 @@ export const openPodInspector = (client: KubeClient): PodInspector => {
       if (onDisk !== null) logAbort.abort()
       const id = await inLog
       signal.throwIfAborted()
-      const otherwise = id === null ? findNodeIdInEnv(container, roles) : known(id, `log of ${getPodName(pod ?? {})}`)
+      const otherwise =
+        id === null ? findNodeIdInEnv(container, roles, pod ?? {}) : known(id, `log of ${getPodName(pod ?? {})}`)
       return { disks, id: onDisk ?? otherwise }
     },
   }

@@ -8,6 +8,7 @@ import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/kn
 import {
   type ClusterNode,
   listLostClaims,
+  listStrandedVolumes,
   type NodeRole,
   type NodeSettings,
   type NodeVolume,
@@ -27,9 +28,11 @@ import {
   findKubeletProblem,
   findKubeNodeProblem,
   findPodKubeNode,
+  getEventsByUid,
   listEventObjectNames,
 } from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
+import { findCrashLoopExit, findPodRepair } from './repairs.ts'
 import {
   type ExpectedPod,
   getContainerEnv,
@@ -178,6 +181,7 @@ interface KubeNodeReadContext {
   readonly client: KubeClient
   readonly snapshot: KubeSnapshot
   readonly inspector: PodInspector
+  readonly target: Pick<KubeconfigChoice, 'context' | 'kubeconfig'>
   readonly kubectl: NamespacedKubectl
   readonly signal: AbortSignal
 }
@@ -216,18 +220,23 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ? await inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
     : STATELESS_INSPECTION
   const volumes = hasStatefulRole(roles) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
+  const now = Date.now()
   const events: EventsByObject =
-    running && pod?.metadata?.deletionTimestamp === undefined
+    running && pod?.metadata?.deletionTimestamp === undefined && findCrashLoopExit(entry, now) === null
       ? new Map()
       : await readNodeEvents(context, entry, volumes)
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
   const node = findPodKubeNode(entry, backings, events)
+  const owner = findPodManagingTool(entry, snapshot, namespace)
+  const kubectl = createKubectlFormatter({ ...context.target, namespace })
+  const own = getEventsByUid(events, pod?.metadata)
+  const repair = findPodRepair({ entry, node: { node, volumes, owner }, snapshot, events: own, kubectl, now })
   return {
     name,
     roles,
     id,
     ...lifecycle,
-    waiting: explainPodWaiting(entry, volumes, snapshot, events, Date.now()),
+    waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
     revives: getRevivalPolicy(entry),
     node,
     nodeTrouble: findKubeNodeProblem(node, snapshot.nodes),
@@ -237,7 +246,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     volumes,
     configured: getContainerSettings(container, roles),
     ...getZooKeeperConnect(entry),
-    owner: findPodManagingTool(entry, snapshot, namespace),
+    owner,
+    ...(repair && { repair }),
     signals: unknown('logs were not read', API_SOURCE),
   }
 }
@@ -262,7 +272,9 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
   }
   const lost = listLostClaims(node)
   if (lost.length === 0 || entry.pod === null || node.state.value === 'running') return node
-  const waiting = { reason: 'VolumeLost', message: `the volume of claim ${lost.join(', ')} no longer exists` }
+  const [stranded] = listStrandedVolumes(node)
+  const where = stranded === undefined ? '' : ` is on Kubernetes node ${stranded.node}, which`
+  const waiting = { reason: 'VolumeLost', message: `the volume of claim ${lost.join(', ')}${where} no longer exists` }
   return { ...node, state: known('stopped', node.state.by), waiting: known(waiting, 'PersistentVolumeClaims') }
 }
 
@@ -310,7 +322,7 @@ export const readPodNodes = async (
   const snapshot = await takeKubeSnapshot(client, signal)
   const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>
     createKubectlFormatter({ ...target, namespace })(command)
-  const context = { client, snapshot, inspector, kubectl, signal }
+  const context = { client, snapshot, inspector, target, kubectl, signal }
   const roster = listExpectedPods(snapshot, selectors)
   onRoster?.(roster)
   return { members: await Promise.all(roster.map((entry) => readOperatedNode(context, entry))), roster }

@@ -129,6 +129,7 @@ const detectHelm: ManagerDetector = (chain, namespace) => {
   return {
     name: bitnami ? 'the Bitnami chart (Helm)' : 'Helm',
     minds: 'spec',
+    isPassive: true,
     instead: `helm -n ${namespace} upgrade ${release} <chart> --reuse-values --set <the change>`,
     pause: null,
   }

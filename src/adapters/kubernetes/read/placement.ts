@@ -76,7 +76,10 @@ const getEventsByName = (objectEvents: EventsByObject, name: string): readonly C
 }
 
 /** Events of exactly this object: events live for an hour, so an earlier object of the same name may have some. */
-const getEventsByUid = (objectEvents: EventsByObject, { name = '', uid }: V1ObjectMeta = {}): readonly CoreV1Event[] =>
+export const getEventsByUid = (
+  objectEvents: EventsByObject,
+  { name = '', uid }: V1ObjectMeta = {},
+): readonly CoreV1Event[] =>
   getEventsByName(objectEvents, name).filter(({ involvedObject }) => uid !== undefined && involvedObject.uid === uid)
 
 const findLastWarning = (events: readonly CoreV1Event[]): CoreV1Event | undefined =>

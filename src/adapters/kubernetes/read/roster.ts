@@ -3,7 +3,7 @@
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { valueOr } from '../../../model/known.ts'
-import type { NodeRole } from '../../../model/node.ts'
+import type { NodeRole, PodSelectors } from '../../../model/node.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
 import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsEnv } from '../strimzi/pod-sets.ts'
@@ -97,7 +97,17 @@ export const matchesObjectSelector = (selector: V1LabelSelector | undefined, lab
 // Which roles a pod has, by its labels and its container's environment. A pod whose name merely contains "kafka" has no
 // role.
 
-export type RoleSelectors = readonly (readonly [NodeRole, LabelSelector])[]
+export interface RoleSelectors {
+  readonly roles: readonly (readonly [NodeRole, LabelSelector])[]
+  /** undefined: the namespace has one cluster. */
+  readonly releases: readonly string[] | undefined
+}
+
+/** Older charts have the last one. */
+const RELEASE_LABELS = ['strimzi.io/cluster', 'app.kubernetes.io/instance', 'release']
+
+export const getReleaseName = (labels: KubeLabels): string | undefined =>
+  RELEASE_LABELS.map((key) => labels[key]).find(Boolean)
 
 /**
  * Labels of kdr's own manifests, of Confluent for Kubernetes (platform.confluent.io/type) and its older
@@ -137,13 +147,15 @@ const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
 }
 
 /** The configured selector of a role replaces that role's defaults. Throws `bad-selector`. */
-export const parseRoleSelectors = (configured: Readonly<Partial<Record<NodeRole, string>>>): RoleSelectors =>
-  (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
+export const parseRoleSelectors = (configured: PodSelectors): RoleSelectors => ({
+  releases: configured.release?.split(',').map((name) => name.trim()),
+  roles: (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
     const own = configured[role]
     return (own === undefined ? DEFAULT_SELECTORS[role] : [own]).map(
       (text) => [role, parseLabelSelector(text)] as const,
     )
-  })
+  }),
+})
 
 /**
  * Strimzi's own labels (LabelUtils): every pod of a Kafka resource has kind=Kafka, also the exporter and the entity
@@ -179,7 +191,7 @@ const isBitnamiCombined = (labels: KubeLabels, container: V1Container | undefine
 export const getPodRoles = (
   labels: KubeLabels,
   container: V1Container | undefined,
-  selectors: RoleSelectors,
+  { roles: selectors, releases }: RoleSelectors,
 ): readonly NodeRole[] => {
   const byStrimzi = getStrimziRoles(labels)
   // A selector with the name of a Kafka resource chooses among several in the namespace, for all roles.
@@ -190,14 +202,18 @@ export const getPodRoles = (
   const found = byStrimzi ?? [
     ...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role)),
   ]
-  if (!found.includes('broker') && !found.includes('controller')) return found
+  const isKafka = found.includes('broker') || found.includes('controller')
+  const release = getReleaseName(labels)
+  // ZooKeeper and services may belong to no release.
+  if (releases?.includes(release ?? '') === false && (isKafka || release !== undefined)) return []
+  if (!isKafka) return found
   const configured = getProcessRoles(container)
   if (configured.length > 0) return configured
   return isBitnamiCombined(labels, container) ? [...new Set<NodeRole>(['broker', ...found])] : found
 }
 
 export const getRolesOfPod = (pod: V1Pod, selectors: RoleSelectors): readonly NodeRole[] =>
-  getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors)
+  isNodePod(pod) ? getPodRoles(pod.metadata?.labels ?? {}, getMainContainer(pod), selectors) : []
 
 export const getTemplateContainer = ({ spec }: V1Deployment | V1StatefulSet): V1Container | undefined =>
   findMainContainer(spec?.template?.spec, spec?.template?.metadata?.annotations)
@@ -232,9 +248,11 @@ export interface ExpectedPod {
 export const getPodTemplate = ({ statefulSet, strimzi }: ExpectedPod): Pick<V1Pod, 'metadata' | 'spec'> | undefined =>
   strimzi?.template ?? statefulSet?.spec?.template
 
-/** Pods of jobs, and evicted pods that a ReplicaSet leaves behind, are no nodes of the cluster. */
+/** Pods of jobs, one-shot pods that have finished, and evicted pods of a ReplicaSet are no nodes of the cluster. */
 const isNodePod = (pod: V1Pod): boolean => {
   const kind = getControllerRef(pod.metadata)?.kind
+  const keepsData = pod.spec?.volumes?.some(({ persistentVolumeClaim, hostPath }) => persistentVolumeClaim ?? hostPath)
+  if (kind === undefined) return keepsData === true || pod.status?.phase !== 'Succeeded'
   return kind !== 'Job' && !(kind === 'ReplicaSet' && hasPodEnded(pod))
 }
 
@@ -432,7 +450,7 @@ const addStrimziNodes = (
 /** Sorted by name. */
 export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelectors): readonly ExpectedPod[] => {
   const pods = new Map(snapshot.pods.map((pod) => [getPodName(pod), pod]))
-  const present = snapshot.pods.filter(isNodePod).flatMap((pod): ExpectedPod[] => {
+  const present = snapshot.pods.flatMap((pod): ExpectedPod[] => {
     const roles = getRolesOfPod(pod, selectors)
     const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
     return roles.length === 0

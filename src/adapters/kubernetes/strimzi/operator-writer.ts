@@ -1,7 +1,7 @@
 // The port for operators, for Strimzi. Each call reads the node and its resources again.
 import { KdrError } from '../../../errors.ts'
 import { isKnownFalse, valueOr } from '../../../model/known.ts'
-import type { OperatorWriter } from '../../../ports/platform.ts'
+import type { OperatorWriter, PlatformWriter } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { stopNodePod } from '../pod-writes.ts'
@@ -35,7 +35,7 @@ export const prepareStrimziStart = async (client: KubeClient, { entry, snapshot 
 export const createStrimziWriter = (
   client: KubeClient,
   readEntry: (name: string, signal: AbortSignal) => Promise<FreshEntry>,
-): OperatorWriter => {
+): OperatorWriter & Required<Pick<PlatformWriter, 'replaceVolumes'>> => {
   const read = async (name: string, signal: AbortSignal) => {
     const { entry, snapshot } = await readEntry(name, signal)
     const [node, { strimzi }] = [entry.strimzi, snapshot]

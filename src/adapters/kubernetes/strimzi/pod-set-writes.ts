@@ -2,12 +2,13 @@
 // takes them out of their pod set and puts them back, replaces lost volume claims, and raises the size of a pool.
 import type { V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../../collections.ts'
-import { hasCode, KdrError, onCode } from '../../../errors.ts'
-import { poll, retry } from '../../../ports/retry.ts'
-import { GIB, minutes } from '../../../units.ts'
+import { hasCode, onCode } from '../../../errors.ts'
+import { retry } from '../../../ports/retry.ts'
+import { GIB } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
-import { createKubeObject, nullIfNotFound, patchKubeObject } from '../objects.ts'
+import { deleteVolumeClaim } from '../disks/delete-claim.ts'
+import { createKubeObject, patchKubeObject } from '../objects.ts'
 import { getPodName } from '../read/pods.ts'
 import { listResourcePage } from '../resources.ts'
 import { annotateStrimziResource } from './pause.ts'
@@ -84,25 +85,10 @@ export const replaceLostClaims = async (
   for (const [volumeName, volume] of listPoolVolumes(node)) {
     const name = `${volumeName}-${node.name}`
     if (!claims.includes(name)) continue
-    const read = async (): Promise<V1PersistentVolumeClaim | undefined> =>
-      (await listResourcePage(client, 'persistentvolumeclaims', signal, { fieldSelector: `metadata.name=${name}` }))
-        .items[0]
-    const old = await read()
-    if (old?.status?.phase === 'Lost') {
-      const body = { preconditions: pick(old.metadata ?? {}, ['uid', 'resourceVersion']) }
-      await nullIfNotFound(
-        client.call(signal, { verb: 'delete', resource: 'persistentvolumeclaims', name }, (options) =>
-          client.core.deleteNamespacedPersistentVolumeClaim({ name, namespace: client.namespace, body }, options),
-        ),
-      )
-      const isGone = (now?: V1PersistentVolumeClaim) => now?.metadata?.uid !== old.metadata?.uid
-      const schedule = { until: isGone, every: POLL_INTERVAL_MS, timeout: minutes(2), signal }
-      if (!isGone(await poll(systemClock, read, schedule)))
-        throw new KdrError(`volume claim ${name} still exists 2 min after kdr deleted it`, {
-          code: 'not-removed',
-          hint: `kubectl -n ${client.namespace} describe pvc ${name} shows which pod or finalizer keeps it`,
-        })
-    }
+    const {
+      items: [old],
+    } = await listResourcePage(client, 'persistentvolumeclaims', signal, { fieldSelector: `metadata.name=${name}` })
+    if (old?.status?.phase === 'Lost') await deleteVolumeClaim(client, old, signal)
     await createKubeObject(client, buildClaim(name, node, volume), signal).catch(onCode(null, 'conflict'))
   }
 }

@@ -1,0 +1,38 @@
+// Deletes one volume claim, exactly as kdr has read it.
+import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
+import { pick } from '../../../collections.ts'
+import { KdrError } from '../../../errors.ts'
+import { poll } from '../../../ports/retry.ts'
+import { minutes } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
+import type { KubeClient } from '../client.ts'
+import { nullIfNotFound } from '../objects.ts'
+import { listResources } from '../resources.ts'
+
+const POLL_INTERVAL_MS = 300
+
+/** Resolves when the claim is gone. Throws `not-removed`, and `conflict` if it has changed. */
+export const deleteVolumeClaim = async (
+  client: KubeClient,
+  { metadata = {} }: V1PersistentVolumeClaim,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { name = '', uid } = metadata
+  const body = { preconditions: pick(metadata, ['uid', 'resourceVersion']) }
+  await nullIfNotFound(
+    client.call(signal, { verb: 'delete', resource: 'persistentvolumeclaims', name }, (options) =>
+      client.core.deleteNamespacedPersistentVolumeClaim({ name, namespace: client.namespace, body }, options),
+    ),
+  )
+  const isGone = async (): Promise<boolean> => {
+    const [now] = await listResources(client, 'persistentvolumeclaims', signal, {
+      fieldSelector: `metadata.name=${name}`,
+    })
+    return now?.metadata?.uid !== uid
+  }
+  if (await poll(systemClock, isGone, { until: Boolean, every: POLL_INTERVAL_MS, timeout: minutes(2), signal })) return
+  throw new KdrError(`volume claim ${name} still exists 2 min after kdr deleted it`, {
+    code: 'not-removed',
+    hint: `kubectl -n ${client.namespace} describe pvc ${name} shows which pod or finalizer keeps it`,
+  })
+}

@@ -1,0 +1,96 @@
+// Tells apart several Kafka clusters in one namespace. What the nodes say counts more than their labels: one cluster may
+// be several releases, for example one in each zone and one for ZooKeeper.
+import { compact, groupBy, unique } from '../../../collections.ts'
+import { usageError } from '../../../errors.ts'
+import { listKnownValues, valueOr } from '../../../model/known.ts'
+import type { ClusterNode } from '../../../model/node.ts'
+import { type ExpectedPod, getContainerEnv, getPodTemplate, getReleaseName, hasStatefulRole } from './roster.ts'
+
+type ReadNode = Pick<ClusterNode, 'name' | 'id' | 'volumes' | 'zookeeperConnect'>
+
+/** The nodes of one release, or of one workload that belongs to no release. */
+interface NodeGroup {
+  readonly name: string
+  readonly isRelease: boolean
+  readonly hasBrokers: boolean
+  readonly hasVoters: boolean
+  readonly brokerIds: readonly number[]
+  readonly clusterIds: readonly string[]
+  /** The quorum that the settings of its brokers name. */
+  readonly quorums: readonly string[]
+  readonly workloads: readonly string[]
+}
+
+const QUORUM_VARIABLES = ['KAFKA', 'KAFKA_CFG'].flatMap((prefix) => [
+  `${prefix}_CONTROLLER_QUORUM_VOTERS`,
+  `${prefix}_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS`,
+])
+
+const getRelease = (entry: ExpectedPod) => getReleaseName((entry.pod ?? getPodTemplate(entry))?.metadata?.labels ?? {})
+const getWorkloadName = ({ statefulSet, deployment }: ExpectedPod) => (statefulSet ?? deployment)?.metadata?.name
+
+const toNodeGroup = (name: string, entries: readonly ExpectedPod[], nodes: readonly ReadNode[]): NodeGroup => {
+  const brokers = entries.filter(({ roles }) => roles.includes('broker'))
+  const read = nodes.filter((node) => brokers.some((entry) => entry.name === node.name))
+  return {
+    name,
+    isRelease: entries.some((entry) => getRelease(entry) === name),
+    hasBrokers: brokers.length > 0,
+    hasVoters: entries.some(({ roles }) => roles.some((role) => role !== 'broker')),
+    brokerIds: listKnownValues(read.map(({ id }) => id)),
+    clusterIds: compact(read.flatMap(({ volumes }) => volumes.map(({ clusterId }) => valueOr(clusterId, null)))),
+    quorums: compact([
+      ...read.map(({ zookeeperConnect }) => zookeeperConnect),
+      ...brokers.map(({ container }) => getContainerEnv(container, ...QUORUM_VARIABLES)),
+    ]),
+    workloads: unique(compact(entries.map(getWorkloadName))),
+  }
+}
+
+const overlap = <T>(a: readonly T[], b: readonly T[]): boolean => a.some((each) => b.includes(each))
+
+/** With the same quorum, another cluster id is a wrong disk: a disaster, and no second cluster. */
+const areSeparate = (a: NodeGroup, b: NodeGroup): boolean => {
+  // Each cluster of one node may call its quorum localhost.
+  if (
+    overlap(
+      a.quorums.filter((quorum) => !/localhost|127\.0\.0\.1/.test(quorum)),
+      b.quorums,
+    )
+  )
+    return false
+  if (a.clusterIds.length > 0 && b.clusterIds.length > 0 && !overlap(a.clusterIds, b.clusterIds)) return true
+  if (!a.isRelease || !b.isRelease) return false
+  // Two releases of the same values may have the same cluster id.
+  if (overlap(a.brokerIds, b.brokerIds)) return true
+  const haveOwnQuorums = [a, b].every(({ hasVoters, quorums }) => hasVoters || quorums.length > 0)
+  return haveOwnQuorums && !overlap(a.clusterIds, b.clusterIds)
+}
+
+/** Throws `cluster-ambiguous` (exit 2). */
+export const requireOneCluster = (roster: readonly ExpectedPod[], nodes: readonly ReadNode[]): void => {
+  const stateful = roster.filter(({ roles }) => hasStatefulRole(roles))
+  const groups = Array.from(
+    groupBy(stateful, (entry) => getRelease(entry) ?? getWorkloadName(entry) ?? ''),
+    ([name, entries]) => toNodeGroup(name, entries, nodes),
+  )
+  const clusters: NodeGroup[][] = []
+  for (const group of groups.filter(({ hasBrokers }) => hasBrokers)) {
+    const own = clusters.find((cluster) => cluster.every((other) => !areSeparate(group, other)))
+    if (own === undefined) clusters.push([group])
+    else own.push(group)
+  }
+  if (clusters.length < 2) return
+  const names = clusters.map((cluster) => {
+    const hosts = cluster.flatMap(({ quorums }) => quorums.flatMap((quorum) => quorum.split(/[^\w-]+/)))
+    const named = hosts.flatMap((host) => [host, host.replace(/-(?:\d+|headless)$/, '')])
+    const voters = groups.filter(
+      ({ hasBrokers, isRelease, workloads }) => !hasBrokers && isRelease && overlap(workloads, named),
+    )
+    return [...cluster, ...voters].map(({ name }) => name).join(',')
+  })
+  const hint = clusters.flat().every(({ isRelease }) => isRelease)
+    ? `add ${names.map((name) => `--release ${name}`).join(' or ')}; in a configuration, set selectors.release`
+    : 'choose one by its labels in the configuration, beside the namespace: selectors: { broker: LABEL=VALUE }'
+  throw usageError(`the namespace has several Kafka clusters: ${names.join(' and ')}`, hint, 'cluster-ambiguous')
+}

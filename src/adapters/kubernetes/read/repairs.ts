@@ -1,0 +1,149 @@
+// What only a person can do for a pod, each with its kubectl command: declare a machine dead, or give a container that
+// Kubernetes kills again and again more memory or more time.
+import type { CoreV1Event, V1Container, V1ContainerStateTerminated } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { valueOr } from '../../../model/known.ts'
+import type { ClusterNode, ManualRepair } from '../../../model/node.ts'
+import { GIB, type Instant, MIB, minutes, toInstantOrNull } from '../../../units.ts'
+import { resolveMaxHeapBytes } from '../../nodes/environment.ts'
+import { parseKubeQuantity } from '../disks/claims.ts'
+import type { KubectlFormatter } from '../kubectl-commands.ts'
+import { findByName } from '../resources.ts'
+import { describeNotReady } from './placement.ts'
+import { getMainContainerStatus } from './pods.ts'
+import { type ExpectedPod, getContainerEnv } from './roster.ts'
+import type { KubeSnapshot } from './snapshot.ts'
+
+const MIN_LOOP_RESTARTS = 2
+/** After a run of this length the kubelet, too, forgets the earlier crashes. */
+const STABLE_RUN_MS = minutes(10)
+const LOG_RECOVERY_SECONDS = 3600
+const PROBE_KILL_PATTERN = /^Container (\S+) failed (liveness|startup) probe/
+/** By SIGKILL and by SIGTERM. */
+const KILLED_EXIT_CODES = [137, 143]
+const OUT_OF_SERVICE_TAINT = 'node.kubernetes.io/out-of-service=nodeshutdown:NoExecute'
+
+interface RepairSubject {
+  readonly entry: ExpectedPod
+  readonly node: Pick<ClusterNode, 'node' | 'volumes' | 'owner'>
+  readonly snapshot: Pick<KubeSnapshot, 'nodes'>
+  /** Of the pod, oldest first. */
+  readonly events: readonly CoreV1Event[]
+  readonly kubectl: KubectlFormatter
+  readonly now: Instant
+}
+
+/** Only a person can know that the machine is off. If it runs, a second pod would write to the same volume. */
+const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
+  const name = valueOr(node.node, null) ?? ''
+  const machine = findByName(snapshot.nodes, name)
+  const problem = machine === undefined ? null : describeNotReady(machine)
+  const isPinned = node.volumes.some(({ backing }) => backing?.node === name)
+  if (problem === null || (!isPinned && entry.pod?.spec?.nodeName !== name)) return null
+  const because = `${entry.name} is on ${name}: ${problem}`
+  if (isPinned) {
+    const advice = `bring ${name} back: it has the volume of ${entry.name}. Only if that machine and its disk are lost for good`
+    return { cause: 'machine', because, advice, command: kubectl(`delete node ${shellQuote(name)}`, 'cluster') }
+  }
+  const advice =
+    `bring ${name} back. Or let Kubernetes move its pods and volumes, by a taint that you remove when it is back. ` +
+    'Only if that machine is certainly off'
+  const command = kubectl(`taint node ${shellQuote(name)} ${OUT_OF_SERVICE_TAINT} --overwrite`, 'cluster')
+  return { cause: 'machine', because, advice, command }
+}
+
+/** The last exit of a container that ends soon after each start; null: it does not, or its template has changed since. */
+export const findCrashLoopExit = (
+  { pod, statefulSet }: ExpectedPod,
+  now: Instant,
+): V1ContainerStateTerminated | null => {
+  const { state, lastState, restartCount = 0 } = (pod && getMainContainerStatus(pod)) ?? {}
+  const exit = state?.terminated ?? lastState?.terminated
+  const isCurrent = statefulSet?.status?.updateRevision === pod?.metadata?.labels?.['controller-revision-hash']
+  if (exit === undefined || statefulSet === null || !isCurrent || restartCount < MIN_LOOP_RESTARTS) return null
+  const life = (toInstantOrNull(exit.finishedAt) ?? now) - (toInstantOrNull(exit.startedAt) ?? 0)
+  const uptime = now - (toInstantOrNull(state?.running?.startedAt) ?? now)
+  return life < STABLE_RUN_MS && uptime < life + minutes(1) ? exit : null
+}
+
+interface ContainerRepair extends Pick<ManualRepair, 'cause' | 'because' | 'advice'> {
+  readonly change: Partial<V1Container>
+}
+
+const toMebibytes = (bytes: number): number => Math.ceil(bytes / MIB)
+
+/** A JVM needs about as much again as its heap. */
+const planMoreMemory = (
+  container: V1Container,
+  { name, roles }: ExpectedPod,
+  isKilled: boolean,
+): ContainerRepair | null => {
+  const limit = container.resources?.limits?.['memory']
+  const options = getContainerEnv(container, 'KAFKA_HEAP_OPTS')
+  const heap = resolveMaxHeapBytes(options, roles) ?? 0
+  const bytes = Math.max(GIB, 2 * (parseKubeQuantity(limit ?? '') ?? 0), (isKilled ? 2 : 4) * heap)
+  const raised = limit === undefined ? null : { resources: { limits: { memory: `${toMebibytes(bytes)}Mi` } } }
+  if (isKilled) {
+    const because = `${name} is killed after each start (OOMKilled): its memory limit is ${limit}`
+    return raised && { cause: 'memory', because, advice: 'raise the memory limit', change: raised }
+  }
+  const value = options?.replace(/-Xmx\S+/g, `-Xmx${toMebibytes(2 * heap)}m`)
+  const growsWithLimit = raised !== null && options?.includes('MaxRAMPercentage') === true
+  if (value === undefined || (value === options && !growsWithLimit)) return null
+  const change = { ...raised, env: [{ name: 'KAFKA_HEAP_OPTS', value }] }
+  return { cause: 'heap', because: `${name} runs out of heap after each start`, advice: 'raise the heap', change }
+}
+
+const planMoreTime = (container: V1Container, { entry, events }: RepairSubject): ContainerRepair | null => {
+  const kills = events.map(({ message = '' }) => PROBE_KILL_PATTERN.exec(message))
+  const probe = kills.findLast((match) => match?.[1] === container.name)?.[2]
+  if (probe === undefined) return null
+  const failureThreshold = Math.ceil(LOG_RECOVERY_SECONDS / (container.startupProbe?.periodSeconds ?? 10))
+  return {
+    cause: 'probe',
+    because: `the ${probe} probe kills ${entry.name} after each start`,
+    advice: 'let the probe wait for an hour',
+    change:
+      probe === 'startup'
+        ? { startupProbe: { failureThreshold } }
+        : { livenessProbe: { initialDelaySeconds: LOG_RECOVERY_SECONDS } },
+  }
+}
+
+/** A rolling update begins at the highest ordinal. It would take a healthy pod down beside the broken one. */
+const NO_ROLLING_UPDATE = { type: 'OnDelete', rollingUpdate: null }
+
+const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
+  const { entry, node, kubectl, now } = subject
+  const { container, statefulSet } = entry
+  const exit = findCrashLoopExit(entry, now)
+  const owner = valueOr(node.owner, null)
+  const wouldBeUndone = owner !== null && !owner.isPassive && (owner.minds === 'restart' || owner.pause === null)
+  const outlivesPod = node.volumes.length > 0 && node.volumes.every(({ backing }) => backing?.phase === 'Bound')
+  if (exit === null || container === undefined || wouldBeUndone || !outlivesPod) return null
+  const isOutOfMemory = exit.reason === 'OOMKilled'
+  const plan =
+    !isOutOfMemory && KILLED_EXIT_CODES.includes(exit.exitCode)
+      ? planMoreTime(container, subject)
+      : planMoreMemory(container, entry, isOutOfMemory)
+  if (plan === null) return null
+  const { change, advice, ...found } = plan
+  const template = { spec: { containers: [{ name: container.name, ...change }] } }
+  const patch = shellQuote(JSON.stringify({ spec: { updateStrategy: NO_ROLLING_UPDATE, template } }))
+  const name = shellQuote(statefulSet?.metadata?.name ?? '')
+  return {
+    ...found,
+    advice:
+      `${advice}, also in your ${owner?.isPassive ? "chart's values" : 'manifests'}. ` +
+      `This command restarts only ${entry.name}; set updateStrategy back once the cluster is healthy`,
+    command: compact([
+      owner?.pause,
+      kubectl(`patch statefulset ${name} -p ${patch}`),
+      kubectl(`delete pod ${entry.name}`),
+    ]).join(' && '),
+  }
+}
+
+export const findPodRepair = (subject: RepairSubject): ManualRepair | null =>
+  findMachineRepair(subject) ?? findContainerRepair(subject)

@@ -26,6 +26,8 @@ export interface Disaster<Running = RunningDeployment> {
   readonly name: string
   /** The user has made a backup before, and names its store. */
   readonly needsBackup?: boolean
+  /** It needs a person: `cause` also does what kdr advises. */
+  readonly includesRepair?: boolean
   cause(running: Running, deployment: Deployment): Promise<void>
 }
 
@@ -48,7 +50,7 @@ export const DISASTERS: readonly Disaster[] = [
   { name: 'complete loss', needsBackup: true, cause: (running) => running.destroy() },
 ]
 
-const runKdr = async (running: RunningDeployment, args: readonly string[]): Promise<KdrResult> => {
+export const runKdr = async (running: RunningDeployment, args: readonly string[]): Promise<KdrResult> => {
   const timeout = TIMEOUT === undefined || args.includes('--timeout') ? [] : ['--timeout', TIMEOUT]
   const result = await running.kdr([...args, ...timeout])
   const ending = `exit ${result.code} after ${Math.round(result.seconds)} s`
@@ -62,7 +64,7 @@ const isHealthy = ({ out }: KdrResult): boolean => /^Verdict: +healthy$/m.test(o
 const readNextCommand = ({ out, err }: KdrResult): readonly string[] | null =>
   /^Next: +kdr (.+)$/m.exec(`${out}\n${err}`)?.[1]?.split(' ') ?? null
 
-const diagnoseUntil = async (
+export const diagnoseUntil = async (
   running: RunningDeployment,
   flags: readonly string[],
   isSettled: (result: KdrResult) => boolean,
@@ -127,7 +129,7 @@ export const testDeployment = <Running extends RunningDeployment>(
 
     it('healthy', () => expectHealthy(running))
 
-    for (const { name, needsBackup, cause } of disasters)
+    for (const { name, needsBackup, includesRepair, cause } of disasters)
       it(name, async ({ onTestFinished }) => {
         state = 'broken'
         const values = Array.from({ length: RECORDS_PER_DISASTER }, (_, at) => `record-${written.length + at}`)
@@ -138,7 +140,7 @@ export const testDeployment = <Running extends RunningDeployment>(
         const flags = needsBackup ? ['--store', store] : []
         if (needsBackup) expectExit(await runKdr(running, ['backup', 'create', ...running.flags, ...flags]), 0)
         await cause(running, deployment)
-        await followNext(running, flags)
+        if (!includesRepair) await followNext(running, flags)
         expect([...(await running.consume())].sort()).toEqual([...written].sort())
         await expectHealthy(running)
         state = 'sound'

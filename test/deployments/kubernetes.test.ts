@@ -1,7 +1,25 @@
 // The corpus on Kubernetes.
-import { testDeployment } from './corpus.suite.ts'
-import { buildChartRow, RUNBOOK } from './kubernetes/rows.ts'
 
-testDeployment(buildChartRow('bitnami-combined', { controllers: 3, brokers: 0 }))
+import { expect, it } from 'vitest'
+import { minutes } from '../../src/units.ts'
+import { expectExit } from '../real/kdr-run.ts'
+import { DISASTERS, runKdr, testDeployment } from './corpus.suite.ts'
+import { renderChart } from './kubernetes/chart.ts'
+import { buildChartRow, RUNBOOK } from './kubernetes/rows.ts'
+import { USUAL_DISASTERS } from './kubernetes/usual-disasters.ts'
+
+testDeployment(buildChartRow('bitnami-combined', { controllers: 3, brokers: 0 }), [...DISASTERS, ...USUAL_DISASTERS])
 testDeployment(buildChartRow('bitnami-dedicated', { controllers: 3, brokers: 3 }))
 testDeployment(RUNBOOK)
+
+it('two releases in a namespace are two clusters', { timeout: minutes(15) }, async ({ onTestFinished }) => {
+  const size = { controllers: 1, brokers: 0 }
+  const running = await buildChartRow('', size).start()
+  onTestFinished(running.remove)
+  running.create(renderChart({ ...size, release: 'billing', namespace: running.namespace }))
+  await running.waitForBrokers(['billing-controller-0'])
+  const diagnose = (...flags: readonly string[]) => runKdr(running, ['diagnose', ...running.flags, ...flags])
+  expect(expectExit(await diagnose(), 2).err).toContain('--release billing or --release kafka')
+  await running.kill(['billing-controller-0'])
+  expect(expectExit(await diagnose('--release', 'kafka'), 0).out).toMatch(/^Verdict: +healthy$/m)
+})

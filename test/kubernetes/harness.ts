@@ -19,7 +19,9 @@ const LAB_CACHE =
   path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr', 'kubernetes')
 export const LAB_STATE_FOLDER = path.join(LAB_CACHE, 'state')
 export const KUBECONFIG = process.env['KUBECONFIG'] ?? path.join(LAB_STATE_FOLDER, 'kubeconfig')
-const KUBECTL = existsSync(path.join(LAB_CACHE, 'bin', 'kubectl')) ? path.join(LAB_CACHE, 'bin', 'kubectl') : 'kubectl'
+export const KUBECTL = existsSync(path.join(LAB_CACHE, 'bin', 'kubectl'))
+  ? path.join(LAB_CACHE, 'bin', 'kubectl')
+  : 'kubectl'
 const KUBECTL_ENV = { ...process.env, KUBECONFIG }
 
 export type QuorumMode = 'zookeeper' | 'kraft'

@@ -1,10 +1,12 @@
 // Runs one deployment of the corpus in a namespace of the lab. kdr has only the shipped Roles, and kcat is the client.
-import { writeFileSync } from 'node:fs'
+
+import { execSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { groupBy } from '../../../src/collections.ts'
 import { parsePodOrdinal } from '../../../src/model/node.ts'
 import { minutes, seconds } from '../../../src/units.ts'
-import { kubectl, runOnMachine } from '../../kubernetes/harness.ts'
+import { KUBECONFIG, KUBECTL, kubectl, runOnMachine } from '../../kubernetes/harness.ts'
 import {
   applyYaml,
   deleteYaml,
@@ -37,7 +39,7 @@ export const waitForKube = <T>(what: string, check: () => Promise<T | false | un
 export const toManifestFile = (objects: readonly object[]): string =>
   objects.map((each) => JSON.stringify(each)).join('\n---\n')
 
-export const getStatefulSetName = (pod: string): string => pod.replace(/-\d+$/, '')
+const getStatefulSetName = (pod: string): string => pod.replace(/-\d+$/, '')
 
 /** It stays in the namespace when it has finished, with labels like those of a broker. */
 const buildTopicJob = ({ isChart, service, brokers }: NamespaceSetup, topic: string, options: string) => {
@@ -128,7 +130,14 @@ const openNamespace = (setup: NamespaceSetup) => {
         ),
       )
   }
-  const rebuildRole = () => readShippedManifest('rbac-chart-rebuild.yaml', namespace)
+  /** A command that kdr has printed. It names kdr's context, which here has the administrator's permissions. */
+  const runAsAdmin = (command: string): void => {
+    const config = write('admin.kubeconfig', readFileSync(KUBECONFIG, 'utf8').replaceAll('kdr-lab', 'as-kdr-recovery'))
+    execSync(command, {
+      env: { KUBECONFIG: config, HOME: sandbox.home, PATH: `${path.dirname(KUBECTL)}:${process.env['PATH']}` },
+      timeout: minutes(3),
+    })
+  }
   const deployment: RunningDeployment = {
     flags: ['--namespace', namespace, ...(setup.isChart ? ['--kafka-user', CHART_LOGIN.username] : [])],
     cluster: `as-kdr-recovery/${namespace}`,
@@ -154,7 +163,7 @@ const openNamespace = (setup: NamespaceSetup) => {
       await waitForKube('the volumes are gone', async () =>
         (await admin.core.listPersistentVolume()).items.every(({ spec }) => spec?.claimRef?.namespace !== namespace),
       )
-      if (setup.isChart) await applyYaml(admin, rebuildRole())
+      if (setup.isChart) await applyYaml(admin, readShippedManifest('rbac-chart-rebuild.yaml', namespace))
     },
     remove: async () => {
       await deleteYaml(admin, readRoles(setup, namespace))
@@ -178,6 +187,7 @@ const openNamespace = (setup: NamespaceSetup) => {
     namespace,
     kubectl: run,
     kcat,
+    runAsAdmin,
     create,
     readPod,
     freeze,

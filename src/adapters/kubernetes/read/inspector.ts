@@ -14,6 +14,7 @@ import type { UnmountedDiskContents } from '../disks/disk-pod.ts'
 import { listDataMounts, type PodDisk } from '../disks/volumes.ts'
 import { execInPod } from '../network/exec.ts'
 import { findByName } from '../resources.ts'
+import { createOwnSettingsReader } from './own-settings.ts'
 import { getPodIncarnation, getPodName, readPodLog } from './pods.ts'
 import { type ExpectedPod, getContainerEnv } from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
@@ -111,6 +112,7 @@ export interface PodInspection {
 }
 
 export interface PodInspector {
+  readonly addOwnSettings: ReturnType<typeof createOwnSettingsReader>
   /**
    * `reporting`: the kubelet still reports. `claims`: see `getClaimsFingerprint`. Rejects only with the signal's
    * reason.
@@ -267,6 +269,7 @@ export const openPodInspector = (client: KubeClient): PodInspector => {
   const diskReader = createDiskReader(client)
   const readId = createLogIdReader(client)
   return {
+    addOwnSettings: createOwnSettingsReader(client),
     remember: diskReader.remember,
     replicas: diskReader.replicas,
     inspect: async (entry, running, reporting, claims, signal) => {

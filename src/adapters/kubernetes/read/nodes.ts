@@ -244,7 +244,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     workload: getPodWorkload(entry, snapshot),
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
-    configured: getContainerSettings(container, roles),
+    configured: getContainerSettings(entry.declared ?? container, roles),
     ...getZooKeeperConnect(entry),
     owner,
     ...(repair && { repair }),
@@ -323,7 +323,7 @@ export const readPodNodes = async (
   const kubectl: NamespacedKubectl = (command, namespace = client.namespace) =>
     createKubectlFormatter({ ...target, namespace })(command)
   const context = { client, snapshot, inspector, target, kubectl, signal }
-  const roster = listExpectedPods(snapshot, selectors)
+  const roster = await inspector.addOwnSettings(listExpectedPods(snapshot, selectors), snapshot, signal)
   onRoster?.(roster)
   return { members: await Promise.all(roster.map((entry) => readOperatedNode(context, entry))), roster }
 }

@@ -140,7 +140,7 @@ const findContainerRepair = (subject: RepairSubject): ManualRepair | null => {
     command: compact([
       owner?.pause,
       kubectl(`patch statefulset ${name} -p ${patch}`),
-      kubectl(`delete pod ${entry.name}`),
+      kubectl(`delete pod ${entry.name} --wait=false`),
     ]).join(' && '),
   }
 }

@@ -176,7 +176,7 @@ export const getContainerEnv = (container: V1Container | undefined, ...names: re
   container?.env?.find(({ name, value }) => names.includes(name) && value !== undefined && value !== '')?.value
 
 /** process.roles, where the container's environment sets it (cp-kafka, apache/kafka, bitnami). */
-const getProcessRoles = (container: V1Container | undefined): readonly NodeRole[] => {
+export const getProcessRoles = (container: V1Container | undefined): readonly NodeRole[] => {
   const text = getContainerEnv(container, 'KAFKA_PROCESS_ROLES', 'KAFKA_CFG_PROCESS_ROLES') ?? ''
   return (['broker', 'controller'] as const).filter((role) => text.split(',').some((word) => word.trim() === role))
 }
@@ -237,6 +237,8 @@ export interface ExpectedPod {
   /** null: the pod does not exist, see `absent`. */
   readonly pod: V1Pod | null
   readonly container: V1Container | undefined
+  /** The container as its pod declares it, if `container` also has what the node says of itself. */
+  readonly declared?: V1Container
   readonly statefulSet: V1StatefulSet | null
   readonly deployment: V1Deployment | null
   /** Set if a StrimziPodSet creates the pod. */

@@ -51,6 +51,11 @@ describe('OWNER', () => {
     expect(check({ owner: asKnown(argo), waiting: asKnown(scaledDown) })).toMatchObject({ guard: 'OWNER' })
   })
 
+  it('lets kdr scale up what Helm has installed', () =>
+    expect(
+      check({ owner: asKnown({ ...argo, name: 'Helm', isPassive: true }), waiting: asKnown(scaledDown) }),
+    ).toBeNull())
+
   it('refuses blind when the owner could not be read', () =>
     expect(check({ owner: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
 })

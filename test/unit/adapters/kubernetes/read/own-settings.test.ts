@@ -1,0 +1,51 @@
+import { describe, expect, it } from 'vitest'
+import { findNodeIdInEnv } from '../../../../../src/adapters/kubernetes/read/inspector.ts'
+import { applyOwnSettings, parseOwnSettings } from '../../../../../src/adapters/kubernetes/read/own-settings.ts'
+import { listExpectedPods, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
+import { valueOr } from '../../../../../src/model/known.ts'
+import { makeChartSnapshot } from './chart-cluster.ts'
+
+const brokers = listExpectedPods(makeChartSnapshot(['kafka'], 3), parseRoleSelectors({})).slice(0, 3)
+const answer = (...lines: readonly string[]) =>
+  applyOwnSettings(brokers, new Map([['kafka-broker-0', parseOwnSettings(lines) ?? new Map()]]))
+
+describe('what a node says of itself', () => {
+  it.each(['process.roles=broker,controller', '\tprocess.roles = [broker, controller]'])(
+    'counts more than its labels, also for its silent peers: %s',
+    (line) => expect(answer(line).map(({ roles }) => roles.join())).toEqual(Array(3).fill('broker,controller')),
+  )
+
+  it('gives no vote to a peer that the voters leave out', () =>
+    expect(
+      answer('process.roles=broker,controller', 'controller.quorum.voters=0@kafka-broker-0.kafka:9093').map(
+        ({ roles }) => roles.length,
+      ),
+    ).toEqual([2, 1, 1]))
+
+  it('corrects the declared ports', () =>
+    expect(
+      answer('process.roles=broker', 'listeners=RAFT://:9094,APP://0.0.0.0:19092', 'controller.listener.names=RAFT')[0]
+        ?.container?.ports,
+    ).toEqual([{ name: 'controller', containerPort: 9094 }, { containerPort: 19092 }]))
+
+  it('has no other settings, and no empty ones', () =>
+    expect(parseOwnSettings(['process.roles = []', 'zookeeper.connect = zk:2181', 'ssl.key.password=a'])).toEqual(
+      new Map([['zookeeper.connect', 'zk:2181']]),
+    ))
+})
+
+describe('the id of a pod that never ran', () => {
+  it("comes from the lowest id of Bitnami's chart", () =>
+    expect(
+      brokers.map(({ container, roles, pod }) => valueOr(findNodeIdInEnv(container, roles, pod ?? {}), null)),
+    ).toEqual([100, 101, 102]))
+
+  it('comes from the label that its variable names', () => {
+    const fieldRef = { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+    const container = { name: 'kafka', env: [{ name: 'KAFKA_NODE_ID', valueFrom: { fieldRef } }] }
+    expect(
+      findNodeIdInEnv(container, ['broker'], { metadata: { labels: { 'apps.kubernetes.io/pod-index': '2' } } }),
+    ).toMatchObject({ value: 2 })
+    expect(findNodeIdInEnv(container, ['broker']).known).toBe(false)
+  })
+})

@@ -54,8 +54,16 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
 /** The number of columns that a line takes. */
 export const measureColumns = (text: string): number => countColumns(stripColours(text))
 
+/** At the end of a text, after a colon. Another command may come before it. */
+const KUBECTL_REPAIR_PATTERN = /^(.*:) (?!.*[,;.] )((?:[^:]* && )?kubectl (?:\S+ )*?(?:patch|taint|delete node) .*)$/
+
+const splitIntoWords = (text: string): readonly string[] => {
+  const [, prose = text, ...command] = (text.includes('kubectl ') && KUBECTL_REPAIR_PATTERN.exec(text)) || []
+  return [...splitOutsideCommands(prose), ...command]
+}
+
 /**
- * Breaks lines at blanks. A word or a command of kdr stays whole, so that it can be copied. `hang` indents every line
+ * Breaks lines at blanks. A word or a command stays whole, so that it can be copied. `hang` indents every line
  * after the first.
  */
 export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
@@ -63,7 +71,7 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   let line = indent
   let used = measureColumns(indent)
   let empty = true
-  for (const word of splitOutsideCommands(sanitiseText(text))) {
+  for (const word of splitIntoWords(sanitiseText(text))) {
     const more = measureColumns(word)
     if (!empty && used + 1 + more > width) {
       lines.push(line)

@@ -1,0 +1,67 @@
+import { describe, expect, it } from 'vitest'
+import { wrapText } from '../../../../src/cli/output/text.ts'
+import { classifyFailure } from '../../../../src/judgement/brokers/classify-failure.ts'
+import { getBrokerStatus } from '../../../../src/judgement/brokers/status.ts'
+import { strandedClaimsGuard } from '../../../../src/judgement/guards/stranded-claims.ts'
+import { type LogSignal, type ManualRepair, STRANDED_PHASE } from '../../../../src/model/node.ts'
+import type { Survey } from '../../../../src/model/survey.ts'
+import {
+  asKnown,
+  changeNode,
+  changeQuorum,
+  changeRows,
+  changeVolume,
+  makeHealthySurvey,
+  makeLogSignals,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
+
+const dead = withDeadBroker(makeHealthySurvey('kraft'), 2)
+
+describe('a repair that the platform offers', () => {
+  const command = `flux suspend helmrelease kafka && kubectl -n kafka patch statefulset kafka -p '{"spec":{}}'`
+  const offer = (cause: ManualRepair['cause'], signals: readonly LogSignal['kind'][], now = dead) =>
+    changeNode(now, 'kafka2', {
+      repair: { cause, because: 'the cause', advice: 'do this', command },
+      signals: makeLogSignals(...signals),
+    })
+
+  it.each([
+    ['memory', []],
+    ['heap', ['out-of-memory']],
+    ['probe', ['log-recovery']],
+    ['machine', []],
+  ] as const)('replaces the restart: %s', (cause, signals) => {
+    const { restart, instead } = classifyFailure(offer(cause, signals), 2)
+    expect([restart, wrapText(instead ?? '', 40)]).toEqual(['no', ['do this:', command]])
+    expect(getBrokerStatus(offer(cause, signals), 2).because).toContain('the cause')
+  })
+
+  it.each(['heap', 'probe'] as const)('needs a sign in the log: %s', (cause) =>
+    expect(classifyFailure(offer(cause, []), 2).restart).toBe('yes'),
+  )
+
+  it('does not count for a broker that serves', () =>
+    expect(classifyFailure(offer('memory', [], makeHealthySurvey()), 2).kind).toBe('healthy'))
+})
+
+describe('a volume claim whose Kubernetes node is gone', () => {
+  const backing = { claim: 'data-2', phase: STRANDED_PHASE, volume: 'pv', reclaim: 'Delete', node: 'node2' }
+  const check = (now: Survey) =>
+    strandedClaimsGuard().check(changeVolume(now, 'kafka2', { state: UNKNOWN_VALUE, backing }), { member: 'kafka2' })
+
+  it('is replaced while other replicas are in sync', () => expect(check(dead)).toBeNull())
+
+  it.each(
+    Object.entries({
+      'it was the last in sync': changeRows(dead, (row) => ({ ...row, isr: [2], leader: -1 })),
+      'the last in sync is down, too': withDeadBroker(
+        changeRows(dead, (row) => ({ ...row, isr: [3] })),
+        3,
+      ),
+      'the partitions are unknown': { ...dead, partitions: UNKNOWN_VALUE },
+      'there is no quorum': changeQuorum(dead, { quorum: asKnown(false) }),
+    }),
+  )('stays if %s', (_, now) => expect(check(now)).toMatchObject({ guard: 'G2', force: null }))
+})

@@ -117,7 +117,10 @@ const buildPodSpec = (values: Release, pool: Pool, labelSelector: object) => {
         name: 'kafka',
         command: ['bash', '-e', '/opt/bitnami/scripts/entrypoint'],
         env: [
-          { name: 'KAFKA_HEAP_OPTS', value: '-Xmx256m' },
+          {
+            name: 'KAFKA_HEAP_OPTS',
+            value: '-Xmx256m -Xms128m -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote',
+          },
           { name: 'KAFKA_CLUSTER_ID', valueFrom: { secretKeyRef: { name: `${release}-kraft`, key: 'cluster-id' } } },
         ],
         ports: listPorts(values, pool).map(([name, containerPort]) => ({ name, containerPort })),

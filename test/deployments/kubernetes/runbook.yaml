@@ -124,6 +124,10 @@ spec:
             - { name: KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS, value: "3" }
             - { name: KAFKA_LOG_CLEANER_DEDUPE_BUFFER_SIZE, value: "4194304" }
             - { name: JMX_PORT, value: "9101" }
+            - {
+                name: KAFKA_HEAP_OPTS,
+                value: "-Xmx256m -Xms128m -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote",
+              }
           resources: { requests: { cpu: 200m } }
           readinessProbe: { tcpSocket: { port: internal }, periodSeconds: 3 }
           livenessProbe: { tcpSocket: { port: internal }, initialDelaySeconds: 240 }

@@ -45,7 +45,7 @@ describe('a container that ends after each start', () => {
 
   it.each([
     [{}, '"memory":"1536Mi"'],
-    [{ reason: 'Error', exitCode: 3 }, '"value":"-Xmx512m"'],
+    [{ reason: 'Error', exitCode: 3 }, '"value":"-Xmx512m '],
     [
       { reason: 'Error', message: 'Container kafka failed liveness probe, will be restarted' },
       '"initialDelaySeconds":3600',

@@ -1,6 +1,7 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
 import { describe, expect, it } from 'vitest'
 import type { Step, WriteStep } from '../../../../src/engine/step.ts'
+import { unfoldLogLine } from '../../../../src/model/log-lines.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
@@ -119,7 +120,9 @@ describe('starting it', () => {
     '2026-12-18 03:00:01,123 ERROR Exiting Kafka due to fatal exception (kafka.Kafka$) [main]',
     '2026-12-18T03:00:01.123Z [ERROR] Exiting Kafka due to fatal exception (kafka.Kafka$) [main]',
     '[2026-12-18 03:00:01,123] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$) [main]',
-    '{"timestamp":"2026-12-18T03:00:01.123Z","level":"ERROR","message":"Exiting Kafka due to fatal exception","logger":"kafka.Kafka$"}',
+    ...unfoldLogLine(
+      '{"timestamp":"2026-12-18T03:00:01.123Z","level":"ERROR","message":"Exiting Kafka due to fatal exception","logger":"kafka.Kafka$"}',
+    ),
   ])('asks the same question after each death, in every log layout: %s', (line) => {
     expect(
       findRepairQuestion(changeNode(died, 'kafka2', { signals: asKnown([{ kind: 'fatal', line }]) }), 2)?.line,

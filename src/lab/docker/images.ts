@@ -123,7 +123,7 @@ export const isOwnLabImage = (image: string): boolean => image.startsWith(`${OWN
 
 const imageMissingError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'image-missing', hint })
 
-const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
+export const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { release, signal } = request
   const stamp = computeRecipeChecksum(release)
   const recipe = {
@@ -144,7 +144,7 @@ const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest):
   return recipe.image
 }
 
-const ensureProgramsImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
+export const ensureProgramsImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { signal } = request
   // The recipe's own script computes a checksum of all files that it uses.
   const stamp = await runProgramOrThrow(

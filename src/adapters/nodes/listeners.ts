@@ -1,0 +1,69 @@
+// Chooses among the listeners of the brokers, on any platform: by the login that kdr has, then by which one answers.
+import { groupBy } from '../../collections.ts'
+
+export interface NodeListener {
+  /** The same on every broker, even where the port differs. */
+  readonly name: string
+  /** `host:port`. */
+  readonly address: string
+  /** As security.protocol; null: the platform does not show it. */
+  readonly protocol: string | null
+}
+
+export interface ListenerChoice {
+  /** The addresses of a broker, the best one first. `isRemote`: kdr may have no route to this listener. */
+  sort(
+    node: string,
+    listeners: readonly NodeListener[],
+    isRemote?: (listener: NodeListener) => boolean,
+  ): readonly string[]
+  /**
+   * Tries the listeners that `sort` has seen and that may fit the login, until one answers. Returns whether that has
+   * changed the order.
+   */
+  probe(answers: (addresses: readonly string[]) => Promise<boolean>): Promise<boolean>
+}
+
+interface ClientAccess {
+  readonly tls: object | null
+  readonly sasl: object | null
+  readonly bootstrap: readonly string[]
+}
+
+export const createListenerChoice = (
+  { tls, sasl, bootstrap }: ClientAccess = { tls: null, sasl: null, bootstrap: [] },
+): ListenerChoice => {
+  const own = `${sasl === null ? '' : 'SASL_'}${tls === null ? 'PLAINTEXT' : 'SSL'}`
+  // With configured addresses, the choice is only for printed commands. On a plain listener they need no file.
+  const protocols = bootstrap.length > 0 ? ['PLAINTEXT', own, null] : [own, null]
+  const rankProtocol = ({ protocol }: NodeListener): number => [...protocols, protocol].indexOf(protocol)
+  const seen = new Map<string, readonly NodeListener[]>()
+  let answered: string | null = null
+  return {
+    sort: (node, listeners, isRemote = () => false) => {
+      const sorted = listeners.toSorted(
+        (a, b) =>
+          Number(b.name === answered) - Number(a.name === answered) ||
+          Number(isRemote(a)) - Number(isRemote(b)) ||
+          rankProtocol(a) - rankProtocol(b),
+      )
+      // A platform may list one listener under several host names.
+      seen.set(
+        node,
+        sorted.filter(({ name }, at) => name !== sorted[at - 1]?.name),
+      )
+      return sorted.map(({ address }) => address)
+    },
+    probe: async (answers) => {
+      const all = [...seen.values()].flat()
+      const fitting = all.filter(({ protocol }) => protocols.includes(protocol))
+      if (fitting.every(({ name }) => name === all[0]?.name)) return false
+      for (const [name, listeners] of groupBy(fitting, (each) => each.name)) {
+        if (!(await answers(listeners.map(({ address }) => address)))) continue
+        answered = name
+        return name !== all[0]?.name
+      }
+      return false
+    },
+  }
+}

@@ -1,0 +1,5 @@
+// The part of the corpus that CI runs.
+import { KILLED_BROKER, testDeployment } from './corpus.suite.ts'
+import { RUNBOOK } from './docker/rows.ts'
+
+testDeployment(RUNBOOK, [KILLED_BROKER])

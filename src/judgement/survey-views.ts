@@ -30,6 +30,10 @@ export const listNodesWithoutBroker = (now: Survey): readonly ClusterNode[] => {
   return filterNodesByRole(now.members, 'broker').filter(({ name }) => !matched.has(name))
 }
 
+/** The platform's own reason why it cannot list the nodes that should exist. */
+export const findUnreadWorkload = ({ members }: Survey) =>
+  valueOr(members, []).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
+
 export const isWaitingFor = (node: ClusterNode | undefined, reason: string): boolean =>
   node?.waiting.known === true && node.waiting.value?.reason === reason
 

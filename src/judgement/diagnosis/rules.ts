@@ -1,5 +1,6 @@
 // A diagnosis rule is a pure question to a survey, answered with yes, no, or not known. Each scenario has its own
 // rules, and `table.ts` puts them in order. This file also has what the rules about dead brokers share.
+
 import { groupBy } from '../../collections.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type ValueSource, valueOr } from '../../model/known.ts'
@@ -35,6 +36,7 @@ import {
   skipCheck,
 } from '../findings.ts'
 import type { EarlierTopics } from '../quorum/forgotten-topics.ts'
+import { findUnreadWorkload } from '../survey-views.ts'
 
 // Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not
 // known.
@@ -100,7 +102,7 @@ export interface DiagnosisRule {
   readonly verdict: ProblemVerdict
   /** Clients still work: this rule comes after the rules where they do not. */
   readonly serves?: true
-  /** Every disk is lost. This also holds if no broker ids are known any more and nothing can start. */
+  /** No broker can start. This also holds if no broker ids are known, and its advice comes before the quorum's. */
   readonly everything?: true
   /** What not to do while the rule holds, the most important first. */
   readonly doNot: readonly DiagnosisWarning[]
@@ -284,7 +286,20 @@ const findPodOperator = (survey: Survey): string | null =>
 
 /** Nothing starts a broker without a node. If it is lost for good, kdr moves its replicas. */
 export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: DiagnosisFacts): RuleResult => {
+  const command = ['recover', 'multi-broker', '--gone', nodeless.join(',')]
   const operator = findPodOperator(survey)
+  const unread = survey.target.platform === 'docker' ? findUnreadWorkload(survey) : undefined
+  if (unread !== undefined)
+    return {
+      ...ruleMatches(
+        verdict,
+        `no container runs broker ${joinTruncated(nodeless)}. ${unread.why}`,
+        unread.by,
+        nodeless,
+      ),
+      advice: `${unread.hint ?? 'add --deployment with the compose file'}; if the broker will never come back`,
+      command,
+    }
   const start =
     operator === null
       ? `start broker ${joinTruncated(nodeless)} on its old node`
@@ -292,6 +307,6 @@ export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: 
   return {
     ...ruleMatches(verdict, describeNodelessBrokers(nodeless), survey.members.by, nodeless),
     advice: `${start}; if the broker will never come back`,
-    command: ['recover', 'multi-broker', '--gone', nodeless.join(',')],
+    command,
   }
 }

@@ -1,12 +1,14 @@
 // The last layers of the diagnosis table: Kafka Connect and the applications, which depend on everything else. The
 // runbook has no page for them, but kdr reports their failures, so that a cluster with failed applications is not
 // called healthy.
+
 import { compact, unique } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import type { Connector, ConnectWorker } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated, listNames } from '../findings.ts'
+import { isWaitingFor } from '../survey-views.ts'
 import {
   type DiagnosisTableRule,
   isKafkaUnusable,
@@ -112,7 +114,10 @@ export const applicationFailureRule: DiagnosisTableRule = {
   lacksKafka: isKafkaUnusable,
   evaluate: ({ survey }) => {
     if (!survey.members.known) return ruleUnknown('the applications')
-    const nodes = filterNodesByRole(survey.members, 'service')
+    const all = filterNodesByRole(survey.members, 'service')
+    // A compose file may have many services that this machine never runs.
+    const absent = all.filter((node) => isWaitingFor(node, 'NoContainer'))
+    const nodes = all.filter((node) => !absent.includes(node))
     const { by } = survey.members
     const failed = listNames(nodes.filter((node) => hasFailed(node) === true))
     const unreadable = listNames(nodes.filter((node) => hasFailed(node) === null))
@@ -120,6 +125,11 @@ export const applicationFailureRule: DiagnosisTableRule = {
       return ruleMatches('applications', `${joinTruncated(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
     if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs, or has finished its work`)
     const text = nodes.length === 0 ? 'no application is watched' : `no application of ${nodes.length} has failed`
-    return { ...ruleExcluded('applications', text, by), examined: toEvidence(nodes.length, 'service') }
+    const open = `whether ${joinTruncated(listNames(absent))} should run: there is no such container`
+    return {
+      ...ruleExcluded('applications', text, by),
+      examined: toEvidence(nodes.length, 'service'),
+      ...(absent.length > 0 && { open }),
+    }
   },
 }

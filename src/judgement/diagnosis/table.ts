@@ -1,7 +1,9 @@
 // The diagnosis table: the rules of all scenarios and the rules that no scenario repairs, in the order in which the
 // diagnosis evaluates them.
+
 import { DEPENDENCY_LAYERS } from '../../model/survey.ts'
 import { clientsAtRiskRule } from './at-risk.ts'
+import { rejectedSettingsRule } from './rejected-settings.ts'
 import type { DiagnosisRule, DiagnosisTableRule } from './rules.ts'
 import { applicationFailureRule, connectFailureRule } from './services.ts'
 
@@ -30,7 +32,7 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
     diagnosis.map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
   )
   return {
-    rows: [clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort(
+    rows: [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort(
       (one, other) => getRuleRank(one) - getRuleRank(other),
     ),
     scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),

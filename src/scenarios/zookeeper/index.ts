@@ -34,10 +34,10 @@ import {
   listServingBrokers,
   usesKraft,
 } from '../../judgement/quorum/identity.ts'
-import { getQuorumRole } from '../../judgement/quorum/status.ts'
+import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
 import { describeLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, type Known, listKnownValues } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -229,7 +229,8 @@ const quorumNodeDownRule: DiagnosisRule = {
   verdict: 'at-risk',
   serves: true,
   doNot: [KEEP_OTHER_VOTERS],
-  evaluate: ({ survey }) => {
+  evaluate: (facts) => {
+    const { survey } = facts
     if (!survey.coordination.known) return ruleUnknown(`the metadata quorum: ${survey.coordination.why}`)
     const view = survey.coordination.value
     if (isKnownFalse(view.quorum)) return RULE_NOT_APPLICABLE
@@ -250,12 +251,12 @@ const quorumNodeDownRule: DiagnosisRule = {
         )
       return ruleExcluded('at-risk', `every ZooKeeper server serves (${servers.length} in all)`, survey.coordination.by)
     }
-    return diagnoseControllers(survey, view)
+    return diagnoseControllers(facts, view)
   },
 }
 
 /** A combined node is also a broker: the rules for brokers report it, and its recovery is that of a broker. */
-const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
+const diagnoseControllers = ({ survey, status, unmatched }: DiagnosisFacts, view: KraftView): RuleResult => {
   if (!survey.members.known) return ruleUnknown('whether every controller runs')
   const all = filterNodesByRole(survey.members, 'controller')
   const left = listScaledAwayVoters(survey)
@@ -270,21 +271,19 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   const unreadable = controllers.filter((node) => isRunning(node) === null)
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncatedNames(unreadable)} runs`)
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
-  const combined = new Set(
-    listKnownValues(
-      all.filter((node) => node.roles.includes('broker') && isRunning(node) !== true).map(({ id }) => id),
-    ),
-  )
+  const isQuorumCase = 'target' in classifyQuorumFailure(survey)
+  const isFailedBroker = (id: number): boolean =>
+    status.has(id) ? status.get(id)?.status !== 'up' : all.some(({ name }) => unmatched.includes(name))
   const voters = view.voters.value
-    .filter(({ id }) => !combined.has(id))
+    .filter(({ id }) => isQuorumCase || !isFailedBroker(id))
     .map((voter) => ({ id: voter.id, active: isVoterActive(view, voter) }))
   const silent = voters.filter(({ active }) => active === false)
-  if (silent.length > 0)
-    return ruleMatches(
-      'at-risk',
-      `there is a controller quorum, but voter ${joinTruncatedIds(silent)} does not fetch from the leader`,
-      view.voters.by,
-    )
+  if (silent.length > 0) {
+    const because = `there is a controller quorum, but voter ${joinTruncatedIds(silent)} does not fetch from the leader`
+    const brokers = isQuorumCase ? [] : silent.flatMap(({ id }) => (status.has(id) ? id : []))
+    const match = ruleMatches('at-risk', because, view.voters.by, brokers)
+    return brokers.length === 0 ? match : { ...match, scenario: 'single-broker' }
+  }
   const undecided = voters.filter(({ active }) => active === null)
   if (undecided.length > 0)
     return ruleUnknown(`whether voter ${joinTruncatedIds(undecided)} takes part: the leader was elected a moment ago`)

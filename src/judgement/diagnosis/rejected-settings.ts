@@ -1,0 +1,43 @@
+// The rule for brokers that exit at every start because they reject their settings. A new cluster then has empty disks
+// and no quorum, and would look lost.
+import { sumBy } from '../../collections.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown } from '../../model/node.ts'
+import { plural } from '../../units.ts'
+import { joinTruncatedNames } from '../findings.ts'
+import { type DiagnosisTableRule, doesBrokerAnswer, RULE_NOT_APPLICABLE, ruleMatches } from './rules.ts'
+
+/** Clients can provoke such a line in a broker that has started. */
+const findRejection = ({ signals }: ClusterNode): string | undefined => {
+  const all = valueOr(signals, [])
+  if (all.some(({ kind }) => kind === 'started' || kind === 'controlled-shutdown')) return undefined
+  return all.findLast(({ kind }) => kind === 'bad-configuration')?.line
+}
+
+const isRestarting = ({ state, restarts }: ClusterNode): boolean =>
+  !isKnownAs(state, 'stopped') && valueOr(restarts, 0) > 0
+
+/** A stopped broker with data is left to its recovery, which asks whether the settings were corrected. */
+const hasNeverStarted = (node: ClusterNode): boolean =>
+  isNodeDown(node) && findRejection(node) !== undefined && !node.volumes.some(({ state }) => isKnownAs(state, 'intact'))
+
+export const rejectedSettingsRule: DiagnosisTableRule = {
+  layer: 'brokers',
+  verdict: 'multi-broker',
+  everything: true,
+  scenario: null,
+  instead: 'correct the setting that the log line names, and deploy the brokers again',
+  doNot: [],
+  evaluate: ({ survey, ids }) => {
+    const nodes = filterNodesByRole(survey.members, 'broker')
+    const rejecting = nodes.filter((node) => findRejection(node) !== undefined)
+    const [first] = rejecting
+    const areAllFailing = nodes.every((node) => isRestarting(node) || hasNeverStarted(node))
+    if (first === undefined || !areAllFailing || doesBrokerAnswer(survey)) return RULE_NOT_APPLICABLE
+    const restarts = sumBy(nodes, (node) => valueOr(node.restarts, 0))
+    const because =
+      `no broker starts${restarts === 0 ? '' : ` (${plural(restarts, 'restart')} so far)`}. ` +
+      `The log of ${first.name} says: ${findRejection(first)}`
+    return ruleMatches('multi-broker', because, `log of ${joinTruncatedNames(rejecting)}`, ids)
+  },
+}

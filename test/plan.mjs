@@ -69,7 +69,7 @@ const CI = [
 const CI_LANES = [
   [
     { name: 'pages', minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
-    { name: 'docker', minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
+    { name: 'docker', minutes: 5, workers: 1, ...DOCKER, files: take('docker/recovery', 'deployments/runbook') },
     { name: 'hosts', minutes: 6, workers: 1, ...HOSTS, files: take('hosts/*') },
     {
       name: 'contract',

@@ -165,8 +165,15 @@ export const CLUSTER_FLAGS = {
   '--command-config <file>': "client.properties with TLS and login, as for Kafka's own tools",
 } as const
 
+export const DEPLOYMENT_FLAG = {
+  '--deployment <path>': {
+    help: 'compose file or manifests of a cluster whose nodes are gone (repeatable)',
+    parse: collectRepeated,
+  },
+} as const
+
 /** The wiring reads these for every command. They are undefined where a command does not have the flag. */
-export type CommonOptions = OptionsOf<typeof STORE_FLAG & typeof CLUSTER_FLAGS>
+export type CommonOptions = OptionsOf<typeof STORE_FLAG & typeof CLUSTER_FLAGS & typeof DEPLOYMENT_FLAG>
 
 export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS & typeof UNFENCED_FLAG>
 

@@ -22,6 +22,8 @@ export interface KafkaApplication {
   readonly ready: Known<number>
   /** The number of instances before kdr scaled it to 0, stored on the object; null: kdr did not scale it. */
   readonly held: number | null
+  /** It has run to its end without an error, as one that only creates topics does. */
+  readonly finished?: true
   /** Why it counts as a user of Kafka, for the person who is asked. */
   readonly because: string
   /** The tool that would scale it up again. */

@@ -71,7 +71,9 @@ const stopSourceApplications = (move: PairMove): readonly Step[] => {
 
 const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
   const health = new Map(target.applications.map(({ name, health }) => [name, health]))
-  return health.size === 0 ? [] : [startApplications('application', toFoundApplications(target), health)]
+  return health.size === 0
+    ? []
+    : [startApplications('application', toFoundApplications(target), health, { mustRun: true })]
 }
 
 /** From the cut on, all three moves are the same. */

@@ -69,7 +69,7 @@ describe('the rebuild of a compose project', () => {
 
   it('stops an application and saves its replica count, from which another kdr starts it again', async () => {
     const [billing, ...others] = await applications()
-    expect(others).toEqual([])
+    expect(others).toMatchObject([{ name: 'create-topics', replicas: 0, finished: true }])
     expect(billing).toMatchObject({
       name: 'billing',
       role: 'application',

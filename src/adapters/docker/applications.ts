@@ -161,6 +161,12 @@ const shouldRun = (container: DockerContainer): boolean =>
 const isReady = ({ status, inspected }: DockerContainer): boolean =>
   status === 'running' && ['healthy', undefined].includes(inspected.State.Health?.Status)
 
+/** It exited with 0, and no restart policy says that it should run for good. */
+const hasFinished = ({ status, inspected: { State, HostConfig } }: DockerContainer): boolean =>
+  status === 'exited' &&
+  State.ExitCode === 0 &&
+  !['always', 'unless-stopped'].includes(HostConfig.RestartPolicy?.Name ?? '')
+
 const countDesiredReplicas = ({ containers, desiredReplicas }: ClientService): number =>
   containers.length === 0 ? desiredReplicas : containers.filter(shouldRun).length
 
@@ -168,6 +174,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
   const { name, role, containers, because } = client
   const held = marker === undefined || containers.some(isContainerUp) ? null : marker.count
   const ids = containers.map(({ id }) => id.slice(0, 12))
+  const finished = role === 'application' && held === null && ids.length > 0 && containers.every(hasFinished)
   return {
     name,
     role,
@@ -176,6 +183,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
     replicas: held === null ? countDesiredReplicas(client) : 0,
     ready: known(containers.filter(isReady).length, 'docker inspect'),
     held,
+    ...(finished && { finished }),
     because,
     owner: known(null, 'compose starts nothing by itself'),
   }
@@ -199,9 +207,9 @@ const readAppStatuses = async (
   })
 }
 
-/** Leaves out an application that has ended for good, such as one that only creates topics, unless it was named. */
-const isFinished = ({ view: { role, replicas, held } }: DockerAppStatus): boolean =>
-  role === 'application' && replicas === 0 && held === null
+/** A person has stopped it: kdr leaves it alone, unless it was named. */
+const isSwitchedOff = ({ view: { role, replicas, held, finished } }: DockerAppStatus): boolean =>
+  role === 'application' && replicas === 0 && held === null && !finished
 
 export const listDockerApplications = async (
   context: DockerRebuild,
@@ -209,7 +217,7 @@ export const listDockerApplications = async (
   signal: AbortSignal,
 ): Promise<readonly KafkaApplication[]> =>
   (await readAppStatuses(context, named, signal))
-    .filter((status) => named.includes(status.view.name) || !isFinished(status))
+    .filter((status) => named.includes(status.view.name) || !isSwitchedOff(status))
     .map(({ view }) => view)
 
 const recheckApplication = async (

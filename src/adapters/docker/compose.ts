@@ -1,9 +1,11 @@
 // Reads the services of compose files and creates their containers. It always runs compose's own command: only
 // compose handles variables, profiles, several files and extensions correctly.
+
 import { existsSync, statSync } from 'node:fs'
-import { delimiter } from 'node:path'
+import { delimiter, join } from 'node:path'
 import * as v from 'valibot'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { unique } from '../../collections.ts'
+import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { MIB } from '../../units.ts'
@@ -28,6 +30,8 @@ export interface ComposeService {
   readonly definition: string
   /** The mount path, and the volume's name on the engine. */
   readonly volumes: readonly { readonly path: string; readonly volume: string; readonly external: boolean }[]
+  /** Folders of the host, by their `source`, and volumes that have no name in this service. */
+  readonly otherMounts: readonly { readonly path: string; readonly source: string | null }[]
   /** By the network's name on the engine: the aliases given to it there, and a fixed address. */
   readonly networks: ReadonlyMap<string, { readonly aliases: readonly string[]; readonly address: string | null }>
 }
@@ -51,6 +55,7 @@ const ServiceSchema = v.object({
     [],
   ),
   networks: v.optional(v.nullable(v.record(v.string(), NetworkSchema)), {}),
+  volumes_from: v.nullish(v.array(v.string()), []),
   scale: v.optional(v.number()),
   deploy: v.optional(v.nullable(v.object({ replicas: v.optional(v.nullable(v.number())) }))),
 })
@@ -77,6 +82,11 @@ const parseComposeConfig = (project: string, text: string): readonly ComposeServ
       const named = model.volumes[source]
       return [{ path: target, volume: named?.name ?? `${project}_${source}`, external: Boolean(named?.external) }]
     })
+    const otherMounts = (each.volumes ?? [])
+      .filter(({ type, target }) => type !== 'tmpfs' && volumes.every(({ path }) => path !== target))
+      .map(({ source = null, target }) => ({ path: target, source }))
+      // The volumes of another container may be at any path.
+      .concat(each.volumes_from.map(() => ({ path: '/', source: null })))
     const networks = Object.entries(each.networks ?? {}).map(([key, network]) => {
       const endpoint = { aliases: network?.aliases ?? [], address: network?.ipv4_address ?? null }
       return [model.networks[key]?.name ?? `${project}_${key}`, endpoint] as const
@@ -92,6 +102,7 @@ const parseComposeConfig = (project: string, text: string): readonly ComposeServ
       scale,
       definition: JSON.stringify(raw.services?.[service]),
       volumes,
+      otherMounts,
       networks: new Map(networks),
     }
   })
@@ -130,6 +141,18 @@ export const buildComposeEnv = (env: ProgramEnv, { host, certs }: DockerEndpoint
   return { ...rest, DOCKER_HOST: host, ...(certs === null ? {} : { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }) }
 }
 
+/** In compose's own order. */
+const DEFAULT_COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
+
+/** For a folder, the files that compose itself would take. */
+export const resolveComposeFiles = (path: string): readonly string[] => {
+  if (!existsSync(path) || !statSync(path).isDirectory()) return [path]
+  const file = DEFAULT_COMPOSE_FILES.find((name) => existsSync(join(path, name)))
+  if (file === undefined) throw usageError(`${path} has no compose file`, 'Name the file itself', 'bad-deployment')
+  const override = file.replace(/\.(\w+)$/, '.override.$1')
+  return [file, override].map((name) => join(path, name)).filter((each) => existsSync(each))
+}
+
 const splitLabel = (label: string | undefined): readonly string[] =>
   (label ?? '').split(',').filter((file) => file !== '')
 
@@ -166,10 +189,13 @@ export interface ComposeClient {
   create(services: readonly string[], containers: readonly DockerContainer[], signal: AbortSignal): Promise<void>
 }
 
-/** `files` are absolute; empty: those that the containers' labels name. Runs no command until a method is called. */
+/**
+ * `files` are absolute; empty: those that the containers' labels name. `deployment`, files or folders, stands in where
+ * this machine has neither. Runs no command until a method is called.
+ */
 export const openCompose = (
   project: string,
-  files: readonly string[],
+  { files, deployment }: Readonly<Record<'files' | 'deployment', readonly string[]>>,
   endpoint: DockerEndpoint,
   env: ProgramEnv,
 ): ComposeClient => {
@@ -177,11 +203,12 @@ export const openCompose = (
   let cached: { readonly key: string; readonly services: readonly ComposeService[] } | null = null
 
   const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
-    const found = buildFileArgs(files, containers)
-    if (found === null)
-      return files.length > 0
-        ? `${files.join(', ')} is not on this machine`
-        : "the project's compose files are not on this machine"
+    const found = buildFileArgs(files, containers) ?? buildFileArgs(deployment.flatMap(resolveComposeFiles), [])
+    if (found === null) {
+      const missing = [...files, ...deployment].filter((file) => !existsSync(file))
+      if (missing.length > 0) return `${missing.join(', ')} is not on this machine`
+      return containers.length === 0 ? 'none was named' : "the project's compose files are not on this machine"
+    }
     command ??= findComposeCommand(env)
     const compose = await command
     return compose === null ? 'there is no compose command on this machine' : [...compose, '-p', project, ...found]
@@ -244,7 +271,10 @@ export const openCompose = (
         return known(cached.services, by)
       } catch (error) {
         signal.throwIfAborted()
-        return unknown(`the compose files could not be read: ${lastStderrLine(error)}`, by)
+        const unset = listUnsetVariables(error).join(', ')
+        if (unset === '') return unknown(`the compose files could not be read: ${lastStderrLine(error)}`, by)
+        const why = `the compose files could not be read without the variable ${unset}: ${lastStderrLine(error)}`
+        return unknown(why, by, `set ${unset} as for docker compose up, then run this again`)
       }
     },
     up: (service, containers, signal, scale = 1) =>
@@ -259,8 +289,11 @@ export const openCompose = (
   }
 }
 
+const getStderr = (error: unknown): string => (error instanceof Error && 'stderr' in error ? String(error.stderr) : '')
+
 /** The last line that a failed command wrote to stderr: the command line itself says nothing about the cause. */
-const lastStderrLine = (error: unknown): string => {
-  const line = error instanceof Error && 'stderr' in error ? String(error.stderr).trim().split('\n').at(-1) : ''
-  return line || errorMessage(error)
-}
+const lastStderrLine = (error: unknown): string => getStderr(error).trim().split('\n').at(-1) || errorMessage(error)
+
+/** Compose only warns of them, and then fails at the empty value. */
+const listUnsetVariables = (error: unknown): readonly string[] =>
+  unique(getStderr(error).match(/\w+(?=\\?" variable is not set)/g) ?? [])

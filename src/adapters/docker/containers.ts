@@ -102,11 +102,27 @@ const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: n
   return { what: `docker inspect of ${names} hangs`, hint }
 }
 
-/** Every container of the project, running or not, by name. Throws what `Engine.call` throws. */
+const joinEndpointIds = (networks: Readonly<Record<string, { readonly EndpointID: string }>> | undefined): string =>
+  Object.values(networks ?? {})
+    .map(({ EndpointID }) => EndpointID)
+    .sort()
+    .join()
+
+/** Each start and each connection to a network gives a container a new endpoint. */
+const isUnchanged = ({ id, status, inspected }: DockerContainer, listed: Docker.ContainerInfo): boolean =>
+  id === listed.Id &&
+  status === listed.State &&
+  joinEndpointIds(inspected.NetworkSettings.Networks) === joinEndpointIds(listed.NetworkSettings?.Networks)
+
+/**
+ * Every container of the project, running or not, by name. Those of `earlier` are inspected only if they have changed.
+ * Throws what `Engine.call` throws.
+ */
 export const listProjectContainers = async (
   engine: DockerEngine,
   project: string,
   signal: AbortSignal,
+  earlier: readonly DockerContainer[] = [],
 ): Promise<readonly DockerContainer[]> => {
   const { docker, call } = engine
   const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`] }
@@ -117,7 +133,7 @@ export const listProjectContainers = async (
   const pending = new Set(ours)
   setRequestTimeoutReason(signal, () => describeHungInspects([...pending], ours.length))
   const inspect = async (each: Docker.ContainerInfo) => {
-    const container = await inspectContainer(engine, each.Id, signal)
+    const container = earlier.find((old) => isUnchanged(old, each)) ?? (await inspectContainer(engine, each.Id, signal))
     pending.delete(each)
     return container
   }

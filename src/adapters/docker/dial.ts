@@ -1,12 +1,14 @@
 // Connects to containers by their advertised `host:port`: at the published port on the engine's host, or at the
 // container's own address where this machine reaches it. That address changes with every start of a container.
+
 import { isIP } from 'node:net'
 import type { PlatformReader } from '../../ports/platform.ts'
 import { isLoopbackHost, WILDCARD_HOSTS } from '../nodes/environment.ts'
 import { createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
-import { type DockerContainer, hasProcess, listProjectContainers } from './containers.ts'
+import { type DockerContainer, hasProcess } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
 import type { DockerEngine } from './engine.ts'
+import type { ContainerInventory } from './inventory.ts'
 
 /** `refused`: proof that no program listens there. `unreachable`: no route from this machine, which proves nothing. */
 type ContainerRoute = SocketAddress | { readonly refused: string } | { readonly unreachable: string }
@@ -119,35 +121,24 @@ export const resolveContainerRoute = (
   return isLoopbackHost(host) ? routeToEngineHost(port, all, context) : { host, port }
 }
 
-/** A survey dials every endpoint several times within a second. Later the address may belong to another container. */
-const ROUTE_CACHE_TTL_MS = 1000
-
 /**
  * Connects to `host:port` as advertised inside the project. Errors arrive on the stream. `absent` returns the names of
  * services that had no container in the last snapshot: kdr does not look them up in DNS.
  */
 export const createDockerDialer = (
   engine: DockerEngine,
-  project: string,
+  inventory: ContainerInventory,
   absent: () => readonly string[],
 ): PlatformReader['dial'] => {
-  let cache: { readonly at: number; readonly all: readonly DockerContainer[] } | null = null
-
-  const refresh = async (signal: AbortSignal): Promise<readonly DockerContainer[]> => {
-    const at = performance.now()
-    const all = await listProjectContainers(engine, project, signal)
-    cache = { at, all }
-    return all
-  }
-
   const find = async (address: SocketAddress, signal: AbortSignal): Promise<SocketAddress> => {
     const { reachesContainers } = await engine.info(signal)
     const routeAmong = (all: readonly DockerContainer[]): ContainerRoute =>
       resolveContainerRoute(address, all, { endpoint: engine.endpoint, reachesContainers, absent: absent() })
-    const cachedRoute =
-      cache !== null && performance.now() - cache.at < ROUTE_CACHE_TTL_MS ? routeAmong(cache.all) : null
+    const recent = inventory.recent()
+    const cachedRoute = recent && routeAmong(recent)
     // Only a found route is taken from the cache: a container that was missing may be back.
-    const route = cachedRoute !== null && 'host' in cachedRoute ? cachedRoute : routeAmong(await refresh(signal))
+    const route =
+      cachedRoute !== null && 'host' in cachedRoute ? cachedRoute : routeAmong(await inventory.update(signal))
     if ('refused' in route) throw socketError('ECONNREFUSED', `${address.host}:${address.port}: ${route.refused}`)
     if ('unreachable' in route)
       throw socketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)

@@ -32,9 +32,11 @@ export const createContainerInventory = (engine: DockerEngine, project: string):
     inspectAll: (signal) => list(signal, []),
     update: (signal) => {
       signal.throwIfAborted()
-      updating ??= list(AbortSignal.any([closed.signal, AbortSignal.timeout(LIST_TIMEOUT_MS)]), last.all).finally(() => {
-        updating = null
-      })
+      updating ??= list(AbortSignal.any([closed.signal, AbortSignal.timeout(LIST_TIMEOUT_MS)]), last.all).finally(
+        () => {
+          updating = null
+        },
+      )
       return raceAbort(updating, signal)
     },
     recent: () => (performance.now() - last.at < RECENT_MS ? last.all : null),

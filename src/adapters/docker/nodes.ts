@@ -1,6 +1,6 @@
 // Describes the nodes of a compose project, from its containers and its compose files: their state, their disks, and
 // the settings that Docker runs them with.
-import { errorMessage } from '../../errors.ts'
+
 import { shellQuote } from '../../model/escaping.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import {
@@ -10,26 +10,20 @@ import {
   type NodePrecautions,
   type NodeSettings,
   type NodeState,
-  type NodeVolume,
   readContainerSettings,
 } from '../../model/node.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
-import {
-  type DataFolder,
-  measureFolderSpace,
-  readDataFolder,
-  resolveNodeId,
-  toNodeVolumes,
-} from '../nodes/data-folders.ts'
+import { resolveNodeId, toNodeVolumes } from '../nodes/data-folders.ts'
 import {
   detectNodeRoles,
   findZooKeeperConnect,
-  isLoopbackHost,
+  isLoopbackAddress,
+  listBrokerListeners,
   listNodeAddresses,
-  listNodeDataPaths,
   resolveMaxHeapBytes,
 } from '../nodes/environment.ts'
-import { compareNodeNames, isInsideFolder, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
+import { compareNodeNames, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
+import { readAbsentVolumes } from './absent-volumes.ts'
 import type { ComposeService } from './compose.ts'
 import {
   type DockerContainer,
@@ -40,9 +34,8 @@ import {
   isCutOffFromPeers,
   listContainerNetworks,
 } from './containers.ts'
-import { getEngineStatus } from './engine.ts'
 import { findPreviousExit } from './logs.ts'
-import { type ComposeSnapshot, openVolumeReader } from './volumes.ts'
+import type { ComposeSnapshot } from './volumes.ts'
 
 // Docker gives each starting container the first free address of its network, and Java caches DNS answers for 30 s. So
 // a broker that starts soon after others have stopped can get the address of one of them. A controller that looks for
@@ -84,7 +77,6 @@ export const computeStaleDnsWindow = (
 // Services without a container: it was removed, or never created. kdr knows only their definition and their volumes.
 
 const COMPOSE_CONFIG_SOURCE = 'docker compose config'
-const VOLUME_INSPECT_SOURCE = 'docker volume inspect'
 
 /** Docker's restart policies restart a container that crashed, not one that was stopped on purpose. */
 const toRestartBehavior = (policy: string | undefined): ClusterNode['revives'] =>
@@ -96,68 +88,6 @@ export const findAbsentServices = (
   all: readonly DockerContainer[],
 ): readonly ComposeService[] =>
   valueOr(services, []).filter(({ service }) => !all.some((container) => container.service === service))
-
-type ServiceVolumeMount = ComposeService['volumes'][number]
-type AbsentServiceVolume = NodeVolume & DataFolder
-
-/** Compose recreates its own volumes, empty. It never creates an `external` volume, so such a volume has no backing. */
-const buildLostVolume = ({ volume, external }: ServiceVolumeMount, path: string): AbsentServiceVolume => {
-  const by = `${VOLUME_INSPECT_SOURCE}: there is no ${volume}`
-  const space = unknown<number>('there is no such volume', VOLUME_INSPECT_SOURCE)
-  const backing = external ? null : { claim: volume, phase: 'Lost', volume: null, reclaim: null, node: null }
-  return {
-    name: volume,
-    path,
-    state: known('gone', by),
-    clusterId: known(null, by),
-    usableBytes: space,
-    totalBytes: space,
-    backing,
-    id: null,
-  }
-}
-
-/**
- * Volumes that outlived their container. Where this machine cannot read one, its state is unknown until a container
- * mounts it.
- */
-const readAbsentVolumes = (
-  { engine, engineInfo }: ComposeSnapshot,
-  { name, env, volumes }: ComposeService,
-  signal: AbortSignal,
-) => {
-  const roles = detectNodeRoles(env)
-  const readVolume = async (mounted: ServiceVolumeMount, path: string): Promise<AbsentServiceVolume> => {
-    const { volume } = mounted
-    const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node: engineInfo.name }
-    const unread = (why: string): AbsentServiceVolume => {
-      const [state, space] = [
-        unknown(why, VOLUME_INSPECT_SOURCE),
-        unknown('no container has it mounted', VOLUME_INSPECT_SOURCE),
-      ]
-      return { name: volume, path, state, clusterId: state, usableBytes: space, totalBytes: space, backing, id: null }
-    }
-    try {
-      const reader = await openVolumeReader(engine, volume, mounted.path, signal)
-      if (reader === null)
-        return unread('its container is gone: kdr can read this volume once a container mounts it again')
-      const [folder, { usable, total }] = await Promise.all([
-        readDataFolder(Promise.resolve(reader), { name, roles }, { path, own: true }, signal),
-        measureFolderSpace(reader, path, name, signal),
-      ])
-      return { ...folder, name: volume, usableBytes: usable, totalBytes: total, backing }
-    } catch (error) {
-      signal.throwIfAborted()
-      return getEngineStatus(error) === 404 ? buildLostVolume(mounted, path) : unread(errorMessage(error))
-    }
-  }
-  const { configured, defaults } = listNodeDataPaths(env, roles)
-  const reads = (configured.length > 0 ? configured : defaults).flatMap((path) => {
-    const mounted = volumes.find((volume) => isInsideFolder(path, volume.path))
-    return mounted === undefined ? [] : [readVolume(mounted, path)]
-  })
-  return Promise.all(reads)
-}
 
 const readAbsentNode = async (
   snapshot: ComposeSnapshot,
@@ -180,7 +110,7 @@ const readAbsentNode = async (
     lastExit: unknown(gone, COMPOSE_CONFIG_SOURCE),
     waiting: known({ reason: 'NoContainer', message: `${service} has no container` }, COMPOSE_CONFIG_SOURCE),
     revives: toRestartBehavior(definition.restart),
-    addresses: listNodeAddresses(env, roles, service),
+    addresses: listServiceAddresses(snapshot, definition),
     volumes: toNodeVolumes({ name, roles, env }, volumes),
     owner: known(null, COMPOSE_CONFIG_SOURCE),
   }
@@ -266,10 +196,14 @@ const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
 }
 
 /** Where kdr can reach only published ports, the addresses advertised for them come first. */
-const listAddresses = ({ env, roles, service }: DockerContainer, reachesContainers: boolean): readonly string[] => {
-  const all = listNodeAddresses(env, roles, service)
-  const isPublished = (address: string) => isLoopbackHost(address.slice(0, address.lastIndexOf(':')))
-  return reachesContainers ? all : [...all.filter(isPublished), ...all.filter((address) => !isPublished(address))]
+export const listServiceAddresses = (
+  { engineInfo, listeners }: ComposeSnapshot,
+  { name, env, service }: Pick<ComposeService, 'name' | 'env' | 'service'>,
+): readonly string[] => {
+  const roles = detectNodeRoles(env)
+  if (!roles.includes('broker')) return listNodeAddresses(env, roles, service)
+  const all = listBrokerListeners(env, service)
+  return listeners.sort(name, all, ({ address }) => !engineInfo.reachesContainers && !isLoopbackAddress(address))
 }
 
 const getConfiguredSettings = ({ env, roles, inspected }: DockerContainer): Known<NodeSettings> =>
@@ -290,7 +224,7 @@ const buildSharedFields = ({
   disruption: known(null, 'Docker has no disruption budgets'),
   workload: services.known
     ? known(null, 'Docker has none')
-    : unknown(`kdr cannot see services without a container: ${services.why}`, services.by),
+    : unknown(`kdr cannot see services without a container: ${services.why}`, services.by, services.hint),
   signals: unknown('logs were not read', INSPECT_SOURCE),
 })
 
@@ -336,7 +270,7 @@ const readContainerNode = async (
     lastExit,
     waiting: getWaitingReason(container, snapshot.containers),
     revives: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
-    addresses: listAddresses(container, snapshot.engineInfo.reachesContainers),
+    addresses: listServiceAddresses(snapshot, container),
     volumes,
     configured: getConfiguredSettings(container),
     ...(connect === null ? {} : { zookeeperConnect: connect }),

@@ -1,4 +1,5 @@
 // The platform port over one compose project of a Docker engine, with the docker commands that an operator would type.
+
 import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -9,7 +10,8 @@ import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
-import { listNodeAddresses } from '../nodes/environment.ts'
+import { isLoopbackAddress, listNodeAddresses } from '../nodes/environment.ts'
+import { createListenerChoice, type ListenerChoice } from '../nodes/listeners.ts'
 import { addServerArgs, rejectUnsupported, toGraceSeconds, unknownNodeNameError } from '../system/platforms.ts'
 import type { ProgramEnv } from '../system/programs.ts'
 import {
@@ -25,7 +27,6 @@ import {
   execInContainer,
   execInContainerRaw,
   findMissingNetworks,
-  listProjectContainers,
 } from './containers.ts'
 import { recheckContainer, reconnectContainer, startContainer, stopContainer } from './control.ts'
 import {
@@ -41,9 +42,10 @@ import {
 import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
+import { createContainerInventory } from './inventory.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findLooseDockerVolumes } from './loose-volumes.ts'
-import { findAbsentServices, listDockerNodes, listDockerPrecautions } from './nodes.ts'
+import { findAbsentServices, listDockerNodes, listDockerPrecautions, listServiceAddresses } from './nodes.ts'
 import { deployComposeCluster, readComposeDeployment } from './rebuild.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
@@ -54,6 +56,7 @@ import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 interface LastContainerList {
   readonly all: readonly DockerContainer[]
   readonly absent: readonly ComposeService[]
+  readonly snapshot?: ComposeSnapshot
 }
 
 interface DockerSettings {
@@ -66,6 +69,9 @@ interface DockerSettings {
   readonly context: string | null
   /** Compose files, absolute; empty: those that the containers' labels name, where they exist on this machine. */
   readonly files: readonly string[]
+  /** Files or folders, absolute, for when this machine has neither of those. */
+  readonly deployment?: readonly string[]
+  readonly listeners?: ListenerChoice
   readonly env: ProgramEnv
 }
 
@@ -131,10 +137,11 @@ const buildDockerCommands = (
     format: () => null,
     kafka: (tool, args, input) => {
       const [broker] = listRunning('broker')
+      const { snapshot } = last()
+      const addresses = snapshot && broker ? listServiceAddresses(snapshot, broker) : []
+      // The tool runs in the container, where a loopback address reaches no other broker.
       const bootstrap =
-        broker === undefined
-          ? '<broker>:9092'
-          : (listNodeAddresses(broker.env, broker.roles, broker.service)[0] ?? `${broker.service}:9092`)
+        addresses.find((each) => !isLoopbackAddress(each)) ?? addresses[0] ?? `${broker?.service ?? '<broker>'}:9092`
       const zookeeper = listRunning('zookeeper').flatMap(({ env, roles, service }) =>
         listNodeAddresses(env, roles, service),
       )
@@ -156,15 +163,16 @@ const buildDockerCommands = (
  * proves nothing), `docker-refused`, `no-such-project` and `no-such-member` (exit usage).
  */
 export const openDocker = (settings: DockerSettings): PlatformReader & PlatformWriter => {
-  const { cluster, project, host, context, files, env } = settings
+  const { cluster, project, host, context, files, env, deployment = [], listeners = createListenerChoice() } = settings
   const engine = openDockerEngine(resolveDockerEndpoint({ host, context }, env))
+  const inventory = createContainerInventory(engine, project)
   const composes = new Map<string, ComposeClient>()
   /** For the files of another deployment, where given, else for a project's own files. */
   const getCompose = (projectName: string, others: readonly string[]): ComposeClient => {
     const key = JSON.stringify([projectName, others])
-    const found =
-      composes.get(key) ??
-      openCompose(projectName, others.length === 0 && projectName === project ? files : others, engine.endpoint, env)
+    const sources =
+      others.length === 0 && projectName === project ? { files, deployment } : { files: others, deployment: [] }
+    const found = composes.get(key) ?? openCompose(projectName, sources, engine.endpoint, env)
     composes.set(key, found)
     return found
   }
@@ -175,22 +183,20 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => compact([name, service, hostname]))
 
   const readSnapshot = async (signal: AbortSignal): Promise<ComposeSnapshot> => {
-    const [engineInfo, containers] = await Promise.all([
-      engine.info(signal),
-      listProjectContainers(engine, project, signal),
-    ])
+    const [engineInfo, containers] = await Promise.all([engine.info(signal), inventory.inspectAll(signal)])
     const services = await compose.readServices(containers, signal)
     if (containers.length === 0 && !services.known) {
       const message =
         `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, ` +
         'and kdr cannot read its compose files'
       const hint =
-        'docker compose ls --all lists the projects. ' +
-        'If the containers are gone, name the compose files in the configuration (platform.docker.files)'
+        services.hint ??
+        'docker compose ls --all lists the projects. If the containers are gone, add --deployment with the compose file'
       throw usageError(`${message}: ${services.why}`, hint, 'no-such-project')
     }
-    last = { all: containers, absent: findAbsentServices(services, containers) }
-    return { engine, engineInfo, containers, services, readDisk, exits }
+    const snapshot = { engine, engineInfo, containers, services, listeners, readDisk, exits }
+    last = { all: containers, absent: findAbsentServices(services, containers), snapshot }
+    return snapshot
   }
 
   const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose }
@@ -203,7 +209,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     name: string,
     signal: AbortSignal,
   ): Promise<LastContainerList & { readonly container: DockerContainer | null }> => {
-    const present = await listProjectContainers(engine, project, signal)
+    const present = await inventory.inspectAll(signal)
     const existing = present.find((each) => each.name === name)
     if (existing !== undefined) return { container: existing, all: present, absent: [] }
     const { containers: all } = await readSnapshot(signal)
@@ -213,8 +219,13 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     throw unknownNodeNameError(cluster, name, [...all, ...absent])
   }
 
+  /** For logs and disks, which a survey reads of many nodes right after it has inspected them. */
+  const findSurveyed = async (name: string, signal: AbortSignal): Promise<DockerContainer | null> =>
+    (await inventory.update(signal)).find((each) => each.name === name) ??
+    (last.absent.some((each) => each.name === name) ? null : (await find(name, signal)).container)
+
   const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
-    const { container } = await find(name, signal)
+    const container = await findSurveyed(name, signal)
     if (container !== null) return container
     throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, {
       code: 'data-unreachable',
@@ -245,7 +256,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     }),
     members: async (signal) => listDockerNodes(await readSnapshot(signal), signal),
     logs: async (nodeName, options, signal) => {
-      const { container } = await find(nodeName, signal)
+      const container = await findSurveyed(nodeName, signal)
       // Docker removes the log with the container.
       return container === null ? [] : readContainerLog(engine, container, options, signal)
     },
@@ -273,15 +284,15 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     metadataLog: async (nodeName, previous, signal) =>
       readContainerMetadataLog(engine, await requireContainer(nodeName, signal), previous, signal),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
-    dial: createDockerDialer(engine, project, absentNames),
+    dial: createDockerDialer(engine, inventory, absentNames),
     precautions: async (signal) =>
-      listDockerPrecautions(
-        await listProjectContainers(engine, project, signal),
-        createDockerFormatter({ host, context }),
-      ),
+      listDockerPrecautions(await inventory.inspectAll(signal), createDockerFormatter({ host, context })),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
-    close: async () => engine.close(),
+    close: async () => {
+      inventory.close()
+      engine.close()
+    },
     stop: async (ref, { grace }, signal) => {
       const current = await findUnchanged(ref, signal)
       if (current !== null) await stopContainer(engine, current, grace, signal)

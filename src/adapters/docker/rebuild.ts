@@ -2,8 +2,6 @@
 // once the quorum has a leader. Killed at any moment and called again, it continues with the remaining nodes.
 // Data of the old cluster must never meet a new quorum.
 import { createHash } from 'node:crypto'
-import { existsSync, statSync } from 'node:fs'
-import { join } from 'node:path'
 import { compact, unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
@@ -21,7 +19,7 @@ import {
   refusedChangeError,
 } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
-import type { ComposeClient, ComposeService } from './compose.ts'
+import { type ComposeClient, type ComposeService, resolveComposeFiles } from './compose.ts'
 import { type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
 import { startContainer, waitForComposeServices } from './control.ts'
 import type { DockerEngine } from './engine.ts'
@@ -122,18 +120,6 @@ interface ComposeDeployment {
   readonly plan: DeploymentPlan
 }
 
-/** In compose's own order. */
-const DEFAULT_COMPOSE_FILES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
-
-/** For a folder, the files that compose itself would take. */
-const resolveComposeFiles = (path: string): readonly string[] => {
-  if (!existsSync(path) || !statSync(path).isDirectory()) return [path]
-  const file = DEFAULT_COMPOSE_FILES.find((name) => existsSync(join(path, name)))
-  if (file === undefined) throw usageError(`${path} has no compose file`, 'Name the file itself', 'bad-deployment')
-  const override = file.replace(/\.(\w+)$/, '.override.$1')
-  return [file, override].map((name) => join(path, name)).filter((each) => existsSync(each))
-}
-
 const SECRET_KEY_PATTERN = /pass|secret|key|token|credential|jaas|auth/i
 
 /** What changes for a container that is recreated. Values that may be secrets are not shown. */
@@ -196,7 +182,7 @@ export const readComposeDeployment = async (
   const current = await readSnapshot(signal)
   const defined = paths.length === 0 ? current.services : await compose.readServices(current.containers, signal)
   if (!defined.known) {
-    const hint = 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
+    const hint = defined.hint ?? 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
     throw usageError(
       `cannot read the compose files of ${project}: ${defined.why}`,
       hint,

@@ -1,6 +1,7 @@
 // Reads the volumes that hold a container's data. On the engine's own host, kdr reads them directly if it may, without
 // cost or trace. Elsewhere the engine sends archives: that also works for stopped containers, and needs no program
 // inside them.
+
 import { readdir, readFile, statfs } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type Docker from 'dockerode'
@@ -19,6 +20,7 @@ import {
   toNodeVolumes,
 } from '../nodes/data-folders.ts'
 import { hasKafkaRole, listNodeDataPaths } from '../nodes/environment.ts'
+import type { ListenerChoice } from '../nodes/listeners.ts'
 import { isInsideFolder, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { createChunkCollector, readTarEntries, type TarEntry, type TarReadOptions } from '../system/tar.ts'
 import type { ComposeService } from './compose.ts'
@@ -239,6 +241,7 @@ export interface ComposeSnapshot {
   readonly containers: readonly DockerContainer[]
   /** As the compose files define them. */
   readonly services: Known<readonly ComposeService[]>
+  readonly listeners: ListenerChoice
   readonly readDisk: ReturnType<typeof createContainerDiskReader>
   /**
    * How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes.

@@ -1,5 +1,6 @@
 // The platform port over systemd services on hosts that the operator reaches with ssh, with the commands that an
 // operator would type there: systemctl, journalctl, and Kafka's tools on a broker's host.
+
 import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
@@ -11,7 +12,13 @@ import { createShellInstaller, installZkData } from '../log-dir/install-files.ts
 import { installMetadataLog, listMetadataDirByShell, readMetadataLog } from '../log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
-import { getMetadataLogDir, sortMetadataDirFirst } from '../nodes/environment.ts'
+import {
+  getMetadataLogDir,
+  isLoopbackAddress,
+  listBrokerListeners,
+  sortMetadataDirFirst,
+} from '../nodes/environment.ts'
+import { createListenerChoice, type ListenerChoice } from '../nodes/listeners.ts'
 import {
   addServerArgs,
   archiveFoldersByTar,
@@ -95,10 +102,27 @@ interface HostsSettings extends UnitSelection {
   readonly cluster: string
   /** As ssh takes them: names of ~/.ssh/config, user@host. */
   readonly ssh: readonly string[]
+  readonly listeners?: ListenerChoice
+}
+
+/** A loopback address says nothing about the host that it is on, so kdr uses it only if a broker has no other. */
+const chooseListener = (node: HostNode, listeners: ListenerChoice): HostNode => {
+  const { name, roles, env, view } = node
+  if (!roles.includes('broker') || !view.node.known || view.node.value === null || view.addresses.length === 0)
+    return node
+  const routed = listBrokerListeners(env, view.node.value).filter(({ address }) => !isLoopbackAddress(address))
+  const addresses = [...listeners.sort(name, routed), ...view.addresses.filter(isLoopbackAddress)]
+  return { ...node, view: { ...view, addresses } }
 }
 
 /** Connects to nothing until the first call. Calls throw `host-unreachable`, which proves nothing about the node. */
-export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSettings): PlatformReader & PlatformWriter => {
+export const openHosts = ({
+  cluster,
+  ssh: hosts,
+  units,
+  settings,
+  listeners = createListenerChoice(),
+}: HostsSettings): PlatformReader & PlatformWriter => {
   const ssh = openSsh()
   const selection = { units: units.map(toServiceName), settings }
   let last: readonly HostNode[] = []
@@ -109,8 +133,8 @@ export const openHosts = ({ cluster, ssh: hosts, units, settings }: HostsSetting
     const hint = `name the services of systemd in the configuration: clusters.${cluster}.platform.hosts.unit`
     if (nodes.length === 0)
       throw usageError(`no Kafka service was found on ${hosts.join(', ')}`, hint, 'no-such-member')
-    last = nodes
-    return nodes
+    last = nodes.map((node) => chooseListener(node, listeners))
+    return last
   }
   const find = async (name: string, signal: AbortSignal): Promise<HostNode> => {
     const node = last.find((each) => each.name === name) ?? (await refresh(signal)).find((each) => each.name === name)

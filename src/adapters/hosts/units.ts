@@ -67,7 +67,7 @@ const SETTING_KEYS_PATTERN = [
   'process\\.roles|node\\.id|broker\\.id|log\\.dirs?|metadata\\.log\\.dir',
   'listeners|advertised\\.listeners|inter\\.broker\\.listener\\.name|controller\\.[a-z.]*',
   'zookeeper\\.(connect|metadata\\.migration\\.enable)|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms',
-  'min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable',
+  'listener\\.security\\.protocol\\.map|min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable',
   'dataDir|dataLogDir|clientPort|secureClientPort|server\\.[0-9]+',
   'host\\.name|inter\\.instance\\.[a-z.]*|kafkastore\\.(topic|bootstrap\\.servers|connection\\.url)',
   'schema\\.registry\\.group\\.id|bootstrap\\.servers|group\\.id|config\\.storage\\.topic|rest\\.port',

@@ -9,6 +9,7 @@ import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog } from '../log-dir/metadata-log.ts'
+import type { ListenerChoice } from '../nodes/listeners.ts'
 import { type KubeListenerSource, openListenerSource } from './access/listener.ts'
 import type { ListenerRequest } from './access/request.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
@@ -321,6 +322,7 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly selectors: PodSelectors
   /** Omitted: nothing is configured. */
   readonly connection?: ListenerRequest
+  readonly listeners?: ListenerChoice
 }
 
 /**
@@ -331,7 +333,11 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
   const client = openKubeClient(settings)
   const inspector = openPodInspector(client)
   const dialer = openKubeDialer(client)
-  const listener = openListenerSource(client, settings.connection ?? { bootstrap: [], tls: null, sasl: null })
+  const listener = openListenerSource(
+    client,
+    settings.connection ?? { bootstrap: [], tls: null, sasl: null },
+    settings.listeners,
+  )
   const rebuild = openKubeRebuild({ client, selectors: parseRoleSelectors(settings.selectors) }, inspector)
   const declared = openStrimziDeclarations(client, settings, (signal): Promise<unknown> => reader.members(signal))
   const reader = createKubeReader(client, settings, inspector, listener, rebuild, declared.onRoster)

@@ -1,9 +1,11 @@
 // A node's roles, id, data paths, addresses and heap, from its environment alone: never from its name or its image's.
 // The variables are those of the Confluent, Apache, Bitnami and ZooKeeper images.
+
 import { compact, unique } from '../../collections.ts'
 import { formatHostPort } from '../../model/connection.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { GIB, KIB, MIB } from '../../units.ts'
+import type { NodeListener } from './listeners.ts'
 
 export type NodeEnvironment = ReadonlyMap<string, string>
 
@@ -135,6 +137,10 @@ export const WILDCARD_HOSTS = new Set(['', '0.0.0.0', '::'])
 
 export const isLoopbackHost = (host: string): boolean => LOOPBACK_PATTERN.test(host)
 
+/** For `host:port`. */
+export const isLoopbackAddress = (address: string): boolean =>
+  isLoopbackHost(address.slice(0, address.lastIndexOf(':')).replace(/^\[|\]$/g, ''))
+
 /** The inter-broker listener first, then other listeners, then those on a loopback name. */
 const sortInternalFirst = (
   env: NodeEnvironment,
@@ -148,12 +154,33 @@ const sortInternalFirst = (
   return [...listeners].sort((a, b) => rank(a) - rank(b))
 }
 
-const listClientListeners = (env: NodeEnvironment): readonly ConfiguredListener[] => {
+/** Without an entry in listener.security.protocol.map, a listener that is named after a protocol has that one. */
+const findListenerProtocol = (env: NodeEnvironment, name: string): string | null =>
+  splitCommaList(getKafkaVariable(env, 'LISTENER_SECURITY_PROTOCOL_MAP')?.toUpperCase())
+    .map((entry) => entry.split(/\s*:\s*/))
+    .find(([key]) => key === name)?.[1] ?? (/^(?:SASL_)?(?:PLAINTEXT|SSL)$/.test(name) ? name : null)
+
+/** The protocol of the listener that a broker binds to this port; null: its environment does not say. */
+export const findPortProtocol = (env: NodeEnvironment, port: number): string | null => {
+  const text = getKafkaVariable(env, 'LISTENERS') ?? getKafkaVariable(env, 'ADVERTISED_LISTENERS')
+  const listener = parseListeners(text).find((each) => each.port === port)
+  return listener === undefined ? null : findListenerProtocol(env, listener.name.toUpperCase())
+}
+
+const formatListenerAddress = ({ host, port }: ConfiguredListener, service: string): string =>
+  formatHostPort(WILDCARD_HOSTS.has(host) ? service : host, port)
+
+/** A broker's listeners for clients. `ListenerChoice` decides which one kdr uses. */
+export const listBrokerListeners = (env: NodeEnvironment, service: string): readonly NodeListener[] => {
   const controllers = splitCommaList(getKafkaVariable(env, 'CONTROLLER_LISTENER_NAMES'))
   const forClients = (key: string) =>
     parseListeners(getKafkaVariable(env, key)).filter((each) => !controllers.includes(each.name))
   const advertised = forClients('ADVERTISED_LISTENERS')
-  return sortInternalFirst(env, advertised.length > 0 ? advertised : forClients('LISTENERS'))
+  return sortInternalFirst(env, advertised.length > 0 ? advertised : forClients('LISTENERS')).map((each) => ({
+    name: each.name,
+    address: formatListenerAddress(each, service),
+    protocol: findListenerProtocol(env, each.name.toUpperCase()),
+  }))
 }
 
 /** Client listeners as clients on the containers' network dial them; `service` replaces a host that was left out. */
@@ -162,10 +189,9 @@ export const listNodeAddresses = (
   roles: readonly NodeRole[],
   service: string,
 ): readonly string[] => {
-  const toAddress = ({ host, port }: ConfiguredListener) =>
-    formatHostPort(WILDCARD_HOSTS.has(host) ? service : host, port)
-  if (roles.includes('broker')) return listClientListeners(env).map(toAddress)
-  if (roles.includes('controller')) return parseListeners(getKafkaVariable(env, 'LISTENERS')).map(toAddress)
+  if (roles.includes('broker')) return listBrokerListeners(env, service).map(({ address }) => address)
+  if (roles.includes('controller'))
+    return parseListeners(getKafkaVariable(env, 'LISTENERS')).map((each) => formatListenerAddress(each, service))
   if (roles.includes('zookeeper'))
     return [`${service}:${getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOO_PORT_NUMBER') ?? '2181'}`]
   if (roles.includes('schema-registry'))

@@ -24,14 +24,14 @@ export interface ListenerChoice {
   probe(answers: (addresses: readonly string[]) => Promise<boolean>): Promise<boolean>
 }
 
-interface ClientAccess {
+interface ConfiguredLogin {
   readonly tls: object | null
   readonly sasl: object | null
   readonly bootstrap: readonly string[]
 }
 
 export const createListenerChoice = (
-  { tls, sasl, bootstrap }: ClientAccess = { tls: null, sasl: null, bootstrap: [] },
+  { tls, sasl, bootstrap }: ConfiguredLogin = { tls: null, sasl: null, bootstrap: [] },
 ): ListenerChoice => {
   const own = `${sasl === null ? '' : 'SASL_'}${tls === null ? 'PLAINTEXT' : 'SSL'}`
   // With configured addresses, the choice is only for printed commands. On a plain listener they need no file.

@@ -1,14 +1,16 @@
 // Opens one cluster: its platform, Kafka, ZooKeeper and the services beside them. What every cluster needs is loaded
 // with this file; a platform only where the cluster runs on it. Without addresses in the configuration, kdr asks the
 // platform before the first survey.
+
 import { createHash } from 'node:crypto'
 import { mkdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { openConnect } from '../../adapters/connect/open-connect.ts'
 import { openServiceProbe } from '../../adapters/http/client.ts'
 import { resolveSaslCredentials } from '../../adapters/kafka/connection/sasl.ts'
 import type { KafkaTlsSettings } from '../../adapters/kafka/connection/socket.ts'
 import { openKafka } from '../../adapters/kafka/open-kafka.ts'
+import { createListenerChoice, type ListenerChoice } from '../../adapters/nodes/listeners.ts'
 import { openSchemaRegistry } from '../../adapters/schema-registry/open-registry.ts'
 import { getLocalActor, readProcessStart } from '../../adapters/system/actor.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
@@ -18,20 +20,19 @@ import type { TlsSettingNames } from '../../adapters/system/tls.ts'
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
 import type { SurveyTaker } from '../../engine/interaction.ts'
-import { KdrError, usageError } from '../../errors.ts'
+import type { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
-import { known } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import { isNodeOfService } from '../../model/pair/pair.ts'
 import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
 import { createSurveyTaker } from '../../survey/observe.ts'
-import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import { type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
+import { acceptsLogin, cacheFirstNodeList, resolveClusterAddresses } from './cluster-addresses.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 import {
   pickBackupReader,
@@ -47,60 +48,6 @@ import {
 } from './port-halves.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
-
-/** The configured addresses, else those that the platform's nodes advertise. */
-const resolveClusterAddresses = async (
-  { name, kind, settings }: ChosenCluster,
-  platform: PlatformReader,
-  timeout: Millis,
-  abort: AbortSignal,
-) => {
-  const signal = systemClock.deadline(timeout, abort)
-  const { bootstrap, zookeeper } = settings
-  // The file of a lab names every server: without ZooKeeper servers, the lab has none.
-  const isComplete = zookeeper.length > 0 && settings.kafkaUser === undefined
-  if (bootstrap.length > 0 && (isComplete || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
-  // If the platform cannot list its nodes, go on: the survey shows them as unknown and says why.
-  const nodes = await platform.members(signal).catch((error: unknown) => {
-    if (abort.aborted) throw abort.reason
-    return error instanceof KdrError && error.exit === 'usage' ? Promise.reject(error) : null
-  })
-  if (nodes === null) return { endpoints: bootstrap, zookeeper }
-  const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
-  // An operator may create the brokers later.
-  const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
-  const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? of('broker'))
-  if (endpoints.length > 0 || declared !== null)
-    return {
-      endpoints,
-      zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')),
-    }
-  const hint =
-    kind === 'found'
-      ? 'add --bootstrap kafka-1:9092, with the address of a broker'
-      : `set clusters.${name}.kafka.bootstrap`
-  throw usageError(`no broker address is known for ${name}`, hint, 'no-bootstrap')
-}
-
-/**
- * The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the
- * survey's time.
- */
-const cacheFirstNodeList = (
-  reader: PlatformReader,
-): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
-  let listed: Awaited<ReturnType<PlatformReader['members']>> | null = null
-  const first: PlatformReader['members'] = async (signal) => {
-    listed = await reader.members(signal)
-    return listed
-  }
-  const nodes: PlatformReader['members'] = async (signal) => {
-    const kept = listed
-    listed = null
-    return kept ?? reader.members(signal)
-  }
-  return { first: { ...reader, members: first }, platform: { ...reader, members: nodes } }
-}
 
 /**
  * One direction of a pair is always stopped. As a failed application, kdr would advise to restart it, and records would
@@ -216,11 +163,15 @@ const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']
 
 const openPlatform = async (
   settings: ClusterSettings,
-  { env, terminal }: Pick<Invocation, 'env' | 'terminal'>,
+  listeners: ListenerChoice,
+  { env, terminal, options }: Pick<Invocation, 'env' | 'terminal' | 'options'>,
 ): Promise<PlatformReader & PlatformWriter> => {
   const { name: cluster, platform, bootstrap } = settings
-  if (platform.kind === 'docker')
-    return (await import('../../adapters/docker/open-docker.ts')).openDocker({ ...platform, cluster, env })
+  if (platform.kind === 'docker') {
+    const { openDocker } = await import('../../adapters/docker/open-docker.ts')
+    const deployment = options.deployment?.map((path) => resolve(path)) ?? settings.rebuild?.deployment ?? []
+    return openDocker({ ...platform, cluster, env, deployment, listeners })
+  }
   if (platform.kind === 'kubernetes') {
     const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([
       import('../../adapters/kubernetes/open-kubernetes.ts'),
@@ -231,11 +182,12 @@ const openPlatform = async (
       ...platform,
       cluster,
       env,
+      listeners,
       connection: { ...settings, onSecrets: terminal.registerSecrets },
     })
   }
   if (platform.kind === 'hosts')
-    return (await import('../../adapters/hosts/open-hosts.ts')).openHosts({ ...platform, cluster })
+    return (await import('../../adapters/hosts/open-hosts.ts')).openHosts({ ...platform, cluster, listeners })
   if (platform.kind === 'none') return (await import('./no-platform.ts')).openNoPlatform(cluster, bootstrap)
   return (await import('../../adapters/process/open-process.ts')).openProcess(platform.state)
 }
@@ -246,7 +198,7 @@ const openPlatform = async (
  */
 const ADDRESS_LOOKUP_TIME = { most: 0.6, usual: seconds(0.5) } as const
 
-/** Opens no connection to Kafka yet; the first survey does. */
+/** Connects to Kafka only to choose among several listeners. */
 export const composeWorld = async (
   chosen: ChosenCluster,
   access: 'read' | 'write',
@@ -254,12 +206,14 @@ export const composeWorld = async (
     env,
     interruption,
     terminal,
+    options,
     globals: { timeout: timeoutFlag },
-  }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal'>,
+  }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal' | 'options'>,
   getSurveyTimeout = () => getDefaultSurveyTimeout(chosen.settings.platform.kind),
 ): Promise<World> => {
+  const listeners = createListenerChoice(chosen.settings)
   const [opened, lock] = await Promise.all([
-    openPlatform(chosen.settings, { env, terminal }),
+    openPlatform(chosen.settings, listeners, { env, terminal, options }),
     openClusterLock(chosen.settings, env),
   ])
   const { settings } = chosen
@@ -270,12 +224,9 @@ export const composeWorld = async (
   })
   const clock = systemClock
   const [began, surveyTimeout] = [clock.monotonic(), timeoutFlag ?? getSurveyTimeout()]
-  const { endpoints, zookeeper } = await resolveClusterAddresses(
-    chosen,
-    first,
-    surveyTimeout * ADDRESS_LOOKUP_TIME.most,
-    interruption.signal,
-  )
+  const lookupTime = surveyTimeout * ADDRESS_LOOKUP_TIME.most
+  const lookUpAddresses = () => resolveClusterAddresses(chosen, first, lookupTime, interruption.signal)
+  const guessed = await lookUpAddresses()
   const { dial, listener } = platform
   const note = listener?.current()?.note
   if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
@@ -284,7 +235,7 @@ export const composeWorld = async (
   let loginFailure: KdrError | null = null
   const sasl = resolveSaslCredentials(settings.sasl, {
     env,
-    endpoints,
+    endpoints: guessed.endpoints,
     onSecrets: terminal.registerSecrets,
     onLoginFailure: (failure) => {
       loginFailure = failure
@@ -292,9 +243,9 @@ export const composeWorld = async (
     signal: closed.signal,
   })
   const capabilities = { selfRun: settings.platform.kind !== 'none' }
-  const openWithTimeout = (requestTimeout: Millis) =>
+  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis) =>
     openKafka({
-      bootstrap: endpoints,
+      bootstrap,
       capabilities,
       clientId: 'kdr',
       listener,
@@ -308,7 +259,13 @@ export const composeWorld = async (
       dial,
       requestTimeout,
     })
-  const [kafka, backupKafka] = [openWithTimeout(timeout), openWithTimeout(BACKUP_TIMEOUT_FACTOR * timeout)]
+  const probeDeadline = clock.deadline(Math.max(0, began + lookupTime - clock.monotonic()), interruption.signal)
+  const hasOtherListener =
+    settings.bootstrap.length === 0 &&
+    (await listeners.probe((addresses) => acceptsLogin(openWithTimeout(addresses, timeout), addresses, probeDeadline)))
+  const { endpoints, zookeeper } = hasOtherListener ? await lookUpAddresses() : guessed
+  const kafka = openWithTimeout(endpoints, timeout)
+  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout)
   const coordination =
     zookeeper.length === 0
       ? null

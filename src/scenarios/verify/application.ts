@@ -50,7 +50,7 @@ export const selectApplications =
   ({ applications }: Pick<VerifyOptions, 'applications'>) =>
   (now: Survey): readonly ApplicationToVerify[] => {
     const discovered = valueOr(now.applications, [])
-    if (applications.length === 0) return discovered.filter(({ role }) => role === 'application')
+    if (applications.length === 0) return discovered.filter(({ role, finished }) => role === 'application' && !finished)
     return applications.map(({ name }) => ({
       name,
       role: discovered.find((each) => each.name === name)?.role ?? 'application',

@@ -3,13 +3,17 @@ import { type Decision, inspect, perform, type Step } from '../../engine/step.ts
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { MIB, minutes, plural, seconds } from '../../units.ts'
-import { type ApplicationHealthUrls, type FoundApplications, findApplicationProblem } from '../rebuild/applications.ts'
+import {
+  type ApplicationHealthUrls,
+  type ExpectedApplication,
+  type FoundApplications,
+  findApplicationProblem,
+} from '../rebuild/applications.ts'
 
 /** Problems that this process has found, by the name of an application or of the test event. */
 export type ApplicationProblems = Map<string, string>
@@ -24,18 +28,16 @@ interface ApplicationNamesTarget {
   readonly names: readonly string[]
 }
 
-type ApplicationNameAndRole = Pick<KafkaApplication, 'name' | 'role'>
-
 export const listExpectedApplications = ({
   applications,
   missing,
-}: FoundApplications): readonly ApplicationNameAndRole[] => [
+}: FoundApplications): readonly ExpectedApplication[] => [
   ...applications,
   ...missing.map((name) => ({ name, role: 'application' as const })),
 ]
 
 export const checkApplicationHealth = (
-  listApplications: (now: Survey) => readonly ApplicationNameAndRole[],
+  listApplications: (now: Survey) => readonly ExpectedApplication[],
   healthUrls: ApplicationHealthUrls,
   problems: ApplicationProblems,
 ): Step =>
@@ -53,8 +55,8 @@ export const checkApplicationHealth = (
     preview: ({ names }) => `ask ${joinTruncated(names, 10)}`,
     act: async (world, { names }, signal) => {
       const selected = listApplications(await world.survey(['applications'])).filter(({ name }) => names.includes(name))
-      for (const { name, role } of selected)
-        recordProblem(problems, name, await findApplicationProblem(world, name, role, healthUrls, signal))
+      for (const each of selected)
+        recordProblem(problems, each.name, await findApplicationProblem(world, each, healthUrls, signal))
       return names.filter((name) => !problems.has(name)).length
     },
     summary: (healthy, { names }) => `${healthy} of ${plural(names.length, 'application')} ready and healthy`,

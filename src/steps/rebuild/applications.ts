@@ -62,9 +62,9 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
           unknown: `the applications could not be read: ${applications.why}`,
           hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach',
         }
-      const all = applications.value.map(
-        (each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }),
-      )
+      const all = applications.value
+        .filter(({ name, finished }) => !finished || order.includes(name))
+        .map((each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }))
       const rank = ({ name }: CountedApplication) => (order.includes(name) ? order.indexOf(name) : order.length)
       const missing = order.filter((name) => !all.some((each) => each.name === name))
       return { target: { applications: all.toSorted((a, b) => rank(a) - rank(b)), missing } }
@@ -88,7 +88,11 @@ export const hasApplicationRole = (found: Decision<FoundApplications>, role: App
 
 /** Why the records can no longer be compared with the backup; null: no application has started again. */
 export const findApplicationSkipReason = (now: Survey, found: Decision<FoundApplications>): string | null => {
-  const started = found.value().applications.find(({ name }) => isScaledUp(now, name))
+  const started = found
+    .value()
+    .applications.find(
+      ({ name, count }) => isScaledUp(now, name) || (count !== null && findSurveyedApplication(now, name)?.finished),
+    )
   return started === undefined
     ? null
     : `${started.name} runs again and may have written new records; an earlier step has verified the restore`
@@ -243,11 +247,13 @@ const checkHealthUrls = async (
   return null
 }
 
+/** With `count`, the run has started it, so it may have finished since. */
+export type ExpectedApplication = Pick<CountedApplication, 'name' | 'role'> & Partial<CountedApplication>
+
 /** Why the application is not back; null: it is. */
 export const findApplicationProblem = async (
   world: WriteWorld,
-  name: string,
-  role: ApplicationRole,
+  { name, role, count }: ExpectedApplication,
   healthUrls: ApplicationHealthUrls,
   signal: AbortSignal,
 ): Promise<string | null> => {
@@ -259,6 +265,7 @@ export const findApplicationProblem = async (
     // Some platforms show no applications. An answer at a health URL is better evidence anyway.
     return urls.length === 0 ? `it could not be read: ${now.applications.why}` : checkHealthUrls(world, urls, signal)
   }
+  if (found.finished) return count ? checkHealthUrls(world, urls, signal) : 'it has ended'
   if (found.replicas === 0)
     return found.held === null ? 'the number of instances it had is not known' : 'it is still stopped'
   if (!isApplicationReady(found)) return `${valueOr(found.ready, 'an unknown number')} of ${found.replicas} ready`
@@ -272,12 +279,18 @@ export const findApplicationProblem = async (
 const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplications[number]): Survey =>
   projectApplication(now, name, { replicas, held: null, ready: known(replicas, 'projected') })
 
+/** `mustRun`: an application that has finished counts as stopped, because it may have ended long before this run. */
 export const startApplications = (
   role: ApplicationRole,
   found: Pick<Decision<FoundApplications>, 'value'>,
   healthUrls: ApplicationHealthUrls,
+  { mustRun = false } = {},
 ): Step => {
   const spec = ROLE_SPECS[role]
+  const isStopped = (now: Survey, name: string): boolean => {
+    const application = findSurveyedApplication(now, name)
+    return application?.replicas === 0 && (mustRun || !application.finished)
+  }
   /** Applications that this process gave up. The report names them, and the others do not wait for them. */
   const givenUp = new Set<string>()
   const getReplicas = (now: Survey, name: string): number | null =>
@@ -287,22 +300,24 @@ export const startApplications = (
   const listStopped = (now: Survey) =>
     includeNewApplications(found.value(), now).flatMap(({ name, role: ownRole }) => {
       const replicas = getReplicas(now, name)
-      return ownRole === role && findSurveyedApplication(now, name)?.replicas === 0 && replicas !== null && replicas > 0
-        ? [{ name, replicas }]
-        : []
+      return ownRole === role && isStopped(now, name) && replicas !== null && replicas > 0 ? [{ name, replicas }] : []
     })
   const startOne = async (world: WriteWorld, name: string, signal: AbortSignal): Promise<void> => {
     const now = await world.survey(['applications'])
     const [application, replicas] = [findSurveyedApplication(now, name), getReplicas(now, name)]
     if (application === undefined || replicas === null) return
-    if (application.replicas === 0) await world.change.platform.builder?.release(application, replicas, signal)
-    const problem = await poll(world.clock, () => findApplicationProblem(world, name, role, healthUrls, signal), {
-      until: (text) => text === null,
-      every: READY_POLL_INTERVAL_MS,
-      timeout: READY_TIMEOUT_MS,
-      signal,
-      onWait: (text) => world.reportProgress({ detail: `${name}: ${text}` }),
-    })
+    if (isStopped(now, name)) await world.change.platform.builder?.release(application, replicas, signal)
+    const problem = await poll(
+      world.clock,
+      () => findApplicationProblem(world, { name, role, count: mustRun ? null : replicas }, healthUrls, signal),
+      {
+        until: (text) => text === null,
+        every: READY_POLL_INTERVAL_MS,
+        timeout: READY_TIMEOUT_MS,
+        signal,
+        onWait: (text) => world.reportProgress({ detail: `${name}: ${text}` }),
+      },
+    )
     if (problem !== null) throw new Error(`${problem}, after ${formatDuration(READY_TIMEOUT_MS)}`)
   }
   return act<{ readonly applications: ScaledApplications }>({
@@ -339,9 +354,7 @@ export const startApplications = (
     done: (now, { applications }) => {
       if (!now.applications.known)
         return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
-      const left = applications
-        .filter(({ name }) => !givenUp.has(name) && (findSurveyedApplication(now, name)?.replicas ?? 1) === 0)
-        .map(({ name }) => name)
+      const left = applications.filter(({ name }) => !givenUp.has(name) && isStopped(now, name)).map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
       const text = givenUp.size === 0 ? '' : `; NOT BACK: ${joinTruncated([...givenUp])}`
       return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${text}` }

@@ -1,4 +1,5 @@
 // Starts a compose file of the corpus in a folder of its own, and breaks it with the docker command.
+
 import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { findComposeCommand } from '../../../src/adapters/docker/compose.ts'
@@ -9,6 +10,7 @@ import { createDockerSandbox } from '../../docker/harness.ts'
 import { findFreePorts } from '../../real/harness.ts'
 import { waitForValue } from '../../real/waiting.ts'
 import { type Deployment, type RunningDeployment, TOPIC } from '../deployment.ts'
+import { expectFewInspects } from './count-inspects.ts'
 import { buildRegistryImage, buildVendorImage, docker, KCAT, type Vendor } from './images.ts'
 
 /** Its nodes are named by their services, and its compose file is NAME.yaml. */
@@ -62,9 +64,17 @@ const startComposeRow = async (row: ComposeRow) => {
     flags: ['--project', project],
     cluster: project,
     rebuildFlags: ['--deployment', file],
-    kdr: (args) => sandbox.kdr(args, { env: args.includes(file) ? { IMAGE: image } : {} }),
+    kdr: (args) => {
+      if (args.includes(file)) return sandbox.kdr(args, { env: { IMAGE: image } })
+      if (args[0] !== 'diagnose') return sandbox.kdr(args)
+      const relay = path.join(sandbox.home, 'relay.sock')
+      return expectFewInspects(relay, (host) => sandbox.kdr(args, { env: { DOCKER_HOST: host } }))
+    },
     produce: async (values) =>
-      void (await kcat(`-P -t ${TOPIC} -X enable.idempotence=true -X sticky.partitioning.linger.ms=0`, values.join('\n'))),
+      void (await kcat(
+        `-P -t ${TOPIC} -X enable.idempotence=true -X sticky.partitioning.linger.ms=0`,
+        values.join('\n'),
+      )),
     consume: async () => (await kcat(`-C -t ${TOPIC} -e -q`)).trim().split('\n'),
     // No restart policy undoes docker kill.
     kill: async (services) => void (await docker('kill', ...(await findContainers(services)))),

@@ -1,11 +1,14 @@
 // The listener that kdr uses where Strimzi or Bitnami's chart runs Kafka. It is read when first needed and again after a
 // failure: during a rebuild, the Kafka resource and its Secrets appear only after kdr has started.
+
 import { unique } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import { raceAbort, suppressUnhandledRejection } from '../../../ports/async.ts'
 import type { ListenerSource } from '../../../ports/platform.ts'
 import { seconds } from '../../../units.ts'
+import { findPortProtocol } from '../../nodes/environment.ts'
+import { createListenerChoice, type ListenerChoice } from '../../nodes/listeners.ts'
 import type { KubeClient } from '../client.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import {
@@ -53,7 +56,22 @@ export interface KubeListenerSource extends ListenerSource {
 
 const toText = (listener: KubeListener | null): string => JSON.stringify([listener, listener?.problem?.message])
 
-export const openListenerSource = (client: KubeClient, request: ListenerRequest): KubeListenerSource => {
+/** Where no operator or chart declares the listener, each port of a broker's container may be the one. */
+const choosePort = (node: ClusterNode, roster: readonly ExpectedPod[], choice: ListenerChoice): ClusterNode => {
+  const variables = roster.find(({ name }) => name === node.name)?.container?.env ?? []
+  const env = new Map(variables.map(({ name, value = '' }) => [name, value]))
+  const listeners = node.addresses.map((address) => {
+    const port = address.slice(address.lastIndexOf(':') + 1)
+    return { name: port, address, protocol: findPortProtocol(env, Number(port)) }
+  })
+  return { ...node, addresses: choice.sort(node.name, listeners) }
+}
+
+export const openListenerSource = (
+  client: KubeClient,
+  request: ListenerRequest,
+  choice = createListenerChoice(),
+): KubeListenerSource => {
   const closed = new AbortController()
   let listener: KubeListener | null = null
   let roster: readonly ExpectedPod[] | null = null
@@ -100,9 +118,10 @@ export const openListenerSource = (client: KubeClient, request: ListenerRequest)
       const ofStrimzi = new Set(
         listed.roster.filter((entry) => getStrimziClusterOf(entry) !== null).map(({ name }) => name),
       )
-      const members = listed.members.map((node) =>
-        ofStrimzi.has(node.name) ? { ...node, addresses: listStrimziAddresses(node, listener?.port ?? null) } : node,
-      )
+      const members = listed.members.map((node) => {
+        if (ofStrimzi.has(node.name)) return { ...node, addresses: listStrimziAddresses(node, listener?.port ?? null) }
+        return listener === null && node.roles.includes('broker') ? choosePort(node, listed.roster, choice) : node
+      })
       nodeAddresses = members.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses.slice(0, 1) : []))
       return members
     },

@@ -1,10 +1,12 @@
 // Which services of a compose project use its cluster, according to their configuration.
+
 import type Docker from 'dockerode'
 import { describe, expect, it } from 'vitest'
 import { findClientServices } from '../../../../src/adapters/docker/applications.ts'
 import type { DockerContainer } from '../../../../src/adapters/docker/containers.ts'
 import type { DockerEngine } from '../../../../src/adapters/docker/engine.ts'
 import { detectNodeRoles, parseNodeEnvironment } from '../../../../src/adapters/nodes/environment.ts'
+import { createListenerChoice } from '../../../../src/adapters/nodes/listeners.ts'
 import { known } from '../../../../src/model/known.ts'
 
 const BROKER = {
@@ -52,6 +54,7 @@ const found = async (all: readonly DockerContainer[], named: readonly string[] =
       ...look,
       engineInfo: { name: 'n', reachesContainers: true },
       readDisk: async () => ({ id: known(1, ''), volumes: [] }),
+      listeners: createListenerChoice(),
       exits: new Map(),
     },
     'shop',

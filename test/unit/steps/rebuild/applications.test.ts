@@ -21,8 +21,7 @@ const trouble = (...applications: readonly KafkaApplication[]) => {
   const survey = async () => ({ ...makeHealthySurvey(), registry: UNKNOWN_VALUE, applications: asKnown(applications) })
   return findApplicationProblem(
     { survey } as unknown as WriteWorld,
-    'sr1',
-    'schema-registry',
+    { name: 'sr1', role: 'schema-registry' },
     new Map(),
     AbortSignal.timeout(1000),
   )
@@ -34,4 +33,13 @@ it('does not ask the first registry for what needs both, while the second is sti
     '0 of 1 ready',
   )
   expect(await trouble(registry('sr1'), registry('sr2'))).toBe('the registry could not be read')
+})
+
+it.each([
+  [1, null],
+  [null, 'it has ended'],
+])('takes a finished application for back only if the run has started it (count %s)', async (count, problem) => {
+  const init = registry('init', { role: 'application', replicas: 0, ready: asKnown(0), finished: true })
+  const world = { survey: async () => ({ applications: asKnown([init]) }) } as unknown as WriteWorld
+  expect(await findApplicationProblem(world, { ...init, count }, new Map(), AbortSignal.timeout(1000))).toBe(problem)
 })

@@ -1,0 +1,84 @@
+// Finds the addresses of a cluster's servers before the first survey.
+import { systemClock } from '../../adapters/system/clock.ts'
+import { KdrError, usageError } from '../../errors.ts'
+import { known } from '../../model/known.ts'
+import type { NodeRole } from '../../model/node.ts'
+import type { KafkaReader } from '../../ports/kafka.ts'
+import type { PlatformReader } from '../../ports/platform.ts'
+import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
+import type { Millis } from '../../units.ts'
+import type { ChosenCluster } from './cluster-names.ts'
+
+/** The configured addresses, else those that the platform's nodes advertise. */
+export const resolveClusterAddresses = async (
+  { name, kind, settings }: ChosenCluster,
+  platform: PlatformReader,
+  timeout: Millis,
+  abort: AbortSignal,
+) => {
+  const signal = systemClock.deadline(timeout, abort)
+  const { bootstrap, zookeeper } = settings
+  // The file of a lab names every server: without ZooKeeper servers, the lab has none.
+  const isComplete = zookeeper.length > 0 && settings.kafkaUser === undefined
+  if (bootstrap.length > 0 && (isComplete || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
+  // If the platform cannot list its nodes, go on: the survey shows them as unknown and says why.
+  const nodes = await platform.members(signal).catch((error: unknown) => {
+    if (abort.aborted) throw abort.reason
+    return error instanceof KdrError && error.exit === 'usage' ? Promise.reject(error) : null
+  })
+  if (nodes === null) return { endpoints: bootstrap, zookeeper }
+  const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
+  // An operator may create the brokers later.
+  const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
+  const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? of('broker'))
+  if (endpoints.length > 0 || declared !== null)
+    return {
+      endpoints,
+      zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')),
+    }
+  const hint =
+    kind === 'found'
+      ? 'add --bootstrap kafka-1:9092, with the address of a broker'
+      : `set clusters.${name}.kafka.bootstrap`
+  throw usageError(`no broker address is known for ${name}`, hint, 'no-bootstrap')
+}
+
+/**
+ * The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the
+ * survey's time.
+ */
+export const cacheFirstNodeList = (
+  reader: PlatformReader,
+): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
+  let listed: Awaited<ReturnType<PlatformReader['members']>> | null = null
+  const first: PlatformReader['members'] = async (signal) => {
+    listed = await reader.members(signal)
+    return listed
+  }
+  const nodes: PlatformReader['members'] = async (signal) => {
+    const kept = listed
+    listed = null
+    return kept ?? reader.members(signal)
+  }
+  return { first: { ...reader, members: first }, platform: { ...reader, members: nodes } }
+}
+
+/** Whether any of these addresses serves this client. Waits for no other one then, and closes the client. */
+export const acceptsLogin = (
+  kafka: Pick<KafkaReader, 'ping' | 'close'>,
+  addresses: readonly string[],
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const decided = new AbortController()
+  const requireAnswer = async (address: string): Promise<true> => {
+    const [ping] = await kafka.ping([address], AbortSignal.any([signal, decided.signal]))
+    if (ping?.answer !== 'ready' || ping.loginRefused) throw new Error(ping?.detail)
+    return true
+  }
+  return Promise.any(addresses.map(requireAnswer))
+    .catch(() => false)
+    .finally(() => {
+      decided.abort()
+      return kafka.close()
+    })
+}

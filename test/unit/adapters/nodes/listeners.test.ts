@@ -1,0 +1,55 @@
+import { describe, expect, it } from 'vitest'
+import { findPortProtocol, listBrokerListeners } from '../../../../src/adapters/nodes/environment.ts'
+import { createListenerChoice } from '../../../../src/adapters/nodes/listeners.ts'
+
+const ENV = new Map([
+  ['KAFKA_ADVERTISED_LISTENERS', 'HOST://localhost:1,PLAINTEXT://k:2,SSL://k:3,users://k:4,ODD://k:5'],
+  ['KAFKA_LISTENER_SECURITY_PROTOCOL_MAP', 'HOST:PLAINTEXT, users : sasl_ssl'],
+  ['KAFKA_INTER_BROKER_LISTENER_NAME', 'SSL'],
+])
+const LISTENERS = listBrokerListeners(ENV, 'k')
+const NO_LOGIN = { tls: null, sasl: null, bootstrap: [] }
+
+const probe = async (listeners: typeof LISTENERS, answering: string | null) => {
+  const choice = createListenerChoice(NO_LOGIN)
+  const tried: string[] = []
+  choice.sort('k', listeners)
+  const changed = await choice.probe(async (addresses) => {
+    tried.push(...addresses)
+    return addresses.some((address) => address === answering)
+  })
+  return { tried, changed, first: choice.sort('k', listeners)[0] }
+}
+
+describe('the listener that kdr uses', () => {
+  it.each([
+    ['no login', {}, 'k:2'],
+    ['TLS', { tls: {} }, 'k:3'],
+    ['TLS and SASL', { tls: {}, sasl: {} }, 'k:4'],
+    ['a login that fits no known protocol', { sasl: {} }, 'k:5'],
+    ['configured addresses, for printed commands', { tls: {}, bootstrap: ['k:3'] }, 'k:2'],
+  ])('with %s', (_, access, first) => {
+    expect(createListenerChoice({ ...NO_LOGIN, ...access }).sort('k', LISTENERS)[0]).toBe(first)
+  })
+
+  it('is one that kdr has a route to', () => {
+    expect(createListenerChoice().sort('k', LISTENERS, ({ name }) => name !== 'HOST')[0]).toBe('localhost:1')
+  })
+
+  it('is the next one that may fit, if the first does not answer', async () => {
+    expect(await probe(LISTENERS, 'k:5')).toEqual({ tried: ['k:2', 'localhost:1', 'k:5'], changed: true, first: 'k:5' })
+  })
+
+  it('stays the first if that answers, or if none does', async () => {
+    expect(await probe(LISTENERS, 'k:2')).toEqual({ tried: ['k:2'], changed: false, first: 'k:2' })
+    expect(await probe(LISTENERS, null)).toMatchObject({ changed: false, first: 'k:2' })
+  })
+
+  it('is not tried where there is no choice', async () => {
+    expect(await probe(LISTENERS.slice(0, 3), null)).toEqual({ tried: [], changed: false, first: 'k:2' })
+  })
+
+  it("has the protocol of its container's port", () => {
+    expect([3, 4, 5, 6].map((port) => findPortProtocol(ENV, port))).toEqual(['SSL', 'SASL_SSL', null, null])
+  })
+})

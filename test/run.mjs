@@ -4,6 +4,7 @@ import { spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
+import { openLongResults } from './long-results.mjs'
 import { otherNode } from './other-node.mjs'
 import { announcePlan, planTests } from './plan.mjs'
 import { addProblem, addTierReport, printSummary } from './summary.mjs'
@@ -33,11 +34,33 @@ const spawnVitest = (node, args, env, buffered) =>
 const runFiles = async ({ name, files, workers }, { node = process.execPath, env = {}, buffered = false }) => {
   console.log(`\n== ${name} (Node ${spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()})`)
   const start = performance.now()
-  const report = path.join(folder, `${name.replaceAll(' ', '-')}.json`)
+  const report = path.join(folder, `${name.replaceAll(/[ /]/g, '-')}.json`)
   const args = [...files, `--maxWorkers=${workers}`, '--reporter=default', '--reporter=./test/report.mjs']
   const { status, output } = await spawnVitest(node, args, { ...env, KDR_TEST_REPORT: report }, buffered)
   if (buffered) console.log(`\n== ${name}, its output\n${output}`)
-  addTierReport(name, report, status, (performance.now() - start) / 1000)
+  const seconds = (performance.now() - start) / 1000
+  return { hasPassed: addTierReport(name, report, status, seconds), seconds }
+}
+
+const longTiers = planTests(['long']).tiers
+const longResults = openLongResults(
+  root,
+  longTiers.flatMap(({ files }) => files),
+)
+
+/** One process for each file, so that its result is kept when the run is stopped. */
+const runLongFiles = async ({ files, workers }, { env }) => {
+  const queue = files.values()
+  const work = async () => {
+    for (const file of queue) {
+      const { hasPassed, seconds } = await runFiles(
+        { name: file, files: [file], workers: 1 },
+        { env, buffered: workers > 1 },
+      )
+      longResults.record(file, hasPassed, seconds)
+    }
+  }
+  await Promise.all(Array.from({ length: workers }, work))
 }
 
 const reportNotRun = (name, why) => {
@@ -52,7 +75,7 @@ const runTier = async (tier, buffered = false) => {
   try {
     const obstacle = (await tier.findObstacle?.(env)) ?? null
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
-    await runFiles(tier, { env, buffered })
+    await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { env, buffered })
   } finally {
     await lab?.down()
   }
@@ -68,9 +91,11 @@ const runContractsOnNode = async (major) => {
   )
 }
 
-const plan = planTests(process.argv.slice(2))
+const args = process.argv.slice(2)
+const plan = planTests(args)
 await announcePlan(plan, { startsLabs })
-for (const tier of plan.tiers) await runTier(tier)
+const tiers = args[0] === 'long' ? longResults.order(plan.tiers, { skipPassed: args.length === 1 }) : plan.tiers
+for (const tier of tiers) await runTier(tier)
 await Promise.all(
   plan.lanes.map(async (lane) => {
     for (const tier of lane) await runTier(tier, true)

@@ -1,0 +1,43 @@
+// The table of the long tests, in a repository of its own.
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+
+const TIERS = [
+  { name: 'docker', files: ['a', 'b'] },
+  { name: 'process', files: ['c', 'd'] },
+]
+
+it('continues a stopped run, and takes the longest wait first after a change', async () => {
+  const { openLongResults } = await import(join(import.meta.dirname, '..', 'long-results.mjs'))
+  const root = mkdtempSync(join(tmpdir(), 'kdr-long-'))
+  onTestFinished(() => rmSync(root, { recursive: true }))
+  const git = (...args: string[]) =>
+    execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', ...args], { cwd: root })
+  const commit = () => git('add', '.') && git('commit', '--no-gpg-sign', '-m', 'change')
+  const open = () => openLongResults(root, ['a', 'b', 'c', 'd'])
+  const listDue = () =>
+    open()
+      .order(TIERS, { skipPassed: true })
+      .map(({ files }: (typeof TIERS)[number]) => files.join(''))
+  git('init', '-q')
+  mkdirSync(join(root, 'test'))
+  writeFileSync(join(root, 'code'), '1')
+  commit()
+  expect(listDue()).toEqual(['ab', 'cd'])
+
+  open().record('a', true, 3, new Date(1000))
+  open().record('c', false, 4, new Date(2000))
+  commit()
+  expect(listDue()).toEqual(['b', 'dc'])
+  expect(readFileSync(join(root, 'test/long-results.tsv'), 'utf8')).toMatch(
+    /^a\t\w{8}\tpassed\t3\t1970.*\nb\t-\tnot run/m,
+  )
+
+  writeFileSync(join(root, 'code'), '2')
+  expect(listDue()).toEqual(['b', 'd', 'a', 'c'])
+  open().record('a', true, 3, new Date(3000))
+  expect(listDue()).toEqual(['b', 'dc', 'a'])
+})

@@ -42,70 +42,45 @@ import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
-export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryOptions): readonly RunbookPart[] => {
-  const outage = identifyOutage({ gone })
-  const snapshot = takeOutageSnapshot(outage)
-  const order = checkPodOrder(outage)
-  const disks = createReplicaDisks(() => outage.value().dead, gone)
-  const recorded = disks.record('record-replicas')
-  const starts = planBrokerStarts(outage, 'plan-starts', disks)
-  const electionInputs = { snapshot, outage, disks }
-  const judged = judgeLeaderlessPartitions(electionInputs)
-  const rest = planBrokerStarts(outage, 'plan-rest', disks)
-  const moves = planReplicaMoves(outage)
-  const switched = recordUncleanElectionTopics()
-  const revived = reviveEachBroker(outage, starts, 'revive', disks)
-  const others = reviveEachBroker(outage, rest, 'rest', disks)
-  const overrides = () => [...(switched.valueOrNull()?.on ?? []), ...revived.uncleanSeen(), ...others.uncleanSeen()]
-  const proof = {
-    through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
-    before: () => outage.before(),
-    thresholds,
-    extraChecks: checkNoLogTruncated(snapshot, judged),
-    extraAspects: ['logs'] as const,
-    scope: excludeGoneBrokers(outage),
-    loss: createLossMeter(disks, {
-      doubt: () => describeUnboundedLoss(judged) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
-      atRisk: () => rest.valueOrNull()?.atRisk ?? [],
-      uncleanSeen: overrides,
-    }),
-  }
-  // The run also covers brokers that were given up: at its end their replicas are on other brokers.
-  const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
+export const buildMultiBrokerSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
+  const { stability, gone } = options
+  const decisions = declareDecisions(options)
+  const { outage, disks, leaderless, moves, proof, priorProblems } = decisions
+  const podOrder = checkPodOrder(outage)
   return endWhenNodesFail(
     { brokers: () => (outage.valueOrNull() === null ? null : proof.through()), gone, priorProblems },
     buildInspectionPhase(
       inspectBrokerDisks(),
       outage.step,
-      snapshot.step,
+      decisions.snapshot.step,
       priorProblems.step,
-      order.step,
-      recorded.step,
+      podOrder.step,
+      decisions.replicasBefore.step,
     ),
     phase(
       'revive',
       'Bring the dead brokers back in place',
-      allowParallelPodStart(order, disks),
-      switched.step,
+      allowParallelPodStart(podOrder, disks),
+      decisions.uncleanTopics.step,
       disableUncleanElection(),
       ensureOperatorCreatesPods('operator', disks),
-      starts.step,
-      revived.each,
+      decisions.safeStarts.step,
+      decisions.safeBrokers.each,
       ...waitForLiveReplicas(outage, 'await-replicas', priorProblems),
     ),
     phase(
       'lost',
       'Decide about partitions that no broker can lead without loss',
-      judged.step,
-      electUncleanLeaders(judged, electionInputs),
+      leaderless.step,
+      electUncleanLeaders(leaderless, decisions),
     ),
     phase(
       'rest',
       'Bring back the other brokers',
-      rest.step,
-      others.each,
-      requirePartitionLeaders(judged, electionInputs, 'demand-led'),
-      requireBrokersBack(outage, rest),
+      decisions.laterStarts.step,
+      decisions.laterBrokers.each,
+      requirePartitionLeaders(leaderless, decisions, 'demand-led'),
+      requireBrokersBack(outage, decisions.laterStarts),
       ...waitForLiveReplicas(outage, 'await-rest', priorProblems),
     ),
     choose({
@@ -134,14 +109,53 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       'settle',
       'Restore normal operation',
       removeReplicationThrottle(moves),
-      restoreOrderedPodStart(order, disks),
+      restoreOrderedPodStart(podOrder, disks),
       giveOperatorBack(disks),
-      electPreferredIfAnyLost(judged, electionInputs),
+      electPreferredIfAnyLost(leaderless, decisions),
       checkHangingTransactions(),
-      reportRemainingOverrides(overrides),
+      reportRemainingOverrides(decisions.listUncleanTopics),
       // Partitions that were lost with a broker do not stop the moves of others.
-      requirePartitionLeaders(judged, electionInputs, 'demand-lost'),
+      requirePartitionLeaders(leaderless, decisions, 'demand-lost'),
     ),
     buildVerifyPhase({ ...proof, priorProblems }, () => null, stability),
   )
+}
+
+/** What the steps of the list find out, and later ones read. */
+const declareDecisions = ({ thresholds, gone }: RecoveryOptions) => {
+  const outage = identifyOutage({ gone })
+  const snapshot = takeOutageSnapshot(outage)
+  const disks = createReplicaDisks(() => outage.value().dead, gone)
+  const replicasBefore = disks.record('record-replicas')
+  const leaderless = judgeLeaderlessPartitions({ snapshot, outage, disks })
+  const safeStarts = planBrokerStarts(outage, 'plan-starts', disks)
+  const laterStarts = planBrokerStarts(outage, 'plan-rest', disks)
+  const safeBrokers = reviveEachBroker(outage, safeStarts, 'revive', disks)
+  const laterBrokers = reviveEachBroker(outage, laterStarts, 'rest', disks)
+  const moves = planReplicaMoves(outage)
+  const uncleanTopics = recordUncleanElectionTopics()
+  const listUncleanTopics = () => [
+    ...(uncleanTopics.valueOrNull()?.on ?? []),
+    ...safeBrokers.uncleanSeen(),
+    ...laterBrokers.uncleanSeen(),
+  ]
+  const proof = {
+    through: () => outage.value().dead.flatMap(({ broker }) => (gone.includes(broker) ? [] : [broker])),
+    before: () => outage.before(),
+    thresholds,
+    extraChecks: checkNoLogTruncated(snapshot, leaderless),
+    extraAspects: ['logs'] as const,
+    scope: excludeGoneBrokers(outage),
+    loss: createLossMeter(disks, {
+      doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
+      atRisk: () => laterStarts.valueOrNull()?.atRisk ?? [],
+      uncleanSeen: listUncleanTopics,
+    }),
+  }
+  // The run also covers brokers that were given up: at its end their replicas are on other brokers.
+  const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
+  return {
+    ...{ outage, snapshot, disks, replicasBefore, leaderless, moves, proof, priorProblems },
+    ...{ safeStarts, safeBrokers, laterStarts, laterBrokers, uncleanTopics, listUncleanTopics },
+  }
 }

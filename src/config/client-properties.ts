@@ -1,6 +1,6 @@
 // Reads a client.properties file, as Kafka's own tools take it with --command-config: how to log in, and over which
 // connection. Other settings of the file do not concern kdr. Messages name keys, never values that may be secret.
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { errorMessage, usageError } from '../errors.ts'
@@ -19,6 +19,7 @@ import {
 } from './client-sources.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
 import type { ClusterSettings, ConfigRequest, MovedFile } from './load.ts'
+import { readConfigFile } from './read-file.ts'
 import { protocolHasSasl, protocolHasTls, requireBootstrap, SECURITY_PROTOCOLS } from './schema.ts'
 
 /**
@@ -155,7 +156,7 @@ export interface ClientProperties extends Required<Pick<ClusterSettings, 'tls' |
 
 const readPropertiesText = (path: string): string => {
   try {
-    return decodeJavaProperties(readFileSync(path))
+    return decodeJavaProperties(readConfigFile(path))
   } catch (error) {
     throw clientConfigError(`cannot read ${path}: ${errorMessage(error)}`, 'check the path and its permissions', error)
   }

@@ -1,11 +1,12 @@
 // Where the values of a client.properties come from, if not from its own lines: config providers, a JAAS file, and keys
 // in librdkafka's spelling. kdr resolves only the keys that it uses, and notes every file and variable that it reads.
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { decodeJavaProperties, parseJavaProperties } from '../model/java-properties.ts'
 import type { ConfigRequest, MovedFile } from './load.ts'
+import { readConfigFile } from './read-file.ts'
 
 export const clientConfigError = (message: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'bad-client-config', exit: 'usage', hint, cause })
@@ -45,7 +46,7 @@ export const openClientSources = (
     /** `setting` names the file. Throws `bad-client-config`. */
     readFile: (from: string, setting: string): Uint8Array => {
       try {
-        return readFileSync(useFile(from))
+        return readConfigFile(useFile(from))
       } catch (error) {
         const message = `cannot read ${setting} of ${path}: ${errorMessage(error)}`
         throw clientConfigError(message, 'check the path and its permissions', error)

@@ -1,7 +1,7 @@
 // Finds and reads the configuration file, and has the types of a cluster's settings. Flags override the environment,
 // the environment overrides the file, and the file overrides the defaults. The environment and the current folder are
 // arguments.
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
@@ -10,6 +10,7 @@ import type { PodSelectors } from '../model/node.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { parseConfig } from './parse.ts'
+import { readConfigFile } from './read-file.ts'
 import type { SecretSource, TlsPem, UserCredentials } from './references.ts'
 import type { ClusterSection, ConfigFileContent } from './schema.ts'
 
@@ -51,11 +52,11 @@ const decodeConfigText = (bytes: Uint8Array): string => {
 
 const readConfigIfExists = (path: string): string | null => {
   try {
-    return decodeConfigText(readFileSync(path))
+    return decodeConfigText(readConfigFile(path))
   } catch (error) {
     if (hasCode(error, 'ENOENT')) return null
-    const hint =
-      error instanceof RangeError ? 'save it as UTF-8' : 'fix its permissions, or name another file with --config'
+    const repair = error instanceof KdrError ? 'shorten it' : 'fix its permissions'
+    const hint = error instanceof RangeError ? 'save it as UTF-8' : `${repair}, or name another file with --config`
     throw new KdrError(`cannot read the configuration ${path}: ${errorMessage(error)}`, {
       code: 'config-unreadable',
       exit: 'usage',

@@ -1,11 +1,11 @@
 // Resolves the references of a configuration: certificates and stores, and secrets in files or in the environment.
-import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { hasCode, KdrError } from '../errors.ts'
 import { isKeytab } from '../model/connection.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { readKeyStore, readTrustStore, type StoreFile, type StorePassword } from './keystores.ts'
+import { readConfigFile } from './read-file.ts'
 import type { SecretReference, TlsSection } from './schema.ts'
 
 export interface SecretSource {
@@ -37,11 +37,11 @@ const badReferenceError = (path: string, why: string, hint: string, cause?: unkn
 const readReferencedFile = (path: string, file: string, base: string, { env }: SecretSource): Buffer => {
   const full = resolveConfigPath(file, base, env['HOME'] || null)
   try {
-    return readFileSync(full)
+    return readConfigFile(full)
   } catch (error) {
     throw badReferenceError(
       path,
-      `refers to ${full}, which cannot be read`,
+      `refers to ${full}, which cannot be read${error instanceof KdrError ? `: ${error.message}` : ''}`,
       'create the file, or fix its permissions',
       error,
     )

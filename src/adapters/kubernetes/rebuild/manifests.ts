@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { FAILSAFE_SCHEMA, loadAll, Type, YAMLException } from 'js-yaml'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { formatBytes, MIB } from '../../../units.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest } from '../objects.ts'
 
 // Reads YAML and JSON as kubectl does. Its YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<`
@@ -201,8 +202,11 @@ const extractManifests = (value: unknown, location: string): readonly KubeManife
   return [value as KubeManifest]
 }
 
+const MAX_MANIFEST_BYTES = 32 * MIB
+
 const readManifestFile = (file: string): readonly KubeManifest[] => {
   try {
+    if (statSync(file).size > MAX_MANIFEST_BYTES) throw new Error(`it has more than ${formatBytes(MAX_MANIFEST_BYTES)}`)
     return parseKubectlYaml(readFileSync(file)).flatMap((document, at) =>
       extractManifests(document, `document ${at + 1}`),
     )

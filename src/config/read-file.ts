@@ -1,0 +1,23 @@
+// Reads the files of a configuration: kdr.yaml, client.properties, certificates and secrets. Parsing blocks signals,
+// so a file that is far too large is refused at once.
+import { closeSync, openSync, readSync } from 'node:fs'
+import { KdrError } from '../errors.ts'
+import { formatBytes, MIB } from '../units.ts'
+
+const MAX_CONFIG_FILE_BYTES = 4 * MIB
+
+/** A pipe or device has no size, so this stops reading at the limit. Throws `file-unreadable`, or the system's error. */
+export const readConfigFile = (path: string): Buffer => {
+  const file = openSync(path, 'r')
+  try {
+    const buffer = Buffer.allocUnsafe(MAX_CONFIG_FILE_BYTES + 1)
+    for (let size = 0; size < buffer.length; ) {
+      const count = readSync(file, buffer, size, buffer.length - size, null)
+      if (count === 0) return Buffer.from(buffer.subarray(0, size))
+      size += count
+    }
+    throw new KdrError(`it has more than ${formatBytes(MAX_CONFIG_FILE_BYTES)}`, { code: 'file-unreadable' })
+  } finally {
+    closeSync(file)
+  }
+}

@@ -1,0 +1,16 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, it, onTestFinished } from 'vitest'
+import { readConfigFile } from '../../../src/config/read-file.ts'
+import { MIB } from '../../../src/units.ts'
+
+it('reads a file up to the limit, and refuses a larger one and one without an end', () => {
+  const folder = mkdtempSync(join(tmpdir(), 'kdr-limit-'))
+  onTestFinished(() => rmSync(folder, { recursive: true }))
+  const file = join(folder, 'kdr.yaml')
+  writeFileSync(file, Buffer.alloc(4 * MIB, '#'))
+  expect(readConfigFile(file).equals(Buffer.alloc(4 * MIB, '#'))).toBe(true)
+  writeFileSync(file, '#', { flag: 'a' })
+  for (const path of [file, '/dev/zero']) expect(() => readConfigFile(path)).toThrow('more than 4 MiB')
+})

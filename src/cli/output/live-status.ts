@@ -6,7 +6,7 @@ import { isHarmlessEffect } from '../../engine/step.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import type { RunEventOfType } from './run-messages.ts'
-import { clipText, formatThousands, measureColumns, type TextStyle, wrapText } from './text.ts'
+import { clipText, formatThousands, measureColumns, type TextStyle } from './text.ts'
 
 /** Until a step has a target, it may have nothing to do, or belong to another platform: the line names the phase. */
 const LOOKING = 'looking at the cluster'
@@ -91,13 +91,11 @@ export class LiveStatus {
     if (this.#activity === null) return null
     const { title, detail, since, endsAt } = this.#activity
     const times = compact([formatRoughDuration(now - since), this.#formatTimeLeft(now, endsAt)]).join(', ')
-    const room = columns - 1 - measureColumns(`${style.busy} ${detail === '' ? '' : ': '} (${times})`)
-    const ellipsis = unicode ? '…' : '...'
-    const width = Math.max(Math.floor(room / 2), room - measureColumns(detail))
-    const [start = ''] = wrapText(title, width - ellipsis.length)
-    const step = clipText(measureColumns(title) <= width ? title : `${start}${ellipsis}`, width, ellipsis)
-    const progress = detail === '' ? '' : `: ${clipText(detail, room - measureColumns(step), ellipsis)}`
-    return `${style.busy} ${step}${progress} ${style.dim(`(${times})`)}`
+    const room = columns - 1 - measureColumns(`${style.busy}  (${times})`)
+    const both = `${title}: ${detail}`
+    // Two halves of sentences say less than one whole.
+    const text = detail !== '' && measureColumns(both) <= room ? both : detail || title
+    return `${style.busy} ${clipText(text, room, unicode ? '…' : '...')} ${style.dim(`(${times})`)}`
   }
 
   #formatTimeLeft(now: Instant, endsAt: Instant | null): string | null {

@@ -92,7 +92,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
         }
   const detail =
     recovery.activity === undefined
-      ? `${name} runs and is not registered yet`
+      ? `waiting for ${name} to register`
       : `${name} is recovering its logs: ${recovery.activity}`
   return { state: 'under-way', detail, ...recovery }
 }

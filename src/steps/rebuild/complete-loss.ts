@@ -20,16 +20,7 @@ import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import {
-  formatDuration,
-  formatInstant,
-  hours,
-  type Instant,
-  minutes,
-  parseInstant,
-  plural,
-  seconds,
-} from '../../units.ts'
+import { formatInstant, hours, type Instant, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
@@ -272,10 +263,14 @@ const listLostPartitions = ({ topics, leftOut }: AcceptedLossWindow): readonly s
 const computeWindowLength = ({ from, to }: AcceptedLossWindow): number =>
   Math.max(0, parseInstant(to) - parseInstant(from))
 
+/** Rounded up to whole minutes: the gate shows the same figure that the operator types. */
+const formatWindowLength = (window: AcceptedLossWindow): string =>
+  `${Math.ceil(computeWindowLength(window) / minutes(1))} min`
+
 const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonly string[] => {
   const { from, to, topics, leftOut, lossy } = window
   const partitions = plural(countPartitions(topics), 'partition')
-  const length = formatDuration(computeWindowLength(window))
+  const length = formatWindowLength(window)
   return compact([
     lossy !== null && `${backup} is LOSSY: ${lossy}`,
     `Records written from ${from} to ${to} are lost in ${partitions}: at most ${length}`,
@@ -285,11 +280,10 @@ const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonl
 }
 
 const describeRestoreWithLoss = (window: AcceptedLossWindow, backup: string): string => {
-  const { leftOut, lossy } = window
+  const { from, to, leftOut, lossy } = window
   const source = lossy === null ? backup : `${backup} (LOSSY)`
-  const length = formatDuration(computeWindowLength(window))
   const topics = leftOut.length === 0 ? '' : `, and ${plural(leftOut.length, 'topic')} that the backup leaves out`
-  return `restore ${source} and lose the records of the ${length} after it${topics}`
+  return `restore ${source} and lose what was written from ${from} to ${to}${topics}`
 }
 
 interface AcceptLossInputs {
@@ -311,7 +305,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
       partitions: listLostPartitions(target),
       allPartitions: true,
       statement: describeWindowLoss(target, chosen.value().name),
-      challenge: `${Math.ceil(computeWindowLength(target) / minutes(1))} min`,
+      challenge: formatWindowLength(target),
     }),
     resolve: async () => {
       const saved = parseInstant(chosen.value().date)

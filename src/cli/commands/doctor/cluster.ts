@@ -246,8 +246,14 @@ export const checkClusterAccess = async (
   const allowed = await checkPlatformPermissions(world, signal)
   const onKafka = await checkRecoveryAcls(world, survey, world.ports.clock.deadline(world.surveyTimeout, signal))
   return [
-    ...(world.settings.platform.kind === 'none' && isManagedService(survey)
-      ? [PLATFORM.skip('the service runs the brokers: kdr starts and stops none')]
+    ...(world.settings.platform.kind === 'none'
+      ? [
+          PLATFORM.skip(
+            isManagedService(survey)
+              ? 'the service runs the brokers: kdr starts and stops none'
+              : 'not configured: kdr starts and stops no node',
+          ),
+        ]
       : checkPlatformVisible(survey)),
     ...checkCapabilities(survey),
     ...allowed,

@@ -76,10 +76,13 @@ const printDoctorReport = (
     .map(({ title }) => title)
   if (limited.length > 0)
     terminal.out(...wrapText(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
-  const ready =
-    cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : `${what} has everything it needs.`
+  const hasBackup = findings.some(({ id, result }) => id === 'loss-backup' && result === 'PASS')
+  const usable = hasBackup
+    ? `${what} has everything it needs.`
+    : `kdr has the access that it needs to ${cluster}. A complete loss could not be recovered as planned: kdr found no recent backup.`
+  const ready = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : usable
   const verdict = missing.length === 0 ? ready : `${what} lacks: ${missing.map(({ title }) => title).join(', ')}.`
-  terminal.out(verdict)
+  terminal.out(...wrapText(verdict, terminal.columns))
 }
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {

@@ -252,7 +252,7 @@ describe('on a terminal', () => {
   it('has one live line with the step, its progress and the time left', () => {
     expect(play(until('step.acted')).liveLine()).toBe('… Start the failed broker (1 s, RTO 9 min left)')
     expect(play(until('step.progress')).liveLine()).toBe(
-      '… Start the failed broker: 3 of 12 replicas, not regist… (2 s, about 20 s left)',
+      '… 3 of 12 replicas, not registered yet (2 s, about 20 s left)',
     )
     expect(play(until('step.progress'), { columns: 50 }).liveLine()).toMatch(/^… Start.*: 3 of.*20 s left\)$/)
     expect(play(RUN).liveLine()).toBeUndefined()

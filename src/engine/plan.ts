@@ -7,7 +7,7 @@ import { formatDuration, type Millis, minutes } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { EventSink } from './events.ts'
 import type { ChangePlan, PlannedChange } from './interaction.ts'
-import { type RehearsalState, rehearse } from './rehearsal.ts'
+import { type RehearsalState, rehearse, toPlanEvent } from './rehearsal.ts'
 import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter } from './step.ts'
 import { findSettledStep } from './step-migration.ts'
 
@@ -114,13 +114,7 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     const done = [...begun].filter((key) => !changes.some((change) => change.key === key)).length
     plan = { done, changes, endsAt, revision: plan.revision + (isNew ? 1 : 0) }
     begun.add(current.key)
-    if (isNew)
-      context.journal.show({
-        type: 'plan.made',
-        done,
-        changes: changes.map(({ key, sentence, gate }) => ({ key, effect: gate.effect, sentence })),
-        endsAt,
-      })
+    if (isNew) context.journal.show(toPlanEvent(plan))
     return plan
   }
 }

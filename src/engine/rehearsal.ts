@@ -2,10 +2,12 @@
 // continues with the state that the step expects. So it reaches the last step and shows every gate, command and
 // refusal. It has no write ports, so nothing here can act.
 import { EXIT_CODES } from '../errors.ts'
+import { kdr } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
 import { buildVerdict } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
+import { isProjected } from '../survey/projection.ts'
 import { formatInstant } from '../units.ts'
 import { adviseAfterRefusal } from './advice.ts'
 import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
@@ -30,6 +32,10 @@ export interface RehearsalState {
   /** Whether the problem was missing information. */
   lacksData: boolean
   readonly changes: PlannedChange[]
+  /** Those of them that lie in a branch which the run would not take. */
+  readonly unlikely: PlannedChange[]
+  /** A dry run was refused before any change, by a step that the later ones depend on. */
+  isOver: boolean
   /** Why changes may be missing from here on; null: none is. */
   endsAt: string | null
   /** Evidence that a run would have saved. */
@@ -86,6 +92,8 @@ export const rehearse = async <Options>(
     halt: null,
     lacksData: false,
     changes: [],
+    unlikely: [],
+    isOver: false,
     endsAt: null,
     savedFiles,
     show,
@@ -107,7 +115,10 @@ export const rehearse = async <Options>(
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
   const { halt, lacksData, changes, endsAt } = rehearsal
   const { outcome, exit, message: why, hint: own, verdict } = halt ?? REHEARSED
-  const hint = deps.isDryRun && outcome === 'refused' ? await adviseAfterRefusal(deps, live, own) : own
+  // After an assumed failure, the diagnosis would name the recovery of nodes that are healthy.
+  const isAssumed = memory.last !== null && isProjected(memory.last)
+  const hint = deps.isDryRun && outcome === 'refused' && !isAssumed ? await adviseAfterRefusal(deps, live, own) : own
+  if (deps.isDryRun) showSummary(rehearsal)
   show({
     type: 'run.finished',
     run: 'dry-run',
@@ -135,13 +146,34 @@ export const rehearse = async <Options>(
   }
 }
 
+const showSummary = ({ deps, memory, changes, unlikely, endsAt, isOver, show }: RehearsalState): void => {
+  const planned = changes.filter((change) => !unlikely.includes(change))
+  if (planned.length > 0) show(toPlanEvent({ done: 0, changes: planned, endsAt }))
+  const { id, isOwnCommand } = deps.scenario
+  if (!isOver || isOwnCommand === undefined || memory.last === null || deps.diagnose(memory.last).verdict !== 'healthy')
+    return
+  const text =
+    `nothing is broken. Add --assume-failure to see the plan for this failure. ` +
+    `To read its steps: ${kdr('show', id)}. To practise on a disposable cluster: ${kdr('drill', id)}`
+  show({ type: 'note', text })
+}
+
+export const toPlanEvent = ({ done, changes, endsAt }: Omit<ChangePlan, 'revision'>): TransientEntry => ({
+  type: 'plan.made',
+  done,
+  changes: changes.map(({ key, sentence, gate }) => ({ key, effect: gate.effect, sentence })),
+  endsAt,
+})
+
 const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => ({
   items: async (part) => part.items(await rehearsal.world.survey()),
   phase: async (phase, walkParts) => {
+    if (rehearsal.isOver) return
     rehearsal.show({ type: 'phase.started', phase: phase.id, title: phase.title })
     await walkParts()
   },
   choose: async (part, walkBranch) => {
+    if (rehearsal.isOver) return
     const picked = part.pick(await rehearsal.world.survey())
     const isCertain = (rehearsal.projected === null || part.isDecidedEarly === true) && 'branch' in picked
     const before = rehearsal.projected
@@ -157,12 +189,15 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
         branch: branch.id,
         when: branch.when,
       })
+      const count = rehearsal.changes.length
       await walkBranch(branch)
       if (taken) after = rehearsal.projected
+      else if ('branch' in picked) rehearsal.unlikely.push(...rehearsal.changes.slice(count))
     }
     rehearsal.projected = after
   },
   step: async (step, key) => {
+    if (rehearsal.isOver) return
     try {
       await rehearseStep(rehearsal, step, key)
     } catch (error) {
@@ -192,6 +227,8 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   const resolution = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
   const wouldSave = rehearsal.savedFiles.slice(before)
   if ('nothing' in resolution) return show({ type: 'step.nothing', ...at, why: resolution.nothing })
+  if ('blocked' in resolution && deps.isDryRun && step.onDecided !== undefined)
+    rehearsal.isOver = rehearsal.changes.length === 0
   if ('blocked' in resolution || 'unknown' in resolution)
     return recordFailure(rehearsal, step, key, toResolutionFailure(resolution))
   const { target } = resolution

@@ -1,12 +1,14 @@
 // Renderers show the events of a run: live at a terminal, as a log, as the plan of a dry run, or as ndjson. A terminal
 // and a log file get the same checklist; only the progress between its lines differs. No renderer knows whether a
 // question waits: the screen keeps it below everything that they print.
-import type { EventSink, RunEvent } from '../../engine/events.ts'
+import { compact } from '../../collections.ts'
+import type { EventSink, Gate, RunEvent } from '../../engine/events.ts'
 import { type Instant, type Millis, plural } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import { Checklist } from './checklist.ts'
 import { LiveStatus } from './live-status.ts'
 import { openLiveLine } from './progress.ts'
+import { formatPlan } from './question.ts'
 import {
   formatGateSummary,
   formatRtoClock,
@@ -118,6 +120,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunR
   let count = 0
   let assumes = false
   let unevaluated = 0
+  const gates = new Map<string, Gate>()
   /** The current step. `previewed`: what its preview already says. */
   let step = { effect: '', isListed: false, previewed: [] as readonly string[] }
   /** A step gets its number with its first line. */
@@ -162,6 +165,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunR
       case 'step.nothing':
         return isQuiet ? null : result(`nothing to do: ${event.why}`)
       case 'step.withheld':
+        if (event.gate !== null) gates.set(event.key, event.gate)
         if (isQuiet && !event.evaluated) unevaluated += 1
         return isQuiet ? null : formatWithheld(event)
       case 'guard.refused':
@@ -178,6 +182,12 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunR
   const format = (event: RunEvent): readonly string[] => {
     if (event.type === 'run.finished' && unevaluated > 0)
       return ['', `NOT EVALUATED: ${plural(unevaluated, 'later step')}, for lack of an earlier result; -v lists them`]
+    if (event.type === 'plan.made') {
+      const changes = event.changes.flatMap((change) =>
+        compact([gates.get(change.key)]).map((gate) => ({ ...change, gate })),
+      )
+      return formatPlan({ terminal, style }, { ...event, changes, revision: 1 }).lines
+    }
     if (!('key' in event)) return checklist.format(event)
     const lines = formatStep(event)
     return lines === null ? [] : list(event.key, lines)

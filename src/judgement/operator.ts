@@ -1,6 +1,8 @@
 // What the operator of a cluster does and fails to do: a pause, a stuck reconciliation, pods that it does not create.
+
 import { compact } from '../collections.ts'
 import type { Guard, GuardRefusal } from '../engine/step.ts'
+import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../model/guards.ts'
 import { isKnownAs, isKnownFalse, valueOr } from '../model/known.ts'
 import type { NodeOperator } from '../model/node.ts'
 import { type ClusterNode, listLostClaims } from '../model/node.ts'
@@ -91,12 +93,15 @@ interface StartingNodes {
 
 /** Before a pause ends. Only the recovery of the quorum starts nodes while there is none. */
 export const heldNodesFitGuards = <T extends StartingNodes>(): readonly Guard<T>[] => [
-  { name: 'G5', check: (now, target) => (target.members.length === 0 ? null : hasQuorumGuard().check(now, target)) },
-  { name: 'G2', check: (now, { members }) => checkStarts(now, members)[0] ?? null },
+  {
+    name: MAJORITY_GUARD,
+    check: (now, target) => (target.members.length === 0 ? null : hasQuorumGuard().check(now, target)),
+  },
+  { name: BLANK_DISK_GUARD, check: (now, { members }) => checkStarts(now, members)[0] ?? null },
 ]
 
 /** Before the operator restarts. It may create these pods at any moment anyway, so only a known danger refuses. */
 export const uncreatedNodesFitGuard = <T extends StartingNodes>(): Guard<T> => ({
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, { members }) => checkStarts(now, members).find(({ lacksData }) => lacksData !== true) ?? null,
 })

@@ -158,8 +158,8 @@ export const judgeWriteAccess = (now: Survey, which: 'source' | 'target'): Write
   return topics.length > 0 && fenced.length === topics.length ? 'fenced' : 'open'
 }
 
-export const listRestlessTopics = (now: Survey, which: 'source' | 'target', topics: readonly string[]) =>
-  topics.filter((topic) => getPair(now).restless[which].has(topic))
+export const listGrowingTopics = (now: Survey, which: 'source' | 'target', topics: readonly string[]) =>
+  topics.filter((topic) => getPair(now).growing[which].has(topic))
 
 /** Of the cluster that answers, else from the disks of its brokers; null: not known. */
 export const findClusterId = ({ clusterId, members }: Survey): string | null =>

@@ -9,6 +9,11 @@ interface GuardDescription {
   readonly force: string | null
 }
 
+/** The stored ids that do not say what they are. */
+export const MIN_ISR_GUARD = 'G1'
+export const BLANK_DISK_GUARD = 'G2'
+export const MAJORITY_GUARD = 'G5'
+
 export const GUARDS = {
   G1: {
     name: 'min-isr',

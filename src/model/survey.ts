@@ -212,7 +212,7 @@ export interface PairView {
   readonly incoming: MirrorView
   readonly outgoing: MirrorView
   /** The topics that have grown in the last seconds, or that kdr has not watched for so long. */
-  readonly restless: { readonly source: ReadonlySet<string>; readonly target: ReadonlySet<string> }
+  readonly growing: { readonly source: ReadonlySet<string>; readonly target: ReadonlySet<string> }
   /** With `lag`, the partitions that the mirror is far behind in; with `drained`, behind at all. With the reason. */
   readonly behind: Known<readonly string[]>
 }

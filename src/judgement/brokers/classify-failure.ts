@@ -1,5 +1,5 @@
 // Why one broker failed, and whether a restart helps: a restart prolongs or hides some failures.
-// Source of the classes: kafka-operations.md §1 scenario 1; the log lines behind them are the survey's `LogSignal`s.
+// The log lines behind the classes are the survey's `LogSignal`s.
 import { compact } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'

@@ -122,7 +122,7 @@ const createRuleMatcher =
     return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated))
   }
 
-/** Pure; errors: none. Source of the table: kafka-operations.md §1. */
+/** Pure; errors: none. */
 export const createDiagnoser =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {

@@ -20,9 +20,9 @@ import {
   isCancelling,
   isSourceServing,
   judgeWriteAccess,
+  listGrowingTopics,
   listMovedCopies,
   listMovedTopics,
-  listRestlessTopics,
   listTopicsOf,
   listUnservedPartitions,
 } from '../pair.ts'
@@ -109,7 +109,7 @@ export const oneWriterGuard = buildPairGuard('one-writer', (now) => {
     )
   }
   if (access === 'down' || isCancelling(now)) return null
-  const growing = listRestlessTopics(now, 'source', listMovedTopics(now))
+  const growing = listGrowingTopics(now, 'source', listMovedTopics(now))
   if (growing.length > 0)
     return buildUnknownRefusal('one-writer', `${from.cluster} still takes writes`, growing, 'stop their producers')
   const isClosed = access === 'fenced' || (access === 'open' && isPlanned && settings.fence.kind === 'stop')

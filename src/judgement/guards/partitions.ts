@@ -1,7 +1,9 @@
 // Guards that protect the partitions of a broker that stops or starts: min ISR (G1), unclean election (UNCLEAN), and
 // stale or empty disks (G2).
+
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
@@ -54,7 +56,7 @@ const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerT
   const why = missing[0]?.because ?? `kdr cannot see which broker runs in ${joinTruncated(unmatched)}`
   const because = `another broker is down (${why}): partitions of both would lose a second replica`
   return buildRefusal(
-    'G1',
+    MIN_ISR_GUARD,
     because,
     names.length > 0 ? names : brokers,
     `recover that broker or give it up first: ${kdr('diagnose')} shows the command`,
@@ -80,7 +82,7 @@ const checkMinIsr = (
   const unread = hosted.filter((row) => getRequiredIsr(table, row) === null)
   if (unread.length > 0)
     return buildUnknownRefusal(
-      'G1',
+      MIN_ISR_GUARD,
       'the effective min.insync.replicas of these partitions could not be read',
       unread.map(formatPartition),
     )
@@ -100,7 +102,7 @@ const checkMinIsr = (
     ? 'wait until their replicas are in sync again, then run this again'
     : 'give these partitions another replica, or lower their min.insync.replicas for now'
   return buildRefusal(
-    'G1',
+    MIN_ISR_GUARD,
     `without broker ${target.broker} the ISR would be below min.insync.replicas (${detail})`,
     names,
     instead,
@@ -112,12 +114,12 @@ export const labelBroker = (target: BrokerTarget): readonly string[] => [`broker
 
 const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   if (!now.brokers.known)
-    return buildUnknownRefusal('G1', `the brokers could not be read: ${now.brokers.why}`, labelBroker(target))
+    return buildUnknownRefusal(MIN_ISR_GUARD, `the brokers could not be read: ${now.brokers.why}`, labelBroker(target))
   if (!now.members.known)
-    return buildUnknownRefusal('G1', `the platform could not be read: ${now.members.why}`, labelBroker(target))
+    return buildUnknownRefusal(MIN_ISR_GUARD, `the platform could not be read: ${now.members.why}`, labelBroker(target))
   if (now.brokers.value.some((broker) => broker.id === target.broker)) return null
   const because = `broker ${target.broker} could not be read`
-  return buildUnknownRefusal('G1', because, labelBroker(target), `${kdr('diagnose')} lists the known brokers`)
+  return buildUnknownRefusal(MIN_ISR_GUARD, because, labelBroker(target), `${kdr('diagnose')} lists the known brokers`)
 }
 
 /**
@@ -131,7 +133,7 @@ const checkUselessBrokerStop = (now: Survey, target: BrokerTarget): GuardRefusal
   )
   const refusal = now.partitions.known
     ? checkMinIsr(now.partitions.value, target, absent)
-    : buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
+    : buildUnknownRefusal(MIN_ISR_GUARD, `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
   // A broker that has just been restarted needs a moment to be in sync.
   return refusal && { ...refusal, lacksData: true, force: refusal.force ?? { as: 'stop', partitions: [] } }
 }
@@ -142,15 +144,23 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   if (isOutOfService(now, target.broker)) return null
   if (findConnectionFailure(now, target.broker) !== null) return checkUselessBrokerStop(now, target)
   if (!now.partitions.known)
-    return buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
+    return buildUnknownRefusal(
+      MIN_ISR_GUARD,
+      `the partitions could not be read: ${now.partitions.why}`,
+      labelBroker(target),
+    )
   const missing = checkOtherBrokersUp(now, now.partitions.value, target)
   if (missing !== null) return missing
   if (!now.reassigning.known)
-    return buildUnknownRefusal('G1', `reassignments could not be read: ${now.reassigning.why}`, labelBroker(target))
+    return buildUnknownRefusal(
+      MIN_ISR_GUARD,
+      `reassignments could not be read: ${now.reassigning.why}`,
+      labelBroker(target),
+    )
   if (now.reassigning.value.length === 0) return checkMinIsr(now.partitions.value, target)
   const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
   return buildRefusal(
-    'G1',
+    MIN_ISR_GUARD,
     'a reassignment is running and may wait for this broker',
     now.reassigning.value.map(formatPartition),
     instead,
@@ -158,7 +168,7 @@ const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
 }
 
 /** Before a broker that may serve stops. */
-export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G1', check: checkRestart })
+export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: MIN_ISR_GUARD, check: checkRestart })
 
 /** Before a node of the quorum stops: the partitions of a combined node count too. */
 export const checkCombinedNodeMinIsr = (
@@ -168,7 +178,7 @@ export const checkCombinedNodeMinIsr = (
   if (findNodeByName(now, node)?.roles.includes('broker') !== true) return null
   const [broker] = listBrokersOnNodes(now, [node])
   return broker === undefined
-    ? buildUnknownRefusal('G1', `kdr cannot see which broker runs in ${node}`, [node])
+    ? buildUnknownRefusal(MIN_ISR_GUARD, `kdr cannot see which broker runs in ${node}`, [node])
     : checkRestart(now, { broker })
 }
 
@@ -183,7 +193,7 @@ export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusa
   const risk = 'while others are down, it may have the last in-sync replicas'
   const because = `broker ${target.broker} may still serve: ${risk}`
   return buildRefusal(
-    'G1',
+    MIN_ISR_GUARD,
     because,
     names.length > 0 ? names : labelBroker(target),
     `bring the dead brokers back first: ${kdr('diagnose')} lists them`,
@@ -205,7 +215,7 @@ export const checkNotServing = (now: Survey, target: BrokerTarget): GuardRefusal
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isCutOff(now, target) || isOutOfService(now, target.broker)) return unreadable
   return buildRefusal(
-    'G1',
+    MIN_ISR_GUARD,
     `broker ${target.broker} may still serve: kdr does not start it a second time`,
     labelBroker(target),
     kdr('diagnose'),
@@ -375,7 +385,7 @@ const checkStaleReplica = (
   const first = unique(stale.flatMap((row) => listElectableReplicas(row) ?? []))
   const order = first.length === 0 ? '' : ` and starts broker ${joinTruncated(first)} first`
   return buildRefusal(
-    'G2',
+    BLANK_DISK_GUARD,
     because,
     stale.map(formatPartition),
     `${kdr('recover', 'multi-broker')} switches unclean election off${order}`,
@@ -388,7 +398,7 @@ const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardR
     return disk.fit
       ? null
       : buildUnknownRefusal(
-          'G2',
+          BLANK_DISK_GUARD,
           `${disk.because}, and the partitions could not be read: ${now.partitions.why}`,
           labelBroker(target),
           ATTACH_ADVICE,
@@ -436,14 +446,14 @@ const checkEmptyDisk = (
   // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that
   // loss by typing it.
   const alone = disk.stateKnown && endangered.every(({ replicas }) => replicas.length === 1)
-  return buildRefusal('G2', because, partitions, instead, { force: alone ? forceAsLoss(partitions) : null })
+  return buildRefusal(BLANK_DISK_GUARD, because, partitions, instead, { force: alone ? forceAsLoss(partitions) : null })
 }
 
 export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   checkDisk(now, target, getDiskFitness(findBrokerNode(now, target.broker)))
 
 export const noEmptyDiskLeaderGuard = <T extends BrokerTarget>(): Guard<T> => ({
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: checkDiskBeforeStart,
 })
 

@@ -1,7 +1,9 @@
 // The guards before a broker or a quorum node stops or starts, and those among them that protect the quorum. A stop
 // takes replicas and votes away. A start can let a broker lead that lacks records. Missing information also refuses.
 // G3 (freshness) belongs to the engine: it runs these guards again on a fresh survey right before it acts.
+
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
 import {
@@ -53,12 +55,12 @@ const adviseRetry = (): string =>
 /** A quorum that has lost the metadata has a leader too. A broker that starts then gives up its own copy. */
 const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
   const lossProof = findMetadataLossProof(now)
-  if (lossProof !== null) return buildRefusal('G5', lossProof, protects, getMetadataLossAdvice(now))
+  if (lossProof !== null) return buildRefusal(MAJORITY_GUARD, lossProof, protects, getMetadataLossAdvice(now))
   const unproven = findUnfollowedQuorum(now)
   return unproven === null
     ? null
     : buildUnknownRefusal(
-        'G5',
+        MAJORITY_GUARD,
         `kdr cannot tell whether the controllers know this cluster: ${unproven}`,
         protects,
         adviseRetry(),
@@ -68,13 +70,18 @@ const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRef
 /** There is no quorum with the metadata of this cluster, or kdr cannot tell. */
 const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
   if (!now.coordination.known)
-    return buildUnknownRefusal('G5', `the quorum could not be read: ${now.coordination.why}`, protects)
+    return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${now.coordination.why}`, protects)
   if (hasQuorum(now)) return checkQuorumMetadata(now, protects)
   const { kind, quorum } = now.coordination.value
   const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
   return quorum.known
-    ? buildRefusal('G5', `the ${what} is lost: bring it back first`, protects, formatQuorumCommand(kind))
-    : buildUnknownRefusal('G5', `kdr cannot tell whether there is a ${what}: ${quorum.why}`, protects, adviseRetry())
+    ? buildRefusal(MAJORITY_GUARD, `the ${what} is lost: bring it back first`, protects, formatQuorumCommand(kind))
+    : buildUnknownRefusal(
+        MAJORITY_GUARD,
+        `kdr cannot tell whether there is a ${what}: ${quorum.why}`,
+        protects,
+        adviseRetry(),
+      )
 }
 
 /** Whether a voter runs and takes part; null: not known. */
@@ -89,7 +96,7 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
   const view = getKraftView(now)
   if (view === null) return null
   if (!view.voters.known)
-    return buildUnknownRefusal('G5', `the voters could not be read: ${view.voters.why}`, [node.name])
+    return buildUnknownRefusal(MAJORITY_GUARD, `the voters could not be read: ${view.voters.why}`, [node.name])
   if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
   const others = view.voters.value
     .filter(({ id }) => id !== target.broker)
@@ -101,14 +108,16 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
     `${node.name} is a voter: without it ${left} of ${view.voters.value.length} live voters would be left, ` +
     `and a majority is ${majority}`
   if (left + others.filter((live) => live === null).length >= majority)
-    return buildUnknownRefusal('G5', `${because}; kdr cannot tell whether the other voters take part`, [node.name])
-  return buildRefusal('G5', because, [node.name], OTHER_VOTER_ADVICE)
+    return buildUnknownRefusal(MAJORITY_GUARD, `${because}; kdr cannot tell whether the other voters take part`, [
+      node.name,
+    ])
+  return buildRefusal(MAJORITY_GUARD, because, [node.name], OTHER_VOTER_ADVICE)
 }
 
 const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>
   findBrokerNode(now, target.broker) ??
   buildUnknownRefusal(
-    'G5',
+    MAJORITY_GUARD,
     `kdr cannot see which node runs broker ${target.broker}: it may be a voter`,
     labelBroker(target),
   )
@@ -121,7 +130,7 @@ const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal 
   if ('guard' in node) return node
   if (node.roles.includes('zookeeper'))
     return buildRefusal(
-      'G5',
+      MAJORITY_GUARD,
       `${node.name} is also a ZooKeeper server`,
       [node.name],
       'restart it by hand while every other ZooKeeper serves',
@@ -141,10 +150,13 @@ const checkQuorumBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal
 }
 
 /** G5 for requests to the controller: kdr sends none unless it knows that there is a quorum. */
-export const hasQuorumGuard = <T>(): Guard<T> => ({ name: 'G5', check: (now) => checkHasQuorum(now, []) })
+export const hasQuorumGuard = <T>(): Guard<T> => ({ name: MAJORITY_GUARD, check: (now) => checkHasQuorum(now, []) })
 
 /** G5 before a stop: it must leave a majority of the voters. Cannot be forced. */
-export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G5', check: checkQuorumBeforeStop })
+export const voterMajorityGuard = <T extends BrokerTarget>(): Guard<T> => ({
+  name: MAJORITY_GUARD,
+  check: checkQuorumBeforeStop,
+})
 
 const checkUncleanBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null =>
   findBrokerNode(now, target.broker)?.revives === 'always' ? checkUncleanKnown(now, target) : null
@@ -155,7 +167,7 @@ const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Gu
   canRestartGuard(),
   restart,
   { name: 'UNCLEAN', check: checkUncleanBeforeRestart },
-  { name: 'G2', check: checkDiskBeforeRestart },
+  { name: BLANK_DISK_GUARD, check: checkDiskBeforeRestart },
   voterMajorityGuard(),
 ]
 
@@ -164,12 +176,13 @@ export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] 
 
 /** Before the hung process of one of several dead brokers stops. */
 export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
-  buildStopGuards<T>({ name: 'G1', check: checkNotSurvivor })
+  buildStopGuards<T>({ name: MIN_ISR_GUARD, check: checkNotSurvivor })
 
 /** G2 and UNCLEAN for the broker on this node. */
 export const checkBrokerStartOnNode = (now: Survey, name: string): GuardRefusal | null => {
   const [broker] = listBrokersOnNodes(now, [name])
-  if (broker === undefined) return buildUnknownRefusal('G2', `kdr cannot see which broker runs in ${name}`, [name])
+  if (broker === undefined)
+    return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which broker runs in ${name}`, [name])
   return checkDiskBeforeStart(now, { broker }) ?? checkUncleanKnown(now, { broker })
 }
 
@@ -203,11 +216,11 @@ const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal 
 
 const buildStartGuards = <T extends BrokerTarget>(checkUnclean: Guard<T>['check']): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
-  { name: 'G1', check: checkNotServing },
+  { name: MIN_ISR_GUARD, check: checkNotServing },
   { name: 'UNCLEAN', check: checkUnclean },
   noEmptyDiskLeaderGuard(),
-  { name: 'G2', check: checkCoStartedBrokers },
-  { name: 'G5', check: checkQuorumBeforeStart },
+  { name: BLANK_DISK_GUARD, check: checkCoStartedBrokers },
+  { name: MAJORITY_GUARD, check: checkQuorumBeforeStart },
 ]
 
 /** Before a stopped broker starts: a replica that is elected unnoticed may be stale. */
@@ -266,7 +279,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
         : `attach and mount the disks of ${joinTruncatedNames(empties)}; if they are lost, ${adviseOnLostDisks()[kind]}`
     // The next survey may show that a running node has data.
     const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
-    return buildRefusal('G2', because, listNames(nodes), instead, {
+    return buildRefusal(BLANK_DISK_GUARD, because, listNames(nodes), instead, {
       lacksData: empties.length - unreadable.length < majority,
     })
   }
@@ -275,7 +288,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
     const risk = 'no majority has the committed log yet (apache/kafka#12597)'
     const because = `${joinTruncatedNames(doubtful)} has an empty disk, and ${risk}`
     return buildRefusal(
-      'G2',
+      BLANK_DISK_GUARD,
       because,
       listNames(nodes),
       `start the controllers that have their data first: ${kdr('recover', 'quorum')}`,
@@ -286,7 +299,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   )
   if (left.length > 0)
     return buildRefusal(
-      'G2',
+      BLANK_DISK_GUARD,
       `${joinTruncatedNames(left)} has data but does not run: nodes with data start first`,
       listNames(left),
       `start ${joinTruncatedNames(left)} first`,
@@ -294,7 +307,7 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   const survivors = [...full, ...up.filter(({ disk }) => disk === 'intact')]
   if (survivors.length > 0) return null
   return buildRefusal(
-    'G2',
+    BLANK_DISK_GUARD,
     `${joinTruncatedNames(doubtful)} has no running node with data to follow`,
     listNames(nodes),
     'start a node that has its data first',
@@ -314,7 +327,7 @@ const checkRunningEmptyNodes = (
   const because =
     `${joinTruncatedNames(empties)} run without data and are a majority: ` +
     `they could elect each other, and ${name} would then delete its data`
-  return buildRefusal('G2', because, [name], `stop ${joinTruncatedNames(empties)} first`)
+  return buildRefusal(BLANK_DISK_GUARD, because, [name], `stop ${joinTruncatedNames(empties)} first`)
 }
 
 /**
@@ -329,7 +342,7 @@ const checkUnreadEnsemble = (
   const serving = nodes.filter((node) => node.name !== name && node.serves === true)
   if (serving.length === 0) return null
   return buildUnknownRefusal(
-    'G2',
+    BLANK_DISK_GUARD,
     `${joinTruncatedNames(serving)} serves, but kdr cannot tell whether it has the data of this cluster`,
     [name],
   )
@@ -344,18 +357,25 @@ const checkEmptyEnsemble = (now: Survey, { held }: QuorumStatus, name: string): 
   if (held !== true || view === null || !isKnownAs(view.clusterId, null)) return null
   const risk = `${name} would delete its own data to follow them`
   const because = `the running ZooKeeper servers have no cluster data, and ${risk}`
-  return buildRefusal('G2', because, [name], `copy the data of ${name}, stop the others, then run this again`)
+  return buildRefusal(
+    BLANK_DISK_GUARD,
+    because,
+    [name],
+    `copy the data of ${name}, stop the others, then run this again`,
+  )
 }
 
 /** G2 for a quorum: an empty disk starts only next to data that it can copy, and one at a time. */
 const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefusal | null => {
   const status = getQuorumStatus(now)
-  if (!status.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${status.why}`, [target.member])
+  if (!status.known)
+    return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${status.why}`, [target.member])
   const quorum = status.value
   const starting = quorum.members.filter(
     ({ name }) => name === target.member || listCoStartedPods(now, target.member).includes(name),
   )
-  if (starting.length === 0) return buildUnknownRefusal('G2', `${target.member} could not be read`, [target.member])
+  if (starting.length === 0)
+    return buildUnknownRefusal(BLANK_DISK_GUARD, `${target.member} could not be read`, [target.member])
   if (starting.every(({ disk }) => disk === 'intact'))
     return (
       checkRunningEmptyNodes(quorum, target.member) ??
@@ -363,7 +383,9 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
       checkEmptyEnsemble(now, quorum, target.member)
     )
   if (quorum.held === null)
-    return buildUnknownRefusal('G2', `kdr cannot tell whether there is a ${formatQuorumName(quorum)}`, [target.member])
+    return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot tell whether there is a ${formatQuorumName(quorum)}`, [
+      target.member,
+    ])
   if (!quorum.held) return checkEmptyMajority(quorum, starting)
   const syncing = quorum.members.filter(
     ({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name),
@@ -372,7 +394,7 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
   const behind = joinTruncatedNames(syncing) || 'a follower'
   const because = `${behind} is not in sync yet: only one empty disk may start at a time`
   return buildUnknownRefusal(
-    'G2',
+    BLANK_DISK_GUARD,
     because,
     [target.member],
     'wait until it has copied everything from the leader, then run this again',
@@ -382,12 +404,12 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
 /** G5 for a quorum: no stop may break it, and kdr never stops a second node. */
 const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): GuardRefusal | null => {
   const status = getQuorumStatus(now)
-  if (!status.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${status.why}`, [name])
+  if (!status.known) return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${status.why}`, [name])
   const { members: nodes, majority } = status.value
   const own = nodes.find((node) => node.name === name)
-  if (own === undefined) return buildUnknownRefusal('G5', `${name} could not be read`, [name])
+  if (own === undefined) return buildUnknownRefusal(MAJORITY_GUARD, `${name} could not be read`, [name])
   if (own.state === 'paused') return null
-  if (own.serves === null) return buildUnknownRefusal('G5', `kdr cannot tell whether ${name} serves`, [name])
+  if (own.serves === null) return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether ${name} serves`, [name])
   if (!own.serves) return null
   const others = nodes.filter((node) => node.name !== name)
   const out = others.filter(({ serves }) => serves !== true)
@@ -396,7 +418,7 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   const remaining = `${others.length} of ${nodes.length} nodes`
   const because = `without ${name}, ${remaining} would be left, and a majority is ${majority}`
   return buildRefusal(
-    'G5',
+    MAJORITY_GUARD,
     because,
     [name],
     `restart ${name} by hand when the cluster can work without its quorum for a moment`,
@@ -406,12 +428,12 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
 const refuseSecondStop = (out: readonly QuorumNode[], { members: nodes, kind }: QuorumStatus): GuardRefusal =>
   out.every(({ serves }) => serves === null)
     ? buildUnknownRefusal(
-        'G5',
+        MAJORITY_GUARD,
         `kdr cannot tell whether ${joinTruncatedNames(out)} serves: kdr never stops a second node`,
         listNames(nodes),
       )
     : buildRefusal(
-        'G5',
+        MAJORITY_GUARD,
         `${joinTruncatedNames(out)} does not serve: kdr never stops a second node`,
         listNames(nodes),
         `bring it back first: ${formatQuorumCommand(kind)}`,
@@ -434,8 +456,8 @@ const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardT
 export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
   noToolManagesNodeGuard(),
   { name: 'CLUSTER', check: checkSameCluster },
-  { name: 'G2', check: checkQuorumNodeStart },
-  { name: 'G2', check: checkCombinedNodeStart },
+  { name: BLANK_DISK_GUARD, check: checkQuorumNodeStart },
+  { name: BLANK_DISK_GUARD, check: checkCombinedNodeStart },
 ]
 
 export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [
@@ -443,25 +465,25 @@ export const quorumStopGuards = <T extends QuorumGuardTarget>(): readonly Guard<
   disruptionBudgetGuard(),
   canRestartGuard(),
   { name: 'CLUSTER', check: checkSameCluster },
-  { name: 'G5', check: checkQuorumNodeStop },
-  { name: 'G1', check: checkCombinedNodeMinIsr },
+  { name: MAJORITY_GUARD, check: checkQuorumNodeStop },
+  { name: MIN_ISR_GUARD, check: checkCombinedNodeMinIsr },
 ]
 
 // A KRaft quorum that is rebuilt from a copy of its metadata log.
 
 /** G5: kdr never stops or overwrites controllers that have a quorum and may know this cluster. */
 export const intactQuorumGuard = <T>(): Guard<T> => ({
-  name: 'G5',
+  name: MAJORITY_GUARD,
   check: (now) => {
     const status = getQuorumStatus(now)
-    if (!status.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${status.why}`, [])
+    if (!status.known) return buildUnknownRefusal(MAJORITY_GUARD, `the quorum could not be read: ${status.why}`, [])
     const { held, members: nodes, majority } = status.value
     const mayHaveLog = nodes.filter(({ disk }) => disk !== 'blank').length >= majority
     if (held === false || explainForgetfulQuorum(now) !== null || (held === null && !mayHaveLog)) return null
     return held === null
-      ? buildUnknownRefusal('G5', 'kdr cannot tell whether the quorum is lost', listNames(nodes))
+      ? buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', listNames(nodes))
       : buildRefusal(
-          'G5',
+          MAJORITY_GUARD,
           'the controllers have a quorum, and may know this cluster',
           listNames(nodes),
           kdr('diagnose'),
@@ -471,17 +493,17 @@ export const intactQuorumGuard = <T>(): Guard<T> => ({
 
 /** G2: the controllers start together only if each has a log. */
 export const rebuiltDisksGuard = <T>(): Guard<T> => ({
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now) => {
     const status = getQuorumStatus(now)
-    if (!status.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${status.why}`, [])
+    if (!status.known) return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${status.why}`, [])
     const left = status.value.members.filter(
       ({ disk, state }) => disk === 'blank' || (disk === 'unknown' && state === 'stopped'),
     )
     if (left.length === 0) return null
     const because = `${joinTruncatedNames(left)} may not have the copy of the metadata log`
     return left.every(({ disk }) => disk === 'unknown')
-      ? buildUnknownRefusal('G2', because, listNames(left))
-      : buildRefusal('G2', because, listNames(left), `start a new run: ${kdr('recover', 'quorum')}`)
+      ? buildUnknownRefusal(BLANK_DISK_GUARD, because, listNames(left))
+      : buildRefusal(BLANK_DISK_GUARD, because, listNames(left), `start a new run: ${kdr('recover', 'quorum')}`)
   },
 })

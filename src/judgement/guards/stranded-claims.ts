@@ -1,6 +1,8 @@
 // G2 before kdr replaces a volume claim whose Kubernetes node is gone. That is no proof of loss: the disk may come back.
 // So everything on it must be on nodes that serve. Cannot be forced.
+
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { listStrandedVolumes } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
@@ -15,16 +17,21 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
   const subject = `volume claim ${stranded.claim}`
   const instead = `bring Kubernetes node ${stranded.node} back with its disk`
   if (!hasQuorum(now))
-    return buildRefusal('G2', `without a quorum, ${subject} may have the last copy of some data`, [member], instead)
+    return buildRefusal(
+      BLANK_DISK_GUARD,
+      `without a quorum, ${subject} may have the last copy of some data`,
+      [member],
+      instead,
+    )
   if (!node.roles.includes('broker')) return null
   const [broker] = listBrokersOnNodes(now, [member])
   if (broker === undefined || !now.partitions.known)
-    return buildUnknownRefusal('G2', `kdr cannot see which partitions are on ${subject}`, [member])
+    return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which partitions are on ${subject}`, [member])
   const live = new Set(listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)))
   const last = listHostedPartitions(now.partitions.value, broker).filter(({ isr }) => !isr.some((id) => live.has(id)))
   if (last.length === 0) return null
   return buildRefusal(
-    'G2',
+    BLANK_DISK_GUARD,
     `${subject} may have the last copy of these partitions: no broker that serves has them in sync`,
     last.map(formatPartition),
     `${instead}; if it is lost for good: kdr recover multi-broker --gone ${broker}`,
@@ -32,6 +39,6 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
 }
 
 export const strandedClaimsGuard = <T extends { readonly member: string }>(): Guard<T> => ({
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: checkStrandedClaims,
 })

@@ -212,7 +212,7 @@ const findStartOrder = (
   return best
 }
 
-/** Pure. Source of the risks: kafka-operations.md §1.4 (4c), KIP-101, KIP-98, KIP-516. */
+/** Pure. Source of the risks: KIP-101, KIP-98, KIP-516. */
 export const planSnapshotRestore = (
   metadata: ZooKeeperMetadata,
   disks: ReplicasByBroker,

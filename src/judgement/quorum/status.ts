@@ -336,7 +336,7 @@ const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): Step
 
 /**
  * The recovery that the quorum needs, or why none can begin; `copy`: there is a copy to restore from. Source of the
- * cases: kafka-operations.md §1.4.
+ * cases: docs/quorum.md.
  */
 export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution<QuorumFailure> => {
   const status = getQuorumStatus(now)

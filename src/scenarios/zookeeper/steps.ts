@@ -47,38 +47,87 @@ import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { buildInspectionPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
+export const buildZooKeeperSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
+  const decisions = declareDecisions(options)
+  const { inputs, snapshotPlan, watchedNodes, proof } = decisions
+  const { failedQuorum: quorum, disks } = inputs
+  return [
+    buildInspectionPhase(
+      quorum.step,
+      captureQuorumEvidence(inputs).step,
+      ...decisions.confirmed.parts,
+      decisions.replicasBefore.step,
+    ),
+    phase(
+      'restore',
+      'Bring the quorum back; the brokers stay up',
+      // A rebuild holds the controllers down first.
+      ensureOperatorCreatesPods('operator', disks, () => quorum.valueOrNull()?.case !== 'kraft-lost'),
+      decisions.repairByCase,
+      repairExitedNodes(inputs),
+      ...replaceVotersOfLostDisks(inputs),
+      ...endWhenNodesFail(watchedNodes, waitForQuorum(inputs)),
+    ),
+    ...endWhenNodesFail(
+      watchedNodes,
+      phase(
+        'brokers',
+        'Bring the brokers back',
+        checkQuorumClusterId(inputs),
+        waitForSnapshotSessions(snapshotPlan),
+        startBrokersInOrder(snapshotPlan, disks),
+        waitForReregistration(inputs),
+        replaceStalledController(),
+        inspectBrokerDisks(),
+        decisions.outage.step,
+        decisions.priorProblems.step,
+        decisions.replicasAfter.step,
+        decisions.deadBrokers.each,
+        giveOperatorBack(disks),
+      ),
+      phase(
+        'verify',
+        'Verify',
+        sendCanaryRecords(proof),
+        verifyRecovery(proof),
+        checkStability({ ...proof, interval: options.stability }),
+      ),
+    ),
+  ]
+}
+
 type NodeSelector = typeof listEmptyQuorumNodes
 
 const repairEachNode = (
   id: string,
   title: string,
-  from: QuorumStepInputs,
+  inputs: QuorumStepInputs,
   select: NodeSelector,
   after: readonly RunbookPart[] = [],
 ): RunbookPart =>
   forEach({
     id,
     title,
-    sample: () => [...repairQuorumNode({ ...from, member: SAMPLE_NAME }), ...after],
+    sample: () => [...repairQuorumNode({ ...inputs, member: SAMPLE_NAME }), ...after],
     items: () =>
-      sortNodesForStart(from, select(from.from.valueOrNull())).map((node) => ({
+      sortNodesForStart(inputs, select(inputs.failedQuorum.valueOrNull())).map((node) => ({
         key: node,
         title: node,
-        parts: [...repairQuorumNode({ ...from, member: node }), ...after],
+        parts: [...repairQuorumNode({ ...inputs, member: node }), ...after],
       })),
   })
 
-const repairAllNodes = (id: string, from: QuorumStepInputs): readonly RunbookPart[] => [
+const repairAllNodes = (id: string, inputs: QuorumStepInputs): readonly RunbookPart[] => [
   repairEachNode(
     `${id}-with-data`,
     'each node with its data: reconnect, stop what is frozen, start, wait',
-    from,
+    inputs,
     listFailedNodesWithData,
   ),
   repairEachNode(
     `${id}-empty`,
     'each node with an empty disk, one at a time: start, wait until it is in sync',
-    from,
+    inputs,
     listEmptyQuorumNodes,
   ),
 ]
@@ -86,69 +135,69 @@ const repairAllNodes = (id: string, from: QuorumStepInputs): readonly RunbookPar
 type SnapshotDecision = ReturnType<typeof compareSnapshotWithDisks>
 
 const restoreFromSnapshot = (
-  from: QuorumStepInputs,
+  inputs: QuorumStepInputs,
   snapshot: ZkSnapshotFiles | null,
-  plan: SnapshotDecision,
+  snapshotPlan: SnapshotDecision,
 ): readonly RunbookPart[] => {
   const selectSnapshotNode: NodeSelector = (quorum) =>
-    listEmptyQuorumNodes(quorum).filter((node) => node === chooseSnapshotNode(from))
+    listEmptyQuorumNodes(quorum).filter((node) => node === chooseSnapshotNode(inputs))
   const selectFollowers: NodeSelector = (quorum) =>
-    listEmptyQuorumNodes(quorum).filter((node) => node !== chooseSnapshotNode(from))
-  const found = planClusterStop()
+    listEmptyQuorumNodes(quorum).filter((node) => node !== chooseSnapshotNode(inputs))
+  const clusterStop = planClusterStop()
   return [
-    readZkSnapshot(snapshot, from).step,
-    found.step,
-    compareSnapshotWithDisks('compare-disks', snapshot, from).step,
-    clearForeignZooKeeperNodes(from),
-    stopEmptyZooKeepers(from),
-    stopEachBroker(found),
-    scaleDownStatefulSets(found),
-    inspectStoppedDisks(found),
-    from.disks.record('compare-stopped-replicas').step,
-    plan.step,
-    installZkSnapshot(from, snapshot, plan),
+    readZkSnapshot(snapshot, inputs).step,
+    clusterStop.step,
+    compareSnapshotWithDisks('compare-disks', snapshot, inputs).step,
+    clearForeignZooKeeperNodes(inputs),
+    stopEmptyZooKeepers(inputs),
+    stopEachBroker(clusterStop),
+    scaleDownStatefulSets(clusterStop),
+    inspectStoppedDisks(clusterStop),
+    inputs.disks.record('compare-stopped-replicas').step,
+    snapshotPlan.step,
+    installZkSnapshot(inputs, snapshot, snapshotPlan),
     repairEachNode(
       'restore-first',
       'the ZooKeeper node that has the snapshot: start it, wait',
-      from,
+      inputs,
       selectSnapshotNode,
     ),
     repairEachNode(
       'restore-others',
       'each other ZooKeeper node, one at a time: start, wait until it is in sync',
-      from,
+      inputs,
       selectFollowers,
     ),
   ]
 }
 
 const repairQuorum = (
-  from: QuorumStepInputs,
+  inputs: QuorumStepInputs,
   epochs: Record<'record' | 'compare', Step>,
   snapshot: ZkSnapshotFiles | null,
-  plan: SnapshotDecision,
+  snapshotPlan: SnapshotDecision,
   rebuild: readonly RunbookPart[],
 ) => {
-  const survivor = copySurvivorData(from)
+  const survivor = copySurvivorData(inputs)
   const running = copyRunningSurvivorData(survivor)
   return choose({
     id: 'case',
     title: 'Bring the quorum back',
     isDecidedEarly: true,
     pick: () => {
-      const quorum = from.from.valueOrNull()
+      const quorum = inputs.failedQuorum.valueOrNull()
       if (quorum === null) return { unknown: 'the quorum could not be read' }
       if (snapshot === null) return { branch: quorum.case, because: quorum.because }
       if (quorum.case === '4c') return { branch: '4c-restore', because: quorum.because }
       return { branch: quorum.case, because: `${quorum.because}; kdr does not use the copy, because some data is left` }
     },
     branches: [
-      { id: 'held', when: 'there is a quorum, and one of its nodes is down', parts: repairAllNodes('held', from) },
+      { id: 'held', when: 'there is a quorum, and one of its nodes is down', parts: repairAllNodes('held', inputs) },
       {
         id: '4a',
         needsZooKeeper: true,
         when: 'ZooKeeper has lost its quorum, and a majority of its nodes may have their data',
-        parts: repairAllNodes('4a', from),
+        parts: repairAllNodes('4a', inputs),
       },
       {
         id: '4b',
@@ -160,14 +209,14 @@ const repairQuorum = (
           repairEachNode(
             '4b-survivors',
             'each node with its data: reconnect, stop what is frozen, start, wait',
-            from,
+            inputs,
             listFailedNodesWithData,
           ),
           running,
           repairEachNode(
             '4b-empty',
             'each empty node, one at a time: start, wait until it is in sync',
-            from,
+            inputs,
             listEmptyQuorumNodes,
             [epochs.compare],
           ),
@@ -177,18 +226,18 @@ const repairQuorum = (
         id: '4c-restore',
         needsZooKeeper: true,
         when: 'no ZooKeeper node has its data, and --snapshot names a copy (only in this case kdr stops the brokers)',
-        parts: restoreFromSnapshot(from, snapshot, plan),
+        parts: restoreFromSnapshot(inputs, snapshot, snapshotPlan),
       },
       {
         id: '4c',
         needsZooKeeper: true,
         when: 'no ZooKeeper node has its data, and there is no copy',
-        parts: [handOverLostEnsemble(from)],
+        parts: [handOverLostEnsemble(inputs)],
       },
       {
         id: 'kraft',
         when: 'the KRaft controller quorum is lost, and a majority of the controllers may have its log',
-        parts: repairAllNodes('kraft', from),
+        parts: repairAllNodes('kraft', inputs),
       },
       {
         id: 'kraft-lost',
@@ -199,13 +248,14 @@ const repairQuorum = (
   })
 }
 
-export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: RecoveryOptions): readonly RunbookPart[] => {
+/** What the steps of the list find out, and later ones read. */
+const declareDecisions = ({ thresholds, snapshot }: RecoveryOptions) => {
   const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
   const disks = createReplicaDisks(() => outage.valueOrNull()?.dead ?? [])
-  const recorded = disks.record('record-replicas')
-  const from = { from: quorum, disks }
+  const replicasBefore = disks.record('record-replicas')
+  const inputs = { failedQuorum: quorum, disks }
   const brokers = () => {
     const { dead, survivors } = outage.value()
     return [...survivors, ...dead.map(({ broker }) => broker)].sort((a, b) => a - b)
@@ -216,67 +266,39 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     restarted: () => outage.value().dead.map(({ broker }) => broker),
     before: () => null,
   })
-  const kept = recordLeaderEpochs()
-  const compared = compareLeaderEpochs(kept)
+  const epochsBefore = recordLeaderEpochs()
+  const epochsAfter = compareLeaderEpochs(epochsBefore)
   // The data of a single surviving node is known to be complete only after the comparison.
-  const plan = compareSnapshotWithDisks('compare-stopped', snapshot, from)
-  const rebuild = rebuildKraftQuorum(from)
-  const repairing = repairQuorum(from, { record: kept.step, compare: compared.step }, snapshot, plan, rebuild.parts)
-  const again = disks.record('compare-replicas')
-  const revived = reviveDeadBrokers(outage, priorProblems, disks)
+  const snapshotPlan = compareSnapshotWithDisks('compare-stopped', snapshot, inputs)
+  const rebuild = rebuildKraftQuorum(inputs)
+  const repairByCase = repairQuorum(
+    inputs,
+    { record: epochsBefore.step, compare: epochsAfter.step },
+    snapshot,
+    snapshotPlan,
+    rebuild.parts,
+  )
+  const replicasAfter = disks.record('compare-replicas')
+  const deadBrokers = reviveDeadBrokers(outage, priorProblems, disks)
   const doubt = () =>
     quorum.value().case === '4b'
-      ? describeStaleLeaderRisk(compared.valueOrNull()?.inDoubt ?? ['every partition'])
+      ? describeStaleLeaderRisk(epochsAfter.valueOrNull()?.inDoubt ?? ['every partition'])
       : (rebuild.doubt() ?? confirmed.doubt())
   const proof = {
     through: brokers,
     before: () => null,
     priorProblems,
-    loss: createLossMeter(disks, { doubt, atRisk: revived.atRisk, uncleanSeen: revived.uncleanSeen }),
+    loss: createLossMeter(disks, { doubt, atRisk: deadBrokers.atRisk, uncleanSeen: deadBrokers.uncleanSeen }),
     thresholds,
     extraChecks: checkQuorumHealth,
   }
-  const subjects = {
+  const watchedNodes = {
     brokers: () => outage.valueOrNull()?.dead.map(({ broker }) => broker) ?? null,
     voters: () => (quorum.valueOrNull()?.broken ?? []).map(({ name }) => name),
     priorProblems,
   }
-  return [
-    buildInspectionPhase(quorum.step, captureQuorumEvidence(from).step, ...confirmed.parts, recorded.step),
-    phase(
-      'restore',
-      'Bring the quorum back; the brokers stay up',
-      // A rebuild holds the controllers down first.
-      ensureOperatorCreatesPods('operator', disks, () => quorum.valueOrNull()?.case !== 'kraft-lost'),
-      repairing,
-      repairExitedNodes(from),
-      ...replaceVotersOfLostDisks(from),
-      ...endWhenNodesFail(subjects, waitForQuorum(from)),
-    ),
-    ...endWhenNodesFail(
-      subjects,
-      phase(
-        'brokers',
-        'Bring the brokers back',
-        checkQuorumClusterId(from),
-        waitForSnapshotSessions(plan),
-        startBrokersInOrder(plan, disks),
-        waitForReregistration(from),
-        replaceStalledController(),
-        inspectBrokerDisks(),
-        outage.step,
-        priorProblems.step,
-        again.step,
-        revived.each,
-        giveOperatorBack(disks),
-      ),
-      phase(
-        'verify',
-        'Verify',
-        sendCanaryRecords(proof),
-        verifyRecovery(proof),
-        checkStability({ ...proof, interval: stability }),
-      ),
-    ),
-  ]
+  return {
+    ...{ inputs, confirmed, repairByCase, snapshotPlan, watchedNodes, proof },
+    ...{ outage, deadBrokers, priorProblems, replicasBefore, replicasAfter },
+  }
 }

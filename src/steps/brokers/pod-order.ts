@@ -1,12 +1,14 @@
 // With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every pod with a lower ordinal is ready.
 // A pod that never becomes ready blocks the broker that has the data. The policy cannot be changed in place, so kdr
 // recreates the StatefulSet without touching its pods, and restores the policy at the end.
+
 import { act, type Decision, decide, type Guard, type GuardRefusal, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
@@ -118,7 +120,7 @@ const listMissingPods = (now: Survey, { members }: RecreateSetsTarget): readonly
   })
 
 const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => ({
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, target): GuardRefusal | null => {
     for (const name of listMissingPods(now, target)) {
       const found =

@@ -1,5 +1,6 @@
 // Stops the failed broker, and waits until its old registration has expired. An earlier step decided which broker that
 // is.
+
 import { compact } from '../../collections.ts'
 import { type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -13,6 +14,7 @@ import {
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, known, valueOr } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -41,7 +43,7 @@ interface StopBrokerTarget extends NodeTarget {
 
 /** kdr does not stop a serving broker that G2 would not let it start again. */
 const restartPossibleGuard: Guard<{ readonly broker: number }> = {
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
     const serves =

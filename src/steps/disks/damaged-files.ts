@@ -1,5 +1,6 @@
 // Before a broker or a controller starts, kdr checks all its files at once: Kafka names only the first damaged one at
 // each start. What Kafka can rebuild or fetch again is moved aside. Nothing is deleted.
+
 import { posix } from 'node:path'
 import { compact, sumBy } from '../../collections.ts'
 import { describeRefusal, GUARD_RETRY_TIMEOUT_MS } from '../../engine/approval.ts'
@@ -33,6 +34,7 @@ import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, LogSignal } from '../../model/node.ts'
@@ -293,7 +295,7 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
   filesUnusedGuard,
   lastCopyGuard(),
   {
-    name: 'G2',
+    name: BLANK_DISK_GUARD,
     check: (now, target) =>
       startsByItself(now, target) && findBrokerId(now, target.member) !== null
         ? checkBrokerStartOnNode(now, target.member)

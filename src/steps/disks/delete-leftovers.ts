@@ -1,6 +1,7 @@
 // The first way to free disk space: delete what Kafka would delete itself if it could start. No client misses that.
 // kdr deletes nothing on the disk of a running broker. A broker that its platform starts again and again, or that goes
 // on without a full directory, has to stop first.
+
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { hasCode, KdrError } from '../../errors.ts'
@@ -13,6 +14,7 @@ import { isBrokerUp, isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -29,7 +31,7 @@ import { type LeftoverDeletion, type MeasuredDiskInputs, readBoundClaims, readNo
 type StopForCleanupTarget = Pick<FailedBroker, 'broker' | 'member'>
 
 const restartPossibleGuard: Guard<StopForCleanupTarget> = {
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, { member }) => checkBrokerStartOnNode(now, member),
 }
 

@@ -6,9 +6,9 @@ import { findEndOffset, listGroupsOf, listUncopiedPartitions } from '../../judge
 import {
   getPair,
   hasSwitched,
+  listGrowingTopics,
   listMovedCopies,
   listMovedTopics,
-  listRestlessTopics,
   listTopicsOf,
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
@@ -72,9 +72,9 @@ export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
     budget: { expected: seconds(10), deadline: minutes(3) },
     resolve: NO_TARGET,
     preview: () => 'wait until no producer writes, no transaction is open, and the mirror has copied everything',
-    expect: (now) => projectPair(now, { restless: { source: new Set(), target: new Set() } }),
+    expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),
     done: (now) => {
-      const growing = listRestlessTopics(now, 'source', listMovedTopics(now))
+      const growing = listGrowingTopics(now, 'source', listMovedTopics(now))
       const { state, detail } = checkBehind(
         now,
         growing.map((topic) => `${topic} is not quiet yet`),
@@ -149,7 +149,7 @@ export const recordCut = (move: PairMove): Decision<MoveCut> =>
     title: 'Measure that the mirror has stopped, and note where each log ends',
     why: 'A later failback tells old records from new ones by these offsets.',
     budget: { expected: seconds(5), deadline: minutes(30) },
-    expect: (now) => projectPair(now, { restless: { source: new Set(), target: new Set() } }),
+    expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),
     resolve: resolveOnPair<MoveCut>(async (first, world) => {
       if (hasSwitched(first)) return { target: { partitions: [], watched: [], sourceEnds: [] } }
       const { incoming, isPlanned, from, to } = getPair(first)
@@ -159,7 +159,7 @@ export const recordCut = (move: PairMove): Decision<MoveCut> =>
       // Of a mirror that kdr can neither see nor pause, its own heartbeats are the only sign of life.
       const isUnseen = incoming.state === 'unknown' && incoming.isPaused === undefined
       const listGrowing = (now: Survey) =>
-        isMoveProjected(now) ? [] : listRestlessTopics(now, 'target', isUnseen ? [...watched, 'heartbeats'] : watched)
+        isMoveProjected(now) ? [] : listGrowingTopics(now, 'target', isUnseen ? [...watched, 'heartbeats'] : watched)
       const now = await surveyUntil(world, (each) => each.contents.known && listGrowing(each).length === 0, {
         aspects: PAIR_ASPECTS,
         every: seconds(0.5),

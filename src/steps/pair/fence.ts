@@ -193,8 +193,8 @@ export const fenceSource = (move: PairMove): Step => {
       await updatePairRecord(world, move, () => ({ isSourceClosed: true }), signal)
     },
     expect: (now, { topics }) => {
-      const { source: side, restless } = getPair(now)
-      const change = { source: projectFence(side, fence, topics), restless: { ...restless, source: new Set<string>() } }
+      const { source: side, growing } = getPair(now)
+      const change = { source: projectFence(side, fence, topics), growing: { ...growing, source: new Set<string>() } }
       return projectRecord(projectPair(now, change), { isSourceClosed: true })
     },
     done: (now, target) => {
@@ -308,7 +308,7 @@ export const acceptUnfenced = (move: PairMove): Step => {
     }),
     act: (world, _, signal) => updatePairRecord(world, move, () => ({ unfenced: true }), signal),
     expect: (now) =>
-      projectRecord(projectPair(now, { restless: { source: new Set(), target: new Set() } }), { unfenced: true }),
+      projectRecord(projectPair(now, { growing: { source: new Set(), target: new Set() } }), { unfenced: true }),
     done: (now) =>
       getPairRecord(now).unfenced
         ? { state: 'done', detail: `${cluster} is NOT FENCED` }

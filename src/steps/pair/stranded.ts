@@ -9,7 +9,7 @@ import { type Decision, decide, type Guard, perform, type Step } from '../../eng
 import { onCode } from '../../errors.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, listGroupsOf } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, hasSwitched, listPairTopics, listRestlessTopics } from '../../judgement/pair.ts'
+import { getPair, getPairRecord, hasSwitched, listGrowingTopics, listPairTopics } from '../../judgement/pair.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap, parsePartition } from '../../model/partitions.ts'
@@ -57,11 +57,11 @@ const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): 
   })
 
 /** A transaction that was open at the failure ends only after its timeout, and may have been committed already. */
-const listUnsettled = (now: Survey): readonly string[] => {
+const listWritesUnderWay = (now: Survey): readonly string[] => {
   const topics = listPairTopics(now)
   const open = valueOr(now.transactions, []).filter(({ partition }) => topics.includes(parsePartition(partition).topic))
   return [
-    ...listRestlessTopics(now, 'target', topics).map((topic) => `${topic} is not quiet yet`),
+    ...listGrowingTopics(now, 'target', topics).map((topic) => `${topic} is not quiet yet`),
     ...open.map(({ partition }) => `a transaction is open in ${partition}`),
   ]
 }
@@ -115,10 +115,10 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
           target:
             stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice', 'copiedAfterCut']),
         }
-      const now = await surveyUntil(world, (each) => listUnsettled(each).length === 0, {
+      const now = await surveyUntil(world, (each) => listWritesUnderWay(each).length === 0, {
         aspects: [...PAIR_ASPECTS, 'transactions'],
         timeout: minutes(16),
-        onWait: (each) => world.reportProgress({ detail: `waiting: ${joinTruncated(listUnsettled(each), 3)}` }),
+        onWait: (each) => world.reportProgress({ detail: `waiting: ${joinTruncated(listWritesUnderWay(each), 3)}` }),
       })
       const signal = createSharedSignal(world.clock.deadline(hours(2)))
       const query = {

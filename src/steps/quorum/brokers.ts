@@ -47,7 +47,7 @@ import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
 import { surveyUntil } from '../polling.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
-export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
+export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =>
   inspect<{ readonly clusterId: string | null }>({
     id: 'check-cluster-id',
     title: 'Check that the quorum still belongs to this cluster',
@@ -55,14 +55,15 @@ export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(3), deadline: minutes(2) },
     resolve: async (world) => {
-      const { clusterId } = from.value()
+      const { clusterId } = failedQuorum.value()
       const now = await world.survey()
       const problem = findClusterMismatch(now, clusterId)
       return problem === null ? { target: { clusterId } } : { blocked: problem, hint: getClusterMismatchAdvice(now) }
     },
     preview: ({ clusterId }, commands) => ({
       sentence: `check that the cluster.id is still ${clusterId ?? "the one on the brokers' disks"}`,
-      commands: from.value().kind === 'zookeeper' ? [commands.kafka('zookeeper-shell', ['get', '/cluster/id'])] : [],
+      commands:
+        failedQuorum.value().kind === 'zookeeper' ? [commands.kafka('zookeeper-shell', ['get', '/cluster/id'])] : [],
     }),
     done: (now, { clusterId }) => {
       const problem = findClusterMismatch(now, clusterId)
@@ -116,7 +117,7 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   return { state: 'unknown', detail, measure }
 }
 
-export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
+export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step =>
   inspect<ReregistrationTarget>({
     id: 'await-brokers',
     title: 'Wait until the running brokers have registered again',
@@ -125,7 +126,9 @@ export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
     budget: { expected: seconds(10), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey()
-      return { target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers: from.value().brokers } }
+      return {
+        target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers: failedQuorum.value().brokers },
+      }
     },
     minTimeout: ({ session }) => session + minutes(1),
     preview: ({ session, brokers }, commands) => ({

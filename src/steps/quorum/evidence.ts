@@ -36,7 +36,7 @@ const saveFourLetterWords = async (world: ReadWorld, addresses: readonly string[
   return [world.saveEvidence('zookeeper-words.txt', `${text.join('\n')}\n`)]
 }
 
-export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<SavedEvidence> =>
+export const captureQuorumEvidence = ({ failedQuorum }: QuorumStepInputs): Decision<SavedEvidence> =>
   buildEvidenceStep({
     id: 'capture-evidence',
     why:
@@ -44,10 +44,10 @@ export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<Save
       'kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
     budget: { expected: seconds(10), deadline: minutes(3) },
     sentence: 'save logs, answers and metadata in the folder of the run',
-    listNodes: () => from.value().broken.map(({ name }) => name),
+    listNodes: () => failedQuorum.value().broken.map(({ name }) => name),
     save: async (world) => {
       const { members } = await world.survey()
-      const role = getQuorumRole(from.value())
+      const role = getQuorumRole(failedQuorum.value())
       const nodes = filterNodesByRole(members, role)
       // This run starts dead brokers later, which overwrites their logs.
       const dead = filterNodesByRole(members, 'broker').filter(
@@ -113,8 +113,8 @@ const summarizeCopies = ({ files, left }: SurvivorCopies): string => {
   return left.length > 0 ? `${saved}; ${left.join(', ')} can be read only while it runs: kdr copies it then` : saved
 }
 
-export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorCopies> => {
-  const nodes = () => listFailedNodesWithData(from.value())
+export const copySurvivorData = ({ failedQuorum }: QuorumStepInputs): Decision<SurvivorCopies> => {
+  const nodes = () => listFailedNodesWithData(failedQuorum.value())
   return decide<SurvivorCopies>({
     id: 'copy-survivor',
     title: 'Copy the data of the surviving node',

@@ -40,7 +40,7 @@ export interface FailedQuorum {
   readonly brokers: readonly number[]
 }
 
-export type QuorumStepInputs = { readonly from: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
+export type QuorumStepInputs = { readonly failedQuorum: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
 
 /** Nodes with their data, or whose disks could not be read yet. Empty before the decision. */
 export const listFailedNodesWithData = (quorum: FailedQuorum | null): readonly string[] =>
@@ -143,7 +143,7 @@ const ZOOKEEPER_HAND_OVER = {
     `${SNAPSHOT_HINT}; ${adviseCompleteLoss()}`,
 }
 
-export const handOverLostEnsemble = ({ from }: QuorumStepInputs): Step =>
+export const handOverLostEnsemble = ({ failedQuorum }: QuorumStepInputs): Step =>
   inspect<{ readonly blocked: string }>({
     id: 'hand-over-zookeeper',
     title: 'Hand over: the data of the quorum is gone',
@@ -151,7 +151,7 @@ export const handOverLostEnsemble = ({ from }: QuorumStepInputs): Step =>
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
       const { blocked, hint } = ZOOKEEPER_HAND_OVER
-      return { blocked: `${from.value().because}: ${blocked}`, hint }
+      return { blocked: `${failedQuorum.value().because}: ${blocked}`, hint }
     },
     preview: ({ blocked }) => blocked,
     done: (_, { blocked }) => ({ state: 'not-started', detail: blocked, fatalReason: blocked }),

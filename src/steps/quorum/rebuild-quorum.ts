@@ -17,6 +17,7 @@ import { describeSeal } from '../../judgement/quorum/rebuild-plan.ts'
 import { getKraftView, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -198,14 +199,14 @@ interface InstallTarget extends NodesTarget {
 
 /** A node that runs would go on with its old log. */
 const nodesStoppedGuard: Guard<NodesTarget> = {
-  name: 'G5',
+  name: MAJORITY_GUARD,
   check: (now, { members }) => {
     const left = listNotStopped(now, members)
     if (left.length === 0) return null
     const because = `${joinTruncated(left)} may still run, and would go on with its old metadata log`
     return left.every((name) => observeNode(now, name) === null)
-      ? buildUnknownRefusal('G5', because, left)
-      : buildRefusal('G5', because, left, 'start a new run, which stops it: kdr recover quorum')
+      ? buildUnknownRefusal(MAJORITY_GUARD, because, left)
+      : buildRefusal(MAJORITY_GUARD, because, left, 'start a new run, which stops it: kdr recover quorum')
   },
 }
 

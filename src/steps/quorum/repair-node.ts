@@ -60,13 +60,13 @@ export const findQuorumNode = (now: Survey, name: string) =>
 
 export const toQuorumNodeTarget = (
   now: Survey,
-  { from, member }: QuorumNodeInputs,
+  { failedQuorum, member }: QuorumNodeInputs,
   uid: string | null,
 ): QuorumNodeTarget => {
   const disk = findQuorumNode(now, member)?.disk ?? 'unknown'
   return {
     member,
-    clusterId: from.value().clusterId,
+    clusterId: failedQuorum.value().clusterId,
     uid,
     disk,
     besides: listCoStartedPods(now, member),
@@ -95,10 +95,10 @@ export const startsLaterAsBroker = (
  * kdr starts every node that has its data before it waits for one of them. It may not know how many a majority needs.
  * And the earlier all replicas of combined nodes are up, the fewer leaders are elected without them.
  */
-const checkNodeStarted = (now: Survey, { from, disks, member }: QuorumNodeInputs): StepProgress => {
+const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNodeInputs): StepProgress => {
   const observed = observeNode(now, member)
   const quorum = getQuorumStatus(now)
-  const left = (from.valueOrNull()?.broken ?? []).filter(
+  const left = (failedQuorum.valueOrNull()?.broken ?? []).filter(
     ({ name, disk }) =>
       disk === 'intact' &&
       observeNode(now, name)?.state === 'stopped' &&
@@ -178,7 +178,7 @@ const resolveNodeStart = (
   inputs: QuorumNodeInputs,
   commands: PlatformCommands,
 ): StepResolution<QuorumNodeTarget> => {
-  const { member, from } = inputs
+  const { member, failedQuorum } = inputs
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
   if (observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }
@@ -186,7 +186,7 @@ const resolveNodeStart = (
   if (listScaledAwayVoters(now).has(member)) return { nothing: describeVotelessNode(member) }
   if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(member) }
   const target = toQuorumNodeTarget(now, inputs, null)
-  const needsFormat = from.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
+  const needsFormat = failedQuorum.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
   const format = needsFormat ? commands.format(member, target.clusterId ?? '<cluster.id>') : null
   if (format === null) return { target }
   const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target) ?? [])
@@ -228,7 +228,11 @@ export const startQuorumNode = (
       const resolution = await resolveFromQuorumSurvey(world, (now) =>
         resolveNodeStart(now, inputs, world.platform.commands),
       )
-      if ('target' in resolution && resolution.target.disk === 'unknown' && inputs.from.value().case === 'kraft') {
+      if (
+        'target' in resolution &&
+        resolution.target.disk === 'unknown' &&
+        inputs.failedQuorum.value().case === 'kraft'
+      ) {
         // On Kubernetes the first controller that runs shows what the volume claims have.
         const forgetful = await listForgetfulControllers(world, await world.survey(QUORUM_ASPECTS))
         if (forgetful.length > 0)
@@ -239,7 +243,7 @@ export const startQuorumNode = (
       }
       if (
         'target' in resolution &&
-        (resolution.target.operated?.unpause || inputs.from.value().broken.some(({ combined }) => combined))
+        (resolution.target.operated?.unpause || inputs.failedQuorum.value().broken.some(({ combined }) => combined))
       ) {
         const now = await world.survey()
         brokers = listBrokersOnNodes(now, [inputs.member, ...resolution.target.besides])
@@ -379,8 +383,11 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
   })
 
 /** null for a ZooKeeper server. The first round may come before there is a quorum. */
-export const repairControllerFiles = ({ from, member, disks }: QuorumNodeInputs, round: 'files' | 'files-again') =>
-  from.valueOrNull()?.kind === 'kraft'
+export const repairControllerFiles = (
+  { failedQuorum, member, disks }: QuorumNodeInputs,
+  round: 'files' | 'files-again',
+) =>
+  failedQuorum.valueOrNull()?.kind === 'kraft'
     ? repairDamagedFiles({ member: () => member, disks, round, mayPostpone: round === 'files' })
     : null
 
@@ -394,14 +401,14 @@ export const repairQuorumNode = (inputs: QuorumNodeInputs): readonly RunbookPart
 ]
 
 /** Runs when every node is back: a majority must follow a leader. The answers of single nodes do not prove that. */
-export const waitForQuorum = ({ from, disks }: QuorumStepInputs): Step =>
+export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =>
   inspect<{ readonly kind: 'zookeeper' | 'kraft' }>({
     id: 'await-quorum',
     title: 'Wait until there is a quorum',
     why: 'A node that answers is not a quorum. One node must lead, and a majority must follow it.',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(10), deadline: minutes(5) },
-    resolve: async () => ({ target: { kind: from.value().kind } }),
+    resolve: async () => ({ target: { kind: failedQuorum.value().kind } }),
     preview: (quorum, commands) => ({
       sentence: `wait until the ${formatQuorumName(quorum)} has a leader and a majority that follows it`,
       commands: quorum.kind === 'kraft' ? [commands.kafka('kafka-metadata-quorum', ['describe', '--status'])] : [],
@@ -411,7 +418,7 @@ export const waitForQuorum = ({ from, disks }: QuorumStepInputs): Step =>
       if (!quorum.known) return { state: 'unknown', detail: quorum.why }
       // An empty combined node starts later, as a broker.
       const later = new Set(
-        (from.valueOrNull()?.broken ?? []).flatMap(({ name, disk, combined }) =>
+        (failedQuorum.valueOrNull()?.broken ?? []).flatMap(({ name, disk, combined }) =>
           combined && disk === 'blank' ? [name] : [],
         ),
       )

@@ -1,5 +1,6 @@
 // Restores a lost ensemble from a copy of a ZooKeeper data directory. kdr compares the copy with the brokers' disks
 // twice: while they still serve, and when they are stopped and their logs no longer change.
+
 import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
@@ -15,6 +16,7 @@ import {
 } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -80,7 +82,7 @@ const describeSnapshot = ({ zxid, at, topics }: ZkSnapshotSummary): string =>
 
 export const readZkSnapshot = (
   snapshot: ZkSnapshotFiles | null,
-  { from }: QuorumStepInputs,
+  { failedQuorum }: QuorumStepInputs,
 ): Decision<ZkSnapshotSummary> =>
   decide<ZkSnapshotSummary>({
     id: 'read-snapshot',
@@ -91,7 +93,7 @@ export const readZkSnapshot = (
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
-      const { clusterId, foreign } = from.value()
+      const { clusterId, foreign } = failedQuorum.value()
       const { tree, record, others } = await readClusterRecord(world, snapshot, clusterId)
       if (record.clusterId === null)
         return {
@@ -202,7 +204,7 @@ const describeComparison = ({ order, late, revived, file }: SnapshotComparison):
 export const compareSnapshotWithDisks = (
   id: 'compare-disks' | 'compare-stopped',
   snapshot: ZkSnapshotFiles | null,
-  { from }: QuorumStepInputs,
+  { failedQuorum }: QuorumStepInputs,
 ): Decision<SnapshotComparison> =>
   decide<SnapshotComparison>({
     id,
@@ -216,9 +218,9 @@ export const compareSnapshotWithDisks = (
     budget: { expected: seconds(10), deadline: minutes(30) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
-      const { record } = await readClusterRecord(world, snapshot, from.value().clusterId)
+      const { record } = await readClusterRecord(world, snapshot, failedQuorum.value().clusterId)
       const file = id === 'compare-disks' ? 'log-ends-before.tsv' : 'log-ends.tsv'
-      return compareWithDisks(world, record, from.value().brokers, file)
+      return compareWithDisks(world, record, failedQuorum.value().brokers, file)
     },
     summary: describeComparison,
   })
@@ -227,33 +229,33 @@ export const compareSnapshotWithDisks = (
 
 /** While kdr replaces the tree, a running node would answer, elect a leader or register with the old one. */
 const allNodesStoppedGuard: Guard<unknown> = {
-  name: 'G5',
+  name: MAJORITY_GUARD,
   check: ({ members }) => {
-    if (!members.known) return buildUnknownRefusal('G5', 'the nodes could not be read', [])
+    if (!members.known) return buildUnknownRefusal(MAJORITY_GUARD, 'the nodes could not be read', [])
     const left = members.value.filter((node) => isBrokerOrZooKeeper(node) && getNodeState(node) !== 'stopped')
     if (left.length === 0) return null
     const names = left.map(({ name }) => name)
     const because = `${joinTruncated(names)} may still run: stop it before the metadata is replaced`
     return left.every(({ state }) => !state.known)
-      ? buildUnknownRefusal('G5', because, names)
-      : buildRefusal('G5', because, names, `stop ${joinTruncated(names)} first`)
+      ? buildUnknownRefusal(MAJORITY_GUARD, because, names)
+      : buildRefusal(MAJORITY_GUARD, because, names, `stop ${joinTruncated(names)} first`)
   },
 }
 
 /** kdr never replaces the last data of a node with an older copy. */
 const allDisksBlankGuard: Guard<unknown> = {
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now) => {
     const quorum = getQuorumStatus(now)
-    if (!quorum.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${quorum.why}`, [])
+    if (!quorum.known) return buildUnknownRefusal(BLANK_DISK_GUARD, `the quorum could not be read: ${quorum.why}`, [])
     const left = quorum.value.members.filter(({ disk }) => disk !== 'blank')
     if (left.length === 0) return null
     const names = left.map(({ name }) => name)
     const because = `${joinTruncated(names)} may still have its own data, which is better than any copy`
     return left.every(({ disk }) => disk === 'unknown')
-      ? buildUnknownRefusal('G2', because, names)
+      ? buildUnknownRefusal(BLANK_DISK_GUARD, because, names)
       : buildRefusal(
-          'G2',
+          BLANK_DISK_GUARD,
           because,
           names,
           `run ${kdr('recover', 'zookeeper')} without --snapshot: it starts the node with its own data`,
@@ -268,8 +270,8 @@ const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown'
 }
 
 /** The node that gets the snapshot: the first by name. */
-export const chooseSnapshotNode = ({ from }: QuorumStepInputs): string | null =>
-  [...(from.valueOrNull()?.broken ?? [])].map(({ name }) => name).sort()[0] ?? null
+export const chooseSnapshotNode = ({ failedQuorum }: QuorumStepInputs): string | null =>
+  [...(failedQuorum.valueOrNull()?.broken ?? [])].map(({ name }) => name).sort()[0] ?? null
 
 export const installZkSnapshot = (
   inputs: QuorumStepInputs,

@@ -1,6 +1,7 @@
 // The only recovery that stops brokers: while kdr replaces the metadata tree, no node may elect a leader or register.
 // Finds what must stop, guards when kdr may stop it at all, and stops the nodes one by one. `brokers.ts` starts the
 // brokers again.
+
 import {
   type Decision,
   decide,
@@ -14,6 +15,7 @@ import {
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
@@ -30,11 +32,12 @@ import type { QuorumStepInputs } from './failed-quorum.ts'
 export const SHORT_GRACE_STOP_OPTIONS = { grace: seconds(6), skipMinGrace: true } as const
 
 export const quorumLostGuard = <T>(): Guard<T> => ({
-  name: 'G5',
+  name: MAJORITY_GUARD,
   check: (now) => {
     const held = valueOr(getQuorumStatus(now), null)?.held
-    if (held === true) return buildRefusal('G5', 'there is a quorum: no broker has to be stopped', [], 'kdr diagnose')
-    return held === false ? null : buildUnknownRefusal('G5', 'kdr cannot tell whether the quorum is lost', [])
+    if (held === true)
+      return buildRefusal(MAJORITY_GUARD, 'there is a quorum: no broker has to be stopped', [], 'kdr diagnose')
+    return held === false ? null : buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', [])
   },
 })
 
@@ -118,14 +121,14 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
     },
   })
 
-export const stopEmptyZooKeepers = ({ from }: QuorumStepInputs): RunbookPart =>
+export const stopEmptyZooKeepers = ({ failedQuorum }: QuorumStepInputs): RunbookPart =>
   forEach({
     id: 'running-empty',
     title: 'each ZooKeeper node that runs on an empty disk: stop it',
     sample: () => [stopNode('stop-empty-member', SAMPLE_NAME)],
     readsSurvey: true,
     items: (now) =>
-      (from.valueOrNull()?.broken ?? [])
+      (failedQuorum.valueOrNull()?.broken ?? [])
         .filter(
           ({ name }) =>
             observeNode(now, name)?.state !== 'stopped' && getNodeStatefulSet(findNodeByName(now, name)) === null,

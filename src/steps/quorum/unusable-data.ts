@@ -1,4 +1,5 @@
 // Nodes of the quorum whose data cannot be used. kdr moves that data aside and deletes nothing.
+
 import { compact } from '../../collections.ts'
 import {
   act,
@@ -16,6 +17,7 @@ import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -70,12 +72,12 @@ const readExitSignal = async (world: ReadWorld, node: string): Promise<LogSignal
 
 /** G2: kdr does not move the data of a node that a majority needs. Cannot be forced. */
 const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = {
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, { member }) => {
     const quorum = getQuorumStatus(now)
     if (!quorum.known || quorum.value.held === null)
       return buildUnknownRefusal(
-        'G2',
+        BLANK_DISK_GUARD,
         `kdr cannot tell whether the other nodes have quorum: ${quorum.known ? 'no answer' : quorum.why}`,
         [member],
       )
@@ -83,7 +85,7 @@ const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = {
     const serving = members.filter(({ name, serves, disk }) => name !== member && serves === true && disk !== 'blank')
     if (held && serving.length >= majority) return null
     return buildRefusal(
-      'G2',
+      BLANK_DISK_GUARD,
       `there is no quorum without ${member}: its data may be needed`,
       [member],
       'bring another node of the quorum back first',
@@ -123,7 +125,7 @@ const resolveExitCause = async (
   if (exitSignal === null) return unexplained
   if (typeof exitSignal === 'string') return { ...unexplained, blocked: `${unexplained.blocked}: ${exitSignal}` }
   const line = exitSignal.line.trim()
-  if (nodeInputs.from.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data')
+  if (nodeInputs.failedQuorum.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data')
     return {
       blocked: `${member} exits at every start: ${line}`,
       hint: `repair the cause that its log shows (${logs}), then resume`,
@@ -229,7 +231,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
     sample: () => repairExitedNode({ ...inputs, member: SAMPLE_NAME }),
     readsSurvey: true,
     items: (now) =>
-      listFailedNodesWithData(inputs.from.valueOrNull())
+      listFailedNodesWithData(inputs.failedQuorum.valueOrNull())
         .filter((member) => hasExited(now, { ...inputs, member }) || isCrashingController(now, member))
         .sort((a, b) => Number(isLateNode(inputs, b)) - Number(isLateNode(inputs, a)))
         .map((member) => ({ key: member, title: member, parts: repairExitedNode({ ...inputs, member }) })),
@@ -327,13 +329,13 @@ const moveForeignDataAside = (name: string): Step =>
     },
   })
 
-export const clearForeignZooKeeperNodes = ({ from }: QuorumStepInputs): RunbookPart =>
+export const clearForeignZooKeeperNodes = ({ failedQuorum }: QuorumStepInputs): RunbookPart =>
   forEach({
     id: 'foreign-members',
     title: 'each ZooKeeper node that has no data of this cluster: stop it, move its data aside',
     sample: () => [stopForeignNode(SAMPLE_NAME), moveForeignDataAside(SAMPLE_NAME)],
     items: () => {
-      const quorum = from.valueOrNull()
+      const quorum = failedQuorum.valueOrNull()
       const nodes = quorum?.foreign === true ? quorum.broken : []
       return nodes.map(({ name }) => ({
         key: name,

@@ -1,5 +1,6 @@
 // In a dynamic quorum (KIP-853) a vote belongs to a disk. For a controller that came back on a new disk, kdr removes
 // the vote of the lost disk and adds one for the new disk, once the controller has caught up.
+
 import {
   act,
   type Decision,
@@ -13,6 +14,7 @@ import {
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
@@ -73,7 +75,7 @@ const resolveVotes = (now: Survey): StepResolution<{ readonly votes: readonly Vo
  * A decision, so that a resumed run knows of a vote that was removed and not added again. Otherwise the controller
  * looks like one that never voted.
  */
-const findOrphanedVotes = ({ from }: QuorumStepInputs): Decision<{ readonly votes: readonly VoteTransfer[] }> =>
+const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ readonly votes: readonly VoteTransfer[] }> =>
   decide<{ readonly votes: readonly VoteTransfer[] }>({
     id: 'find-moved-votes',
     title: 'Find controllers whose vote belongs to a lost disk',
@@ -82,7 +84,7 @@ const findOrphanedVotes = ({ from }: QuorumStepInputs): Decision<{ readonly vote
       'A controller that came back on a new disk follows without a vote.',
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {
-      if (from.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
+      if (failedQuorum.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
       return 'unknown' in found && found.unknown === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET } : found
     },
@@ -106,21 +108,26 @@ const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransf
  * G5: without this vote the other voters must still be a majority, and each of them must take part. Cannot be forced.
  */
 const otherVotersActiveGuard: Guard<VoteTransfer> = {
-  name: 'G5',
+  name: MAJORITY_GUARD,
   check: (now, { member, id, gone }) => {
     const view = findVoters(now)
-    if (view === null) return buildUnknownRefusal('G5', 'the voters could not be read', [member])
+    if (view === null) return buildUnknownRefusal(MAJORITY_GUARD, 'the voters could not be read', [member])
     const silent = view.voters.filter((voter) => voter.id !== id && view.isActive(voter) !== true)
     const names = silent.map((voter) => voter.id).join(', ')
     const instead = `bring that voter back first: ${kdr('recover', 'quorum')}`
     if (silent.some((voter) => view.isActive(voter) !== null))
-      return buildRefusal('G5', `voter ${names} does not take part, so kdr must not move a vote now`, [member], instead)
+      return buildRefusal(
+        MAJORITY_GUARD,
+        `voter ${names} does not take part, so kdr must not move a vote now`,
+        [member],
+        instead,
+      )
     if (silent.length > 0)
-      return buildUnknownRefusal('G5', `kdr cannot tell whether voter ${names} takes part yet`, [member])
+      return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether voter ${names} takes part yet`, [member])
     const own = view.voters.find((voter) => voter.id === id && voter.directoryId === gone)
     if (own === undefined || view.isActive(own) !== true) return null
     return buildRefusal(
-      'G5',
+      MAJORITY_GUARD,
       `${member} still votes with its old disk`,
       [member],
       `no vote has to move; run ${kdr('diagnose')}`,

@@ -43,13 +43,13 @@ const createSilenceCache = <T>(clock: Clock, isEmpty: (answer: T) => boolean) =>
 const createGrowthWatch = (clock: Clock) => {
   const seen = new Map<string, { readonly ends: string; readonly since: Millis }>()
   return ({ contents }: Survey, began: Millis): ReadonlySet<string> => {
-    const restless = new Set<string>()
+    const growing = new Set<string>()
     for (const [name, { partitions }] of contents.known ? contents.value.topics : []) {
       const ends = partitions.map((extent) => valueOr(extent, null)?.end).join()
       if (seen.get(name)?.ends !== ends) seen.set(name, { ends, since: clock.monotonic() })
-      if (began - (seen.get(name)?.since ?? began) < QUIET_MS) restless.add(name)
+      if (began - (seen.get(name)?.since ?? began) < QUIET_MS) growing.add(name)
     }
-    return restless
+    return growing
   }
 }
 
@@ -219,7 +219,7 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
       input.observeTarget(aspects, base, signal, ...rest),
       readSource(signal),
     ])
-    const restless = { source: watchSource(source, began), target: watchTarget(target, began) }
+    const growing = { source: watchSource(source, began), target: watchTarget(target, began) }
     const readRecord = (side: typeof to, other: typeof to, { contents }: Survey) =>
       contents.known ? readKnown(scope, timeout, side.cluster, (each) => readPairRecord(side, other, each)) : contents
     // The other side of an unplanned move is lost, or about to be. Every change of the record has reached the target.
@@ -240,7 +240,7 @@ export const createPairObserver = (input: PairObserverInput): Observer => {
     const doubt = other?.known === false && !isOwnTrusted ? other : null
     // Without the names that the mirror gives, no step can tell which topics it is about.
     const record: PairView['record'] = own.known ? (doubt ?? mapKnown(readIn, () => newest)) : own
-    const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, restless }
+    const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, growing }
     const now = { ...target, pair: { ...view, behind: unknownNotAsked('mirror') } }
     const readBehind = async (limit: AbortSignal) => {
       const each = createSharedSignal(limit)

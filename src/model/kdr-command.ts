@@ -71,6 +71,8 @@ interface SelectedCluster {
   readonly name: string | undefined
   /** undefined: `--cluster` and its name. */
   readonly flags?: readonly string[] | undefined
+  /** During a move: its run has the name of this pair. */
+  readonly pair?: string
   /** The file that describes it, as the journal of a run names it. */
   readonly config?: string | undefined
 }
@@ -103,10 +105,11 @@ const findSelectors = (words: readonly string[]): readonly Selector[] => {
 /** They cannot stand beside `--cluster`. */
 const LOCATING_FLAGS = ['--bootstrap', '--namespace', '--context', '--project']
 
-const listClusterFlags = (words: readonly string[], { name, flags }: SelectedCluster): readonly string[] => {
+const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
   if (selectors.includes('run') && words[2]?.startsWith('-') === false) return []
   if (words.some((word) => LOCATING_FLAGS.includes(word))) return []
+  if (selectors.includes('run') && pair !== undefined) return ['--cluster', pair]
   const byName = name === undefined ? [] : ['--cluster', name]
   if (selectors.includes('cluster')) return flags ?? byName
   return selectors.includes('name') ? byName : []
@@ -147,9 +150,9 @@ export const kdrOn = (name: string, ...command: KdrCommand): string => formatKdr
 export const nameCommand = (path: CommandPath): string => `kdr ${path}`
 
 const ARGUMENT_SOURCE = String.raw`(?:'[^']*'|\\'|[^\s'])+`
-/** A command up to its last flag, with at most two arguments before the first one; or else one word. */
+/** A command with its label, as `Next:`, and up to its last flag; or else one word. */
 const UNBREAKABLE_PATTERN = new RegExp(
-  String.raw`(?<=^| )(?:\S*kdr (?:${Object.keys(COMMAND_SELECTORS).join('|')})(?: ${ARGUMENT_SOURCE}(?<![,;:.])){0,2}?` +
+  String.raw`(?<=^| )(?:(?:^\w+: +)?\S*kdr (?:${Object.keys(COMMAND_SELECTORS).join('|')})(?: ${ARGUMENT_SOURCE}(?<![,;:.])){0,2}?` +
     `(?: --?[a-z][a-z-]*(?: (?!-)${ARGUMENT_SOURCE})?)+)?[^ ]*`,
   'g',
 )

@@ -1,17 +1,61 @@
 // Unknown is never success: every observation is either known or unknown, and has its source.
 
+import { omitUndefined } from '../collections.ts'
+import { errorMessage, hasCode } from '../errors.ts'
+
 /** The source of an observation: `Metadata from 127.0.0.1:19101`, `process table`, `projected`. */
 export type ValueSource = string
+
+/** The reasons for an unknown value that code tells apart. `why` is only for people. */
+export type UnknownCode = 'not-asked' | 'not-mounted' | 'not-offered' | 'refused' | 'timeout'
 
 export type Known<T> =
   | { readonly known: true; readonly value: T; readonly by: ValueSource }
   /** `hint`: how to make the value readable, if the source can tell. */
-  | { readonly known: false; readonly why: string; readonly by: ValueSource; readonly hint?: string }
+  | {
+      readonly known: false
+      readonly why: string
+      readonly by: ValueSource
+      readonly hint?: string
+      readonly code?: UnknownCode
+    }
 
 export const known = <T>(value: T, by: ValueSource): Known<T> => ({ known: true, value, by })
 
 export const unknown = <T = never>(why: string, by: ValueSource, hint?: string): Known<T> =>
   hint === undefined ? { known: false, why, by } : { known: false, why, by, hint }
+
+export const unknownBecause = (code: UnknownCode, why: string, by: ValueSource): Known<never> => ({
+  known: false,
+  why,
+  by,
+  code,
+})
+
+export const isUnknownBecause = (observed: Known<unknown>, code: UnknownCode): boolean =>
+  !observed.known && observed.code === code
+
+/** Kafka's answers to a request that it does not take from this client. */
+const REFUSAL_CODES = [
+  'kafka-cluster-authorization-failed',
+  'kafka-invalid-request',
+  'kafka-unsupported-version',
+  'kafka-policy-violation',
+] as const
+
+export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
+  if (hasCode(error, 'api-not-offered')) return 'not-offered'
+  if (hasCode(error, ...REFUSAL_CODES)) return 'refused'
+  return hasCode(error, 'timeout') || (error instanceof Error && error.name === 'TimeoutError') ? 'timeout' : undefined
+}
+
+/** For a value whose reading has failed with this error. */
+export const unknownAfter = (error: unknown, by: ValueSource, hint?: string): Known<never> => ({
+  known: false,
+  why: errorMessage(error),
+  by,
+  ...omitUndefined({ hint, code: toUnknownCode(error) }),
+})
 
 export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Known<U> =>
   observed.known ? known(change(observed.value), observed.by) : observed

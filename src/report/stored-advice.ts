@@ -2,14 +2,17 @@
 // a colleague's kdr with the paths of another machine.
 import { formatKdrCommand, nameCommand } from '../model/kdr-command.ts'
 
-/** A command at the end of the advice, with plain words only. */
-const LAST_COMMAND_PATTERN =
-  /\bkdr ((?:diagnose|doctor|recover [a-z-]+|runs [a-z]+ \d[\w-]+)(?: --[a-z-]+(?: (?!-)[\w.,:/@=-]+)?)*)$/
+/** A command with plain words only. */
+const COMMAND_PATTERN = new RegExp(
+  String.raw`\bkdr ((?:diagnose|doctor|recover (?:topic [\w.-]*\w|(?!topic)[a-z-]+)|runs [a-z]+ \d[\w-]+)` +
+    String.raw`(?: --follow| --dry-run| -v| --[a-z-]+ [\w.,:/@=-]*[\w/])*)(?=[,;:.)]*(?: (?!-)|$))`,
+  'g',
+)
 const SELECTING_FLAG_PATTERN = / --(?:bootstrap|namespace|context|project|kafka-user|command-config|config) \S+/g
 
-/** The advice with its command printed again, for the reader's selection. */
+/** The advice with its commands printed again, for the reader's selection. */
 export const reprintStoredAdvice = (hint: string | null): string | null =>
-  hint?.replace(LAST_COMMAND_PATTERN, (_, line: string) =>
+  hint?.replace(COMMAND_PATTERN, (_, line: string) =>
     formatKdrCommand(line.replace(SELECTING_FLAG_PATTERN, '').split(' ')),
   ) ?? null
 

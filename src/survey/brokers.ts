@@ -49,7 +49,7 @@ const findListedBroker = (id: number, sources: BrokerSources) =>
 const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
   const { members: nodes, metadata, registrations, recorded } = sources
   if (!nodes.known && !metadata.known && registrations?.known !== true && !recorded.known)
-    return unknown(nodes.why, `${nodes.by}, ${metadata.by}`)
+    return { ...nodes, by: `${nodes.by}, ${metadata.by}` }
   const ids = unique([
     ...listKnownValues(filterNodesByRole(nodes, 'broker').map(({ id }) => id)),
     ...[...getRegistrations(sources), ...getListedBrokers(sources)].map(({ id }) => id),

@@ -5,7 +5,7 @@ import { type ClusterCapabilities, describeMissingSetting, findLack } from '../m
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, type TargetIdentity } from '../model/node.ts'
 import type { TopicInfo } from '../model/partitions.ts'
-import { type ConnectWorker, isQuorumHidden, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
+import { type ConnectWorker, isQuorumHidden, type LogDir, type Survey } from '../model/survey.ts'
 import { mapConcurrently, suppressUnhandledRejection } from '../ports/async.ts'
 import type { BrokerPing, ControllerMetadata, MetadataView } from '../ports/kafka.ts'
 import {
@@ -261,7 +261,7 @@ export const resolveClusterId = (
   const fromMetadata = getMetadataClusterId(metadata)
   // If a wait did not ask for Metadata, the cluster id of the previous survey still counts.
   if (!coordination.known || coordination.value.kind !== 'zookeeper')
-    return !metadata.known && metadata.why === NOT_ASKED_REASON ? (base?.clusterId ?? metadata) : fromMetadata
+    return !metadata.known && metadata.code === 'not-asked' ? (base?.clusterId ?? metadata) : fromMetadata
   if (!coordination.value.clusterId.known) return fromMetadata
   const { value: id, by } = coordination.value.clusterId
   if (fromMetadata.known && id !== fromMetadata.value)

@@ -1,8 +1,8 @@
 // What every part of a survey uses: the ports, the requested aspects, the previous survey, the time budget, and
 // requests with a deadline of their own. An error becomes an unknown value with the reason. A port that ignores its
 // signal cannot delay a survey either.
-import { errorMessage, KdrError } from '../errors.ts'
-import { type Known, known, unknown, type ValueSource } from '../model/known.ts'
+import { KdrError } from '../errors.ts'
+import { type Known, known, unknownAfter, unknownBecause, type ValueSource } from '../model/known.ts'
 import { NOT_ASKED_REASON, type Survey, type SurveyAspect } from '../model/survey.ts'
 import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -60,7 +60,7 @@ export const readOrThrow = async <T>(
 const explainTimeout = (message: string, signal: AbortSignal): Error => {
   const pending = getRequestTimeoutReason(signal)
   return pending === null
-    ? new Error(message)
+    ? new KdrError(message, { code: 'timeout' })
     : new KdrError(`${message}: ${pending.what}`, { code: 'timeout', hint: pending.hint })
 }
 
@@ -77,7 +77,7 @@ export const readKnown = async <T>(
     return known(await readOrThrow(scope, Math.max(1, timeout), read, extend, explainTimeout), by)
   } catch (error) {
     scope.surveySignal.throwIfAborted()
-    return unknown(errorMessage(error), by, error instanceof KdrError ? error.hint : undefined)
+    return unknownAfter(error, by, error instanceof KdrError ? error.hint : undefined)
   }
 }
 
@@ -149,7 +149,7 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly topics?: readonly string[] | null
 }
 
-export const unknownNotAsked = (by: string): Known<never> => unknown(NOT_ASKED_REASON, by)
+export const unknownNotAsked = (by: string): Known<never> => unknownBecause('not-asked', NOT_ASKED_REASON, by)
 
 export type WaveScope = RequestScope & Pick<SurveyTimeBudget, 'timeLeft'>
 

@@ -1,6 +1,6 @@
 // Surveys for tests: healthy clusters of three kinds, and changes that break them. Everything is plain data,
 // so a test says exactly what is known and what is not.
-import { isKnownTrue, type Known, known, unknown } from '../../src/model/known.ts'
+import { isKnownTrue, type Known, known, unknown, unknownBecause } from '../../src/model/known.ts'
 import type { ClusterNode, LogSignal, NodeRole, NodeVolume } from '../../src/model/node.ts'
 import {
   type OngoingReassignment,
@@ -192,13 +192,13 @@ export const makeHealthySurvey = (kind: ClusterKind = 'zookeeper', brokers = 3):
   logs: UNKNOWN_VALUE,
   lagging: asKnown([]),
   throttles: UNKNOWN_VALUE,
-  transactions: unknown('not asked', TEST_SOURCE),
+  transactions: unknownBecause('not-asked', 'not asked', TEST_SOURCE),
   contents: UNKNOWN_VALUE,
   rights: UNKNOWN_VALUE,
   clients: UNKNOWN_VALUE,
-  applications: unknown('not asked', TEST_SOURCE),
-  volumes: unknown('not asked', TEST_SOURCE),
-  deployment: unknown('not asked', TEST_SOURCE),
+  applications: unknownBecause('not-asked', 'not asked', TEST_SOURCE),
+  volumes: unknownBecause('not-asked', 'not asked', TEST_SOURCE),
+  deployment: unknownBecause('not-asked', 'not asked', TEST_SOURCE),
   registry: asKnown(null),
   schemas: unknown('no schema was tried', TEST_SOURCE),
   canary: asKnown({

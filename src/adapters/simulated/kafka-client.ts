@@ -59,9 +59,10 @@ export const connectToBroker = async (
   what: string,
   signal: AbortSignal,
 ): Promise<void> => {
+  const node = cluster.broker(id)
+  const isSilent = node?.state === 'paused' && !node.misadvertised && node.refusing === undefined
   const why = await findConnectError(cluster, id, signal)
-  if (why !== null)
-    throw new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
+  if (why !== null) throw new KdrError(`${what}: ${why}`, { code: isSilent ? 'broker-silent' : 'broker-refused' })
 }
 
 /** One answer for each partition from its leader, or why there is none. */

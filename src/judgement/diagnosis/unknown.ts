@@ -70,7 +70,7 @@ const findAccessHint = ({
   transactions,
 }: Survey): string => {
   if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return adviseWithoutNodes()
-  if (!brokers.known && brokers.hint === undefined && brokers.why.startsWith('no answer within'))
+  if (!brokers.known && brokers.hint === undefined && brokers.code === 'timeout')
     return `on a busy machine or platform, add --timeout 1m; ${DOCTOR_HINT}`
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])

@@ -2,6 +2,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
+import { unknownBecause } from '../../../src/model/known.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { selectForTest } from '../../helpers/selection.ts'
@@ -672,6 +673,7 @@ describe('unknown is never health', () => {
 })
 
 it('names the recovery for a namespace without nodes, but leaves the verdict unknown', () => {
+  selectForTest({ cluster: { name: 'staging' } })
   const healthy = makeHealthySurvey('kraft')
   const target = { ...healthy.target, platform: 'kubernetes' as const }
   const gone = { ...healthy, target, members: asKnown([]), brokers: asKnown([]) }
@@ -684,7 +686,7 @@ it('names the recovery for a namespace without nodes, but leaves the verdict unk
 })
 
 it('names --timeout if the time ran out before the brokers were listed', () => {
-  const brokers = { ...UNKNOWN_VALUE, why: 'no answer within 1.3 s' }
+  const brokers = unknownBecause('timeout', 'no answer within 1.3 s', 'test')
   expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toContain('--timeout 1m')
 })
 

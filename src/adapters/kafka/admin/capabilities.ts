@@ -3,7 +3,7 @@
 import { pick } from '../../../collections.ts'
 import { unlessAborted } from '../../../errors.ts'
 import type { Capability, ClusterCapabilities } from '../../../model/capabilities.ts'
-import { type Known, known } from '../../../model/known.ts'
+import { isUnknownBecause, type Known, known } from '../../../model/known.ts'
 import { createSharedSignal, raceAbort } from '../../../ports/async.ts'
 import { minutes, seconds } from '../../../units.ts'
 import {
@@ -59,14 +59,12 @@ export const pickOfferedVersion = <Message extends VersionedRequest>(
   return message.older === undefined ? null : pickOfferedVersion(versions, message.older as Message)
 }
 
-const UNUSABLE_VERSIONS = 'which kdr cannot use'
-
 const explainUnoffered = (versions: OfferedVersions, request: VersionedRequest): string | null => {
   if (pickOfferedVersion(versions, request) !== null) return null
   const range = versions[request.key]
   return range === undefined
     ? `the brokers do not offer ${request.name}`
-    : `the brokers offer ${request.name} v${range.minVersion} to v${range.maxVersion}, ${UNUSABLE_VERSIONS}`
+    : `the brokers offer ${request.name} v${range.minVersion} to v${range.maxVersion}, which kdr cannot use`
 }
 
 const REQUESTS_BY_CAPABILITY: Readonly<Partial<Record<Capability, readonly VersionedRequest[]>>> = {
@@ -164,8 +162,8 @@ const INVALID_REQUEST = 'INVALID_REQUEST'
 const CONFLUENT_CLOUD = { prefix: 'lkc-', withholds: ['quorum', 'logDirs', 'reassignments', 'quotas', 'scramUsers'] }
 
 /** Whether a request has failed because the brokers refuse or lack it. A silent cluster is not asked for more. */
-const isRefusal = (why: string): boolean =>
-  [NOT_AUTHORIZED, INVALID_REQUEST, ...FINAL_REFUSALS, 'does not offer'].some((name) => why.includes(name))
+const isRefusal = (read: Known<unknown>): boolean =>
+  isUnknownBecause(read, 'not-offered') || isUnknownBecause(read, 'refused')
 
 interface RefusalFacts {
   /** The name of the error of each probe that was answered. */
@@ -271,7 +269,11 @@ export const noneIfLacking = async <T>(
   signal: AbortSignal,
 ): Promise<Known<readonly T[]>> => {
   const read = await reading
-  if (read.known || !isRefusal(read.why)) return read
+  if (!isRefusal(read)) return read
   const why = (await readCapabilities(cluster, signal)).lacking[capability]
-  return why === undefined || why.endsWith(UNUSABLE_VERSIONS) ? read : known([], why)
+  if (why === undefined) return read
+  const versions = await cluster.link((await cluster.metadata([], signal)).by, 'read').versions(signal)
+  const isUnusable = (request: VersionedRequest) =>
+    versions[request.key] !== undefined && pickOfferedVersion(versions, request) === null
+  return REQUESTS_BY_CAPABILITY[capability]?.some(isUnusable) ? read : known([], why)
 }

@@ -191,7 +191,7 @@ export const readEpochEndOffsets = async (
   signal: AbortSignal,
 ): Promise<readonly EpochEndResult[]> => {
   const results = await requestFromLeaders(cluster, partitions, OffsetForLeaderEpoch, (rows) => rows, signal)
-  const isUnoffered = results.some((result) => 'why' in result && result.why.includes('does not offer'))
+  const isUnoffered = results.some((result) => 'why' in result && result.code === 'not-offered')
   if (isUnoffered && (await readCapabilities(cluster, signal)).lacking.leaderEpochs !== undefined) {
     const ends = await listPartitionOffsets(cluster, { kind: 'high-watermark' }, partitions, signal)
     return ends.map(({ topic, partition, offset }) => ({ topic, partition, endOffset: offset, epoch: null }))

@@ -176,7 +176,7 @@ export const listAclBindings = async (
   return readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (by) => {
     const { error, message, bindings } = await cluster.request(metadata.by, 'read', DescribeAllAcls, null, signal)
     if (error === SECURITY_DISABLED) return known([], by)
-    if (error !== 0) return unknown(formatKafkaError(error, message), by)
+    if (error !== 0) return knownUnlessRefused({ error, message }, bindings, by)
     if (bindings.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal))) return known(bindings, by)
     // The roles of a service are no part of its cluster.
     if ((await readCapabilities(cluster, signal)).isService) return known([], by)

@@ -1,8 +1,8 @@
 // What a failed request means: an unknown value, or one reason among those of several brokers.
 import { errorMessage, unlessAborted } from '../../../errors.ts'
-import { type Known, known, unknown } from '../../../model/known.ts'
+import { type Known, known, unknownAfter } from '../../../model/known.ts'
 import type { Millis } from '../../../units.ts'
-import { formatKafkaError } from '../protocol/error-codes.ts'
+import { kafkaResponseError } from '../protocol/error-codes.ts'
 import type { ResponseStatus } from '../protocol/message.ts'
 import type { EndpointFailure } from './socket.ts'
 import { collectResponses } from './timeouts.ts'
@@ -12,10 +12,10 @@ export const readOrUnknown = <T>(
   by: string,
   signal: AbortSignal,
   read: (by: string) => Promise<Known<T>>,
-): Promise<Known<T>> => read(by).catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by)))
+): Promise<Known<T>> => read(by).catch(unlessAborted(signal, (error) => unknownAfter(error, by)))
 
 export const knownUnlessRefused = <T>({ error, message }: ResponseStatus, value: T, by: string): Known<T> =>
-  error === 0 ? known(value, by) : unknown(formatKafkaError(error, message), by)
+  error === 0 ? known(value, by) : unknownAfter(kafkaResponseError(null, error, message), by)
 
 export const joinErrorMessages = (errors: readonly unknown[]): string => errors.map(errorMessage).join('; ')
 

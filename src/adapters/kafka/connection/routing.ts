@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { groupBy, inChunks } from '../../../collections.ts'
 import { errorMessage, KdrError, unlessAborted } from '../../../errors.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../../model/contents.ts'
+import { toUnknownCode, type UnknownCode } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import { poll } from '../../../ports/retry.ts'
@@ -28,7 +29,7 @@ import type { BrokerLink } from './link.ts'
 
 export type PartitionResponse<A> =
   | { readonly answer: A; readonly by: string }
-  | { readonly why: string; readonly by: string }
+  | { readonly why: string; readonly by: string; readonly code?: UnknownCode | undefined }
 export type PartitionStatus = TopicPartition & { readonly error: number }
 
 /** A row that the response lacks counts as refused. */
@@ -90,7 +91,7 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
   const groups = groupByRoute(rows, routes)
   const at = indexRowsByTopic(rows)
   const answers: (A | undefined)[] = new Array(rows.length)
-  const failures = new Map<string, string>()
+  const failures = new Map<string, { readonly why: string; readonly code: UnknownCode | undefined }>()
   await Promise.all(
     groups.map(async ([endpoint, group]) => {
       try {
@@ -100,7 +101,7 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
         }
       } catch (error) {
         signal.throwIfAborted()
-        failures.set(endpoint, errorMessage(error))
+        failures.set(endpoint, { why: errorMessage(error), code: toUnknownCode(error) })
       }
     }),
   )
@@ -111,7 +112,7 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
     if ('why' in route) return { why: route.why, by: 'Metadata' }
     const [answer, by] = [answers[at], sources.get(route.endpoint) as string]
     return answer === undefined
-      ? { why: failures.get(route.endpoint) ?? 'the answer lacks the partition', by }
+      ? { why: 'the answer lacks the partition', ...failures.get(route.endpoint), by }
       : { answer, by }
   })
 }

@@ -113,8 +113,8 @@ export const formatKafkaError = (code: number, message: string | null = null): s
   message ? `${getKafkaErrorName(code)}: ${message}` : getKafkaErrorName(code)
 
 /** The error for `what`, which Kafka refused. Its code is `kafka-not-controller` for NOT_CONTROLLER, and so on. */
-export const kafkaResponseError = (what: string, code: number, message: string | null = null): KdrError =>
-  new KdrError(`${what}: ${formatKafkaError(code, message)}`, {
+export const kafkaResponseError = (what: string | null, code: number, message: string | null = null): KdrError =>
+  new KdrError(`${what === null ? '' : `${what}: `}${formatKafkaError(code, message)}`, {
     code: `kafka-${getKafkaErrorName(code).toLowerCase().replaceAll('_', '-')}`,
   })
 

@@ -2,16 +2,16 @@
 import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { manifestToSavedSurvey, parseSavedSurvey } from '../../src/backup/saved-surveys.ts'
-import {
-  findLatestRecoveryRuns,
-  listRecordedRecoveries,
-  listRestoredTopics,
-} from '../../src/cli/commands/assess/baseline.ts'
-import { listRunSummaries } from '../../src/cli/run/history.ts'
 import { createBaselineCapture } from '../../src/cli/run/saved-survey.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import type { AssessBaseline } from '../../src/judgement/loss/partition.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
+import { listRunSummaries } from '../../src/report/history.ts'
+import {
+  findLatestRecoveryRuns,
+  listRecordedRecoveries,
+  listRestoredTopics,
+} from '../../src/scenarios/loss-baseline.ts'
 import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'

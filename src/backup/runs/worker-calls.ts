@@ -44,3 +44,11 @@ export const createTeamCalls = (parts: TeamStoreParts) => {
     })
   return { calls, finish }
 }
+
+export interface TeamWorker {
+  /** The worker has started. That needs no answer of the store. */
+  readonly ready: Promise<unknown>
+  readonly calls: TeamCalls
+  /** The worker finishes its calls and its run, and ends. */
+  close(): void
+}

@@ -9,6 +9,7 @@ import {
   type RunStatistic,
 } from '../../judgement/run-statistics.ts'
 import { PAIR_RUN_KINDS, type PairSettings } from '../../model/pair/pair.ts'
+import { listRunSummaries, toPastRuns } from '../../report/history.ts'
 import { outlinePairRunbook } from '../../scenarios/failover.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
@@ -16,7 +17,6 @@ import { STORE_FLAG } from '../flags.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { formatDurationSeconds } from '../output/run-messages.ts'
 import { formatTable, formatThousands, printLines } from '../output/text.ts'
-import { listRunSummaries, toPastRuns } from '../run/history.ts'
 import { openRunHistory } from '../run/team-history.ts'
 import { listPairs } from '../wiring/pair.ts'
 

@@ -6,7 +6,7 @@ import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import { buildVerdict } from '../../model/verdict.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { formatInstant, type Instant } from '../../units.ts'
+import { formatInstant, type Instant, plural } from '../../units.ts'
 import type { RunEventOfType } from '../output/run-messages.ts'
 import type { Terminal } from '../terminal.ts'
 import type { LocalState } from '../wiring/world.ts'
@@ -18,7 +18,15 @@ type CommandRunStart = Pick<
   readonly planDigest?: string
 }
 
+export interface JournalledDeletion {
+  /** `result`: what the journal keeps beside the store. */
+  settle(detail: string, result: object): void
+  fail(why: string, kind: 'failed' | 'refused'): void
+}
+
 export interface CommandJournal {
+  /** Writes the intent to delete these objects of the run's store. `key` is unique within the run. */
+  beginDeletion(key: string, what: string, objects: readonly string[]): JournalledDeletion
   readonly record: Journal['record']
   /** Writes the end of the run and closes the journal. */
   finish(
@@ -60,6 +68,22 @@ export const openCommandJournal = (
     planDigest,
   })
   return {
+    beginDeletion: (key, what, objects) => {
+      const [ref, where, since] = [{ step: 'delete-backup', key: `delete-backup/${key}` }, cluster, clock.monotonic()]
+      const preview = {
+        sentence: `Delete ${what} from ${where}`,
+        changes: [`deletes ${plural(objects.length, 'object')}`],
+        commands: [],
+      }
+      journal.record({ type: 'step.intent', ...ref, effect: 'delete', target: { where, objects }, preview })
+      return {
+        settle: (detail, result) => {
+          const [target, seconds] = [{ where, ...result }, (clock.monotonic() - since) / 1000]
+          journal.record({ type: 'step.settled', ...ref, effect: 'delete', target, detail, seconds, proves: null })
+        },
+        fail: (why, kind) => journal.record({ type: 'step.failed', ...ref, why, hint: null, kind }),
+      }
+    },
     record: (entry) => journal.record(entry),
     finish: (result, exit, why, hint = null) => {
       journal.record({

@@ -1,3 +1,5 @@
+// What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and
+// the result.
 import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink, RunEvent } from '../../engine/events.ts'
@@ -6,6 +8,7 @@ import type { Runbook } from '../../engine/step.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
+import { listPastRtoSeconds } from '../../report/history.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { seconds } from '../../units.ts'
 import { createJunitReport, writeJunit, writeUnfinishedJunit } from '../output/junit.ts'
@@ -40,7 +43,6 @@ import {
   type SessionInvocation,
   STOP_ON_FAILURE,
 } from './approval.ts'
-import { listPastRtoSeconds } from './history.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'

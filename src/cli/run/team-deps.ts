@@ -1,16 +1,17 @@
 // What a run needs to be shared with the team: its worker, and a lock that knows of runs that colleagues have finished.
+
+import { createRunSharing } from '../../backup/runs/sharing.ts'
 import type { RunDeps } from '../../engine/interaction.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { RunLock } from '../../ports/run-store.ts'
+import type { RunSummary } from '../../report/history.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { openTeamOfCluster, type Team } from '../wiring/team.ts'
 import { loadLocalProcesses } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
 import type { ApprovalInvocation } from './approval.ts'
-import type { RunSummary } from './history.ts'
-import { createRunSharing } from './sharing.ts'
 import { isContinuedElsewhere, openRunHistory, type RunHistory } from './team-history.ts'
 
 /** A run to resume, and the history that has it. */

@@ -1,8 +1,10 @@
 // The runs of this machine and those that colleagues share, as one store of runs. Where both have a run, the journal
 // that is further counts; if they have diverged, that of the backup store.
 import { compareWithCopy, readLocalLines } from '../../backup/runs/journal-copy.ts'
+import { endsWithin, formatResumeWithLock } from '../../backup/runs/sharing.ts'
 import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import type { CachedJournal } from '../../backup/runs/team-store.ts'
+import type { TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { kdr, refineCommandSelection } from '../../model/kdr-command.ts'
@@ -10,6 +12,7 @@ import type { TargetIdentity } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunFolder, RunLock, RunStore, SharedRunInfo, TeamLock } from '../../ports/run-store.ts'
+import type { RunSummary } from '../../report/history.ts'
 import { reprintStoredAdvice } from '../../report/stored-advice.ts'
 import { type Millis, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -18,10 +21,7 @@ import { openBusyLine } from '../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
 import { hasClusterFlags, withClusterOfRun } from '../wiring/cluster-names.ts'
 import { openTeams, type Team } from '../wiring/team.ts'
-import type { TeamWorker } from '../wiring/team-worker.ts'
 import { openLocalState } from '../wiring/world.ts'
-import type { RunSummary } from './history.ts'
-import { endsWithin, formatResumeWithLock } from './sharing.ts'
 
 /** How long kdr waits for the first answer of a store, and then for its journals. */
 const PATIENCE_MS = {

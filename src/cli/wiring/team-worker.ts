@@ -11,7 +11,7 @@ import { startCompanionProgram } from '../../adapters/system/programs.ts'
 import { createFileRunStore, openStateFiles } from '../../adapters/system/run-store.ts'
 import type { RunTurn } from '../../backup/runs/journal-copy.ts'
 import type { CachedJournal, JournalKeys } from '../../backup/runs/team-store.ts'
-import type { TeamCalls } from '../../backup/runs/worker-calls.ts'
+import type { TeamCalls, TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { parseJsonObject } from '../../collections.ts'
 import type { BackupSettings } from '../../config/backup.ts'
 import { type ExitName, errorCode, errorMessage, KdrError } from '../../errors.ts'
@@ -28,14 +28,6 @@ export interface TeamWorkerSettings {
   /** The state folder, and the folder in it for this store. */
   readonly root: string
   readonly folder: string
-}
-
-export interface TeamWorker {
-  /** The worker has started. That needs no answer of the store. */
-  readonly ready: Promise<unknown>
-  readonly calls: TeamCalls
-  /** The worker finishes its calls and its run, and ends. */
-  close(): void
 }
 
 interface WorkerReply {

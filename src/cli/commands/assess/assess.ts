@@ -18,6 +18,14 @@ import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { ReadPorts } from '../../../ports/world.ts'
+import { listRunSummaries } from '../../../report/history.ts'
+import {
+  type ChosenBaseline,
+  findLatestRecoveryRuns,
+  listRecordedRecoveries,
+  listRestoredTopics,
+  type RecordedRecovery,
+} from '../../../scenarios/loss-baseline.ts'
 import { assessCopies } from '../../../steps/checks/assess-copy.ts'
 import { formatBytes, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
@@ -25,20 +33,11 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
-import { listRunSummaries } from '../../run/history.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { openLocalState, openWorld, withWorld } from '../../wiring/world.ts'
-import {
-  type ChosenBaseline,
-  findAssessBaseline,
-  findLatestRecoveryRuns,
-  listRecordedRecoveries,
-  listRestoredTopics,
-  parseAgainstFlag,
-  type RecordedRecovery,
-} from './baseline.ts'
+import { findAssessBaseline, parseAgainstFlag } from './baseline.ts'
 import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
 
 export const spec = defineCommand({

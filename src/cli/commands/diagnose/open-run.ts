@@ -6,12 +6,12 @@ import { formatKdrCommand } from '../../../model/kdr-command.ts'
 import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
 import type { Diagnosis } from '../../../model/survey.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
+import { isResumable, type RunSummary, readRunSummary } from '../../../report/history.ts'
 import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
 import { hasAdvised } from '../../../report/stored-advice.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
 import { formatDuration, hours, type Instant, parseInstant } from '../../../units.ts'
-import { isResumable, type RunSummary, readRunSummary } from '../../run/history.ts'
 
 /** null: free; `unreadable`: kdr could not tell. */
 export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'

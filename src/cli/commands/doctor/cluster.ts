@@ -1,6 +1,8 @@
 // Checks what a recovery of one cluster needs: kdr must see the platform, the brokers, the quorum and every topic, and
 // must get the lock. Of Schema Registry and Kafka Connect it checks whether kdr can see them, not whether they are
 // healthy.
+
+import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'
 import { errorMessage } from '../../../errors.ts'
 import { getBrokerStatus, listExpiredCertificates } from '../../../judgement/brokers/status.ts'
@@ -23,7 +25,6 @@ import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { formatResumeWithLock } from '../../run/sharing.ts'
 import { findTeamOfRun } from '../../run/team-deps.ts'
 import { openRunHistory } from '../../run/team-history.ts'
 import type { World } from '../../wiring/world-type.ts'

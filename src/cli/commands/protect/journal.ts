@@ -11,7 +11,7 @@ import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import { days, plural } from '../../../units.ts'
 import { type ApprovalInvocation, parseGrants } from '../../run/approval.ts'
-import { createCommandRunId, openCommandJournal } from '../../run/command-journal.ts'
+import { createCommandRunId, type JournalledDeletion, openCommandJournal } from '../../run/command-journal.ts'
 import type { LocalState } from '../../wiring/world.ts'
 import { listBackupsInUse } from '../backup/prune/journal.ts'
 
@@ -81,15 +81,9 @@ export const openProtectDeletions = async (
       run ??= openRun()
       const current = run
       current.batches += 1
-      const ref = { step: 'delete-backup', key: `delete-backup/${current.batches}` }
-      const preview = {
-        sentence: `Delete ${what} from ${where}`,
-        changes: [`deletes ${plural(objects.length, 'object')}`],
-        commands: [],
-      }
-      const began = clock.monotonic()
+      let deletion: JournalledDeletion
       try {
-        current.journal.record({ type: 'step.intent', ...ref, effect: 'delete', target: { where, objects }, preview })
+        deletion = current.journal.beginDeletion(`${current.batches}`, what, objects)
       } catch (error) {
         // A journal that has failed takes no further line. The next batch begins another one.
         run = null
@@ -97,19 +91,11 @@ export const openProtectDeletions = async (
       }
       const kept = await remove().catch((error: unknown) => {
         current.failures += 1
-        current.journal.record({ type: 'step.failed', ...ref, why: errorMessage(error), hint: null, kind: 'failed' })
+        deletion.fail(errorMessage(error), 'failed')
         throw error
       })
       current.deleted += objects.length - kept.length
-      current.journal.record({
-        type: 'step.settled',
-        ...ref,
-        effect: 'delete',
-        target: { where, kept },
-        detail: `deleted ${objects.length - kept.length} of ${plural(objects.length, 'object')}`,
-        seconds: (clock.monotonic() - began) / 1000,
-        proves: null,
-      })
+      deletion.settle(`deleted ${objects.length - kept.length} of ${plural(objects.length, 'object')}`, { kept })
     },
   }
 }

@@ -1,18 +1,18 @@
 // kdr runs list: prints the runs of this machine and those that colleagues share, newest first.
 import { describeTeamLock } from '../../../backup/runs/team-lock.ts'
 import type { ExitName } from '../../../errors.ts'
-import { describeRunResult, getRunKind, hasObjectives, hasVerifiedRecovery } from '../../../report/journal-summary.ts'
-import { STORE_FLAG } from '../../flags.ts'
-import { defineCommand, type Invocation } from '../../invocation.ts'
-import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatTable, printLines, printWrapped } from '../../output/text.ts'
 import {
   acceptsResume,
   describeUnreadableRun,
   isResumable,
   listRunSummaries,
   type RunSummary,
-} from '../../run/history.ts'
+} from '../../../report/history.ts'
+import { describeRunResult, getRunKind, hasObjectives, hasVerifiedRecovery } from '../../../report/journal-summary.ts'
+import { STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
+import { formatDurationSeconds } from '../../output/run-messages.ts'
+import { formatTable, printLines, printWrapped } from '../../output/text.ts'
 import { formatOpenRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({

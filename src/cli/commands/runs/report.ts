@@ -1,9 +1,19 @@
 // kdr runs report [run]: drafts the lessons-learned page of a run from its journal, as Markdown, JSON or one HTML file.
+
+import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
+import {
+  chooseRunToReport,
+  describeUnreadableRun,
+  isResumable,
+  listRunSummaries,
+  type RunSummary,
+  toPastRuns,
+} from '../../../report/history.ts'
 import { renderHtmlReport } from '../../../report/html.ts'
 import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
@@ -14,15 +24,6 @@ import { parseTimeFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
 import { formatResumeCommand } from '../../output/run-messages.ts'
-import {
-  chooseRunToReport,
-  describeUnreadableRun,
-  isResumable,
-  listRunSummaries,
-  type RunSummary,
-  toPastRuns,
-} from '../../run/history.ts'
-import { formatResumeWithLock } from '../../run/sharing.ts'
 import { adoptClusterOfRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({

@@ -1,6 +1,7 @@
 // kdr runs resume [run]: continues a run. The live system decides where, not the last line of the journal.
 import { existsSync } from 'node:fs'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { teamLockedError } from '../../../backup/runs/sharing.ts'
 import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.ts'
 import { compact } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
@@ -8,6 +9,13 @@ import { type ExitName, onCode, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
+import {
+  acceptsResume,
+  findLatestResumableRun,
+  type RunSummary,
+  readRunSummary,
+  resolveRunId,
+} from '../../../report/history.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
@@ -16,17 +24,9 @@ import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS, UNFENCED_
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { printWrapped } from '../../output/text.ts'
-import {
-  acceptsResume,
-  findLatestResumableRun,
-  type RunSummary,
-  readRunSummary,
-  resolveRunId,
-} from '../../run/history.ts'
 import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, openScenarioReport, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
 import { buildRunDeps, openRunSession } from '../../run/session.ts'
-import { teamLockedError } from '../../run/sharing.ts'
 import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
 import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'

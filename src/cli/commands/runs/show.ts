@@ -1,4 +1,6 @@
 // kdr runs show [run]: prints the timeline of a run from its journal.
+
+import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { readRunEnd } from '../../../engine/old-journals.ts'
@@ -6,6 +8,7 @@ import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
+import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../../report/history.ts'
 import {
   describeDrillScore,
   describeRunResult,
@@ -27,8 +30,6 @@ import {
   formatRunEnding,
 } from '../../output/run-messages.ts'
 import { joinWithLimit, loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../../output/text.ts'
-import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../run/history.ts'
-import { formatResumeWithLock } from '../../run/sharing.ts'
 import { adoptClusterOfRun, formatOpenRun, type RunHistory, watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
 import { isProcessRunning, type LocalState, openLocalState } from '../../wiring/world.ts'

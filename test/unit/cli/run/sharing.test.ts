@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, it } from 'vitest'
 import { systemClock } from '../../../../src/adapters/system/clock.ts'
-import { createRunSharing } from '../../../../src/cli/run/sharing.ts'
+import { createRunSharing } from '../../../../src/backup/runs/sharing.ts'
 import type { RunFolder } from '../../../../src/ports/run-store.ts'
 
 const never = () => new Promise<never>(() => {})
@@ -15,7 +15,7 @@ const openSharing = (answer: () => Promise<null>, { isSilent = false } = {}) => 
     return timer.signal
   }
   const sharing = createRunSharing({
-    team: { where: 's3://team', owed: { list: () => [], read: () => null, write: () => {}, remove: () => {} } },
+    team: { where: 's3://team', owed: { write: () => {} } },
     worker: {
       ready: Promise.resolve(),
       calls: {

@@ -14,6 +14,7 @@ import { type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../../model/evidence.ts'
 import { kdr } from '../../../../model/kdr-command.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
+import { isResumable, listRunsOf, type RunSummary } from '../../../../report/history.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../../scenarios/scenario.ts'
@@ -21,8 +22,12 @@ import type { CombinedRecords, TopicIncident } from '../../../../steps/data/find
 import { days, type Instant, plural } from '../../../../units.ts'
 import { formatPruneAgainHint } from '../../../output/run-messages.ts'
 import { type ApprovalInvocation, canAskOperator } from '../../../run/approval.ts'
-import { createCommandRunId, formatRunStamp, openCommandJournal } from '../../../run/command-journal.ts'
-import { isResumable, listRunsOf, type RunSummary } from '../../../run/history.ts'
+import {
+  createCommandRunId,
+  formatRunStamp,
+  type JournalledDeletion,
+  openCommandJournal,
+} from '../../../run/command-journal.ts'
 import type { LocalState } from '../../../wiring/world.ts'
 
 const PRUNE_GATE_REF = { step: 'prune', key: 'prune' } as const
@@ -127,8 +132,8 @@ export const openPruneJournal = (
     actor,
     planDigest: computePruneDigest(plan),
   })
-  const toStepRef = (name: string) => ({ step: 'delete-backup', key: `delete-backup/${name}` })
-  let since = clock.monotonic()
+
+  let deletion: JournalledDeletion | undefined
   const progress: PruneProgress = { of: listBackupRemovals(plan).length, gone: 0, open: null }
   const finish = (exit: ExitName, why: string): void => {
     const deleted = exit === 'ok' ? toEvidence(progress.gone, 'deletion') : null
@@ -141,52 +146,24 @@ export const openPruneJournal = (
     answered: (answer) => void journal.record({ type: 'gate.answered', ...PRUNE_GATE_REF, ...answer }),
     record: {
       recordIntent: ({ name, objects }) => {
-        since = clock.monotonic()
-        const preview = {
-          sentence: `Delete ${name} from ${where}`,
-          changes: objects.map((object) => `deletes ${object}`),
-          commands: [],
-        }
-        journal.record({
-          type: 'step.intent',
-          ...toStepRef(name),
-          effect: 'delete',
-          target: { where, objects },
-          preview,
-        })
+        deletion = journal.beginDeletion(name, name, objects)
         progress.open = name
       },
-      recordRemoved: ({ name, objects }) => {
+      recordRemoved: ({ objects }) => {
         progress.gone += 1
         progress.open = null
-        const seconds = (clock.monotonic() - since) / 1000
-        journal.record({
-          type: 'step.settled',
-          ...toStepRef(name),
-          effect: 'delete',
-          target: { where, objects },
-          detail: 'deleted',
-          seconds,
-          proves: null,
-        })
+        deletion?.settle('deleted', { objects })
       },
-      recordKept: ({ name }, why) => {
+      recordKept: (_, why) => {
         progress.open = null
-        journal.record({ type: 'step.failed', ...toStepRef(name), why, hint: null, kind: 'refused' })
+        deletion?.fail(why, 'refused')
       },
     },
     finish,
     failed: (error) => {
       const reported = addPruneProgress(error, progress, where, id)
       try {
-        if (progress.open !== null)
-          journal.record({
-            type: 'step.failed',
-            ...toStepRef(progress.open),
-            why: errorMessage(error),
-            hint: null,
-            kind: 'failed',
-          })
+        if (progress.open !== null) deletion?.fail(errorMessage(error), 'failed')
         finish(reported instanceof KdrError ? reported.exit : 'failed', errorMessage(reported))
       } catch {
         // The journal itself may have failed. The operator still gets the first error.

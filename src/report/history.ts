@@ -1,22 +1,15 @@
 // Reads the journals of earlier runs. A damaged journal is reported as unreadable; kdr never guesses from it.
-import { type JournalContents, type JournalLine, readJournal } from '../../engine/journal.ts'
-import { readRunEnd } from '../../engine/old-journals.ts'
-import { isRunFinal, type RunState, replayJournal } from '../../engine/run-state.ts'
-import { EXIT_CODES, errorMessage, usageError } from '../../errors.ts'
-import type { RunMeasurements } from '../../judgement/run-statistics.ts'
-import { toSharedIdentity } from '../../model/node.ts'
-import { isIncomplete } from '../../model/verdict.ts'
-import type { RunFolder, RunStore, SharedRunInfo } from '../../ports/run-store.ts'
-import {
-  type FinishedRun,
-  findDrillFailure,
-  getRunKind,
-  hasObjectives,
-  type JournalLineOf,
-} from '../../report/journal-summary.ts'
-import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
-import { hours, parseInstant } from '../../units.ts'
-import { formatResumeCommand } from '../output/run-messages.ts'
+import { type JournalContents, type JournalLine, readJournal } from '../engine/journal.ts'
+import { readRunEnd } from '../engine/old-journals.ts'
+import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
+import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
+import type { RunMeasurements } from '../judgement/run-statistics.ts'
+import { kdr } from '../model/kdr-command.ts'
+import { toSharedIdentity } from '../model/node.ts'
+import { isIncomplete } from '../model/verdict.ts'
+import type { RunFolder, RunStore, SharedRunInfo } from '../ports/run-store.ts'
+import { hours, parseInstant } from '../units.ts'
+import { type FinishedRun, findDrillFailure, getRunKind, hasObjectives, type JournalLineOf } from './journal-summary.ts'
 
 export interface RunSummary {
   readonly run: string
@@ -51,7 +44,9 @@ const findRunEnd = (
   if (last?.type !== 'run.finished') return null
   const end = readRunEnd(last, lines)
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
-  return started?.platform === 'simulated' && last.hint !== null ? { ...end, hint: formatResumeCommand(started) } : end
+  return started?.platform === 'simulated' && last.hint !== null
+    ? { ...end, hint: kdr('drill', started.scenario, '--simulated') }
+    : end
 }
 
 /** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
@@ -132,7 +127,8 @@ export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: 
  * current state. A simulated cluster ends with its drill.
  */
 export const acceptsResume = ({ state, started, folded, finished }: RunSummary): boolean =>
-  started?.platform === 'store' || started?.platform === 'simulated' || started?.scenario === VERIFY_RUNBOOK_ID
+  started !== null &&
+  (started.platform === 'store' || started.platform === 'simulated' || getRunKind(started) === 'verification')
     ? false
     : state === 'unfinished' ||
       (folded !== null &&

@@ -1,9 +1,7 @@
 // Shares a run with the team while it goes on, and decides how long the run may wait for that: the worker process makes
 // the requests. A run waits for a store only while that answers at once. The exception is its first answer, without
 // which no second run could be refused: that gets a second, beside the preflight.
-import { findLastTurn, type RunTurn, toTurnFileName } from '../../backup/runs/journal-copy.ts'
-import type { RunConflict } from '../../backup/runs/shared-run.ts'
-import { describeTeamLock } from '../../backup/runs/team-lock.ts'
+
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -13,8 +11,10 @@ import { poll } from '../../ports/retry.ts'
 import type { RunSharing, TeamLock } from '../../ports/run-store.ts'
 import type { ProcessIdentity } from '../../ports/workers.ts'
 import { type Millis, seconds } from '../../units.ts'
-import type { Team } from '../wiring/team.ts'
-import type { TeamWorker } from '../wiring/team-worker.ts'
+import { findLastTurn, type RunTurn, toTurnFileName } from './journal-copy.ts'
+import type { RunConflict } from './shared-run.ts'
+import { describeTeamLock } from './team-lock.ts'
+import type { TeamWorker } from './worker-calls.ts'
 
 /** A store answers at once if one of its last three answers took less than this. */
 const PROMPT_MS: Millis = 300
@@ -62,7 +62,7 @@ const toLostError = (conflict: RunConflict, run: string): KdrError => {
 }
 
 interface RunSharingSetup {
-  readonly team: Pick<Team, 'where' | 'owed'>
+  readonly team: { readonly where: string; readonly owed: { write(name: string, turn: RunTurn): void } }
   readonly worker: TeamWorker
   readonly clock: Clock
   readonly process: ProcessIdentity

@@ -3,14 +3,14 @@ import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { createFileRunStore } from '../../../../src/adapters/system/run-store.ts'
+import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import {
   describeUnreadableRun,
   findLatestResumableRun,
   listPastRtoSeconds,
   listRunSummaries,
-} from '../../../../src/cli/run/history.ts'
-import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../helpers/runs.ts'
+} from '../../../src/report/history.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
 let root = ''
 beforeEach(() => {

@@ -3,7 +3,7 @@
 import type { Command } from 'commander'
 import type { ExitName } from '../errors.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
-import type { CommonOptions, Flag, FlagTable, OptionsOf } from './flags.ts'
+import { CLUSTER_FLAGS, type CommonOptions, type Flag, type FlagTable, type OptionsOf } from './flags.ts'
 import type { Interruption } from './signals.ts'
 import type { GlobalOptions, OutputFormat, Terminal } from './terminal.ts'
 
@@ -56,15 +56,11 @@ export interface CommandModule {
 /** The cluster as the command names it, before kdr has looked it up. */
 export const readRequestedCluster = ({ globals, options }: Invocation): CommandSelection['cluster'] => {
   const { cluster: name, config } = globals
-  const { context, namespace, project, bootstrap, commandConfig, kafkaUser } = options
-  const given = {
-    cluster: name,
-    context,
-    namespace,
-    project,
-    bootstrap,
-    'command-config': commandConfig,
-    'kafka-user': kafkaUser,
-  }
-  return { name, config, flags: Object.entries(given).flatMap(([flag, value]) => (value ? [`--${flag}`, value] : [])) }
+  const given: Readonly<Record<string, string | readonly string[] | undefined>> = { ...options, cluster: name }
+  const flags = ['--cluster', ...Object.keys(CLUSTER_FLAGS)].flatMap((syntax) => {
+    const [flag = ''] = syntax.split(' ')
+    const value = given[flag.slice(2).replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase())]
+    return [value || []].flat().flatMap((each) => [flag, each])
+  })
+  return { name, config, flags }
 }

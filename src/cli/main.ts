@@ -2,7 +2,7 @@
 import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, type KdrError, usageError } from '../errors.ts'
-import { kdr, setCommandSelection } from '../model/kdr-command.ts'
+import { formatKdrCommand, kdr, setCommandSelection } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
@@ -43,7 +43,7 @@ const resolveOutputFormat = (
     if (formats.includes(globals.output)) return globals.output
     throw usageError(
       `kdr ${path} has no --output ${globals.output}; it has ${formats.join(', ')}`,
-      `kdr ${path} --help`,
+      formatKdrCommand([...path.split(' '), '--help']),
     )
   }
   const preferred = environment['KDR_OUTPUT']

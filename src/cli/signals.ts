@@ -5,7 +5,7 @@ import { compact } from '../collections.ts'
 import type { EventSink, RunEvent } from '../engine/events.ts'
 import type { InterruptSource } from '../engine/interaction.ts'
 import { EXIT_CODES, KdrError } from '../errors.ts'
-import { shellQuote } from '../model/escaping.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { SIGNAL_EXITS, type SignalName } from '../model/verdict.ts'
 import { formatResumeCommand } from './output/run-messages.ts'
 
@@ -52,7 +52,7 @@ const formatForcedExit = (state: RunProgressState): readonly string[] =>
     state.effect === null && state.title !== null && `The current step was: ${state.title}.`,
     ...(state.run === null
       ? []
-      : [`Show the run: kdr runs show ${shellQuote(state.run)}`, `Go on:        ${state.resumeCommand}`]),
+      : [`Show the run: ${kdr('runs', 'show', state.run)}`, `Go on:        ${state.resumeCommand}`]),
   ])
 
 /** Exit code of a command that a signal ended. */

@@ -10,6 +10,7 @@ import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets } from '../engine/redact.ts'
 import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { escapeControlChars } from '../model/escaping.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { countColumns, type Footer, type PinnedFooter, Screen } from './screen.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
@@ -207,7 +208,7 @@ const getErrorHint = (error: unknown): string | null => {
   if (error instanceof KdrError) return error.hint ?? null
   if (!(error instanceof Error)) return BUG_HINT
   if (error.name === 'TimeoutError')
-    return 'run the command again; if it fails again, kdr diagnose shows what does not answer'
+    return `run the command again; if it fails again, ${kdr('diagnose')} shows what does not answer`
   if (hasCode(error, 'ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO'))
     return 'free space there, or check who may write there'
   return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT

@@ -5,6 +5,7 @@ import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
+import { kdr } from '../model/kdr-command.ts'
 import type { Known } from '../model/known.ts'
 import type { PodSelectors } from '../model/node.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
@@ -94,7 +95,9 @@ const readNamedConfigFile = (file: string, cwd: string): ConfigFileText => {
   if (text !== null) return { path, text }
   const twin = swapYamlExtension(path)
   const hint =
-    twin !== path && existsSync(twin) ? `${twin} exists: name that file` : 'kdr config init writes a commented example'
+    twin !== path && existsSync(twin)
+      ? `${twin} exists: name that file`
+      : `${kdr('config', 'init')} writes a commented example`
   throw usageError(`there is no configuration file ${path}`, hint, 'config-not-found')
 }
 

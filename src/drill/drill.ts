@@ -6,6 +6,7 @@ import { Journal } from '../engine/journal.ts'
 import { executeRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
+import { kdr } from '../model/kdr-command.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, listSurveyedBrokerIds, nameVerdict, type Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -199,12 +200,15 @@ const pollDiagnosis = (
 }
 
 const notHealthyError = (survey: Survey, diagnosis: Diagnosis, { ports }: DiagnosisDeps): KdrError => {
-  const labHint = ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'
+  const labHint =
+    ports.platform.kind === 'kubernetes'
+      ? ''
+      : `; for a lab: ${kdr('lab', 'down', '--name', 'NAME')}, then start the drill again`
   const why = `${nameVerdict(diagnosis.verdict, survey)}, ${diagnosis.because}`
   return new KdrError(`the cluster is not healthy, so the drill does not break it: ${why}`, {
     code: 'not-healthy',
     exit: 'refused',
-    hint: `kdr diagnose says how to repair it${labHint}`,
+    hint: `${kdr('diagnose')} says how to repair it${labHint}`,
   })
 }
 

@@ -10,14 +10,11 @@ import type { JudgedRun } from './verdict.ts'
 
 type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'diagnose' | 'interrupt'>
 
-/** Times and counts differ between two endings of the same kind. */
-const stripNumbers = (text: string): string => text.replaceAll(/[\d.]+(?: ?(?:ms|s|min|h)\b ?)?/g, '')
-
-const adviseResume = ({ past, failure }: RunContext, { exit, why }: JudgedRun): string | null => {
+const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): string | null => {
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
   const resume = kdr('runs', 'resume', past.run)
   if (failure === null) return resume
-  if (past.endedBecause !== null && stripNumbers(past.endedBecause).startsWith(stripNumbers(why)))
+  if (past.lastFailure?.key === failure.key && past.lastFailure.kind === failure.kind)
     return `this run has ended like this before: repair the cause above by hand, then ${resume}`
   return failure.kind === 'deadline' || failure.kind === 'unknown' ? resume : `repair the cause above, then ${resume}`
 }

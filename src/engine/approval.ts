@@ -348,6 +348,7 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
     step: step.id,
     key,
     why: 'declined and left out: the recovery does not need it',
+    declined: true,
   })
   context.declinedSteps.push(preview)
 }

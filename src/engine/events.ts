@@ -158,7 +158,7 @@ type DurableEntry<Word> =
       /** The step has found nothing that the operator must know. */
       readonly routine?: boolean
     } & StepFindings)
-  | (StepEventFields & { readonly type: 'step.nothing'; readonly why: string })
+  | (StepEventFields & { readonly type: 'step.nothing'; readonly why: string; readonly declined?: true })
   | (StepEventFields & {
       readonly type: 'step.failed'
       readonly title?: string

@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto'
 import { isPlainObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
+import { kdr } from '../model/kdr-command.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
 import { formatInstant, parseInstant } from '../units.ts'
@@ -343,7 +344,7 @@ export class Journal {
         code: 'journal-failed',
         hint:
           'free some disk space there, or copy its state folder to another disk and set XDG_STATE_HOME to that; ' +
-          'then run kdr runs resume',
+          `then run ${kdr('runs', 'resume')}`,
         cause: error,
       })
     }

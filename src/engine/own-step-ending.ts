@@ -2,7 +2,7 @@
 // Alerts that one step has silenced must not stay silent unnoticed.
 import { compact, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
-import { shellQuote } from '../model/escaping.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { isAfterRun, type OwnStep } from '../model/own-steps.ts'
 import { isIncomplete, listOwnStepRemarks, nameOutcome } from '../model/verdict.ts'
 import type { RunContext } from './context.ts'
@@ -118,7 +118,7 @@ export const finishOwnSteps = async (
   const verdict = { ...end.verdict, ownSteps }
   const [first] = undone
   if (!isSuccess || first === undefined) return { ...end, why, verdict }
-  const resume = `kdr runs resume ${shellQuote(context.past.run)}`
+  const resume = kdr('runs', 'resume', context.past.run)
   return {
     ...end,
     why,

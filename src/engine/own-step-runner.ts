@@ -2,7 +2,7 @@
 // done. So its state is read from the journal, and where that has no result, only the operator can decide.
 import { compact, isPlainObject, unique } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { shellQuote } from '../model/escaping.ts'
+import { kdr } from '../model/kdr-command.ts'
 import {
   fillInFacts,
   isAfterRun,
@@ -227,7 +227,7 @@ export class OwnStepRunner {
   }
 
   #formatResume({ own }: OwnStepTurn, answer: OwnStepAnswer): string {
-    return `kdr runs resume ${shellQuote(this.#context.past.run)} --step ${own.id}=${answer}`
+    return kdr('runs', 'resume', this.#context.past.run, '--step', `${own.id}=${answer}`)
   }
 
   /** Never answers `stop`: that throws `RunHalt`. */

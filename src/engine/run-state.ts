@@ -60,8 +60,8 @@ export interface RunState
   /** The alerts that the run may have opened, oldest first. */
   readonly alerts: readonly OpenedAlert[]
   readonly finished: { readonly outcome: string; readonly exitCode: number } | null
-  /** Why the last process of the run ended, also after a resume; null: none has ended. */
-  readonly endedBecause: string | null
+  /** The last failure of a step, also after a resume; null: there was none. */
+  readonly lastFailure: { readonly key: string; readonly kind: string } | null
 }
 
 const createRunStateDraft = () => ({
@@ -79,7 +79,7 @@ const createRunStateDraft = () => ({
   /** Proofs from before the last resume that kdr has not repeated yet. */
   unrepeated: new Set<string>(),
   finished: null as RunState['finished'],
-  endedBecause: null as RunState['endedBecause'],
+  lastFailure: null as RunState['lastFailure'],
 })
 type RunStateDraft = ReturnType<typeof createRunStateDraft>
 
@@ -187,6 +187,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         if (line.kind !== 'unknown') draft.steps.set(line.key, { status: 'failed', target: null, effect: 'read' })
         return
       }
+      draft.lastFailure = { key: line.key, kind: line.kind }
       if (past?.effect === 'probe') invalidateProofs(draft)
       // A failed act stays an open intent: only the live system can show whether it happened.
       if (past?.status === 'intent') return
@@ -198,7 +199,6 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       return
     case 'run.finished':
       draft.finished = { outcome: line.outcome, exitCode: line.exitCode }
-      draft.endedBecause = line.why
       return
     case 'run.resumed':
       draft.finished = null

@@ -5,6 +5,7 @@ import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { splitChecksum, withChecksum } from '../model/checksum.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { shellQuote } from '../model/escaping.ts'
+import { kdr, nameCommand } from '../model/kdr-command.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import { raceAbort } from '../ports/async.ts'
@@ -108,7 +109,7 @@ const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise
     journal.record({
       type: 'note',
       kind: 'no-survey',
-      text: `no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}`,
+      text: `no survey was saved before the run, so ${nameCommand('assess')} needs an earlier one: ${errorMessage(why)}`,
     })
   if (timeout !== undefined)
     journal.record({
@@ -234,7 +235,7 @@ export const resumeRun = async <Options>(
     throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, {
       code: 'run-finished',
       exit: 'usage',
-      hint: `kdr runs show ${shellQuote(run)}`,
+      hint: kdr('runs', 'show', run),
     })
   const parts = deps.scenario.steps(deps.options)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)

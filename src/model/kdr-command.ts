@@ -5,14 +5,14 @@ import { type Millis, minutes, seconds } from '../units.ts'
 import { shellQuote } from './escaping.ts'
 
 /**
- * `cluster`: all flags that name a cluster. `name`: only `--cluster`. `run`: neither, if the command has the id of a
- * run, whose journal names the cluster.
+ * `cluster`: all flags that name a cluster. `name`: only `--cluster`. `argument`: neither, if the command has an
+ * argument, which names a run or a pair.
  */
-type Selector = 'cluster' | 'name' | 'run' | 'config' | 'store' | 'timeout'
+type Selector = 'cluster' | 'name' | 'argument' | 'config' | 'store' | 'timeout'
 
 const ON_CLUSTER: readonly Selector[] = ['cluster', 'config', 'store', 'timeout']
 const ON_STORE: readonly Selector[] = ['name', 'config', 'store']
-const ON_PAIR: readonly Selector[] = ['config', 'store', 'timeout']
+const ON_PAIR: readonly Selector[] = ['argument', 'name', 'config', 'store', 'timeout']
 
 /** Every command, and the parts of the selection that it gets. */
 export const COMMAND_SELECTORS = {
@@ -27,9 +27,9 @@ export const COMMAND_SELECTORS = {
   drill: ['config'],
   'runs list': ['config', 'store'],
   'runs show': ['config', 'store'],
-  'runs report': ['run', ...ON_STORE],
-  'runs handover': ['run', ...ON_STORE, 'timeout'],
-  'runs resume': ['run', ...ON_CLUSTER],
+  'runs report': ['argument', ...ON_STORE],
+  'runs handover': ['argument', ...ON_STORE, 'timeout'],
+  'runs resume': ['argument', ...ON_CLUSTER],
   'runs sync': ['config', 'store'],
   objectives: ['config', 'store'],
   contacts: ['name', 'config'],
@@ -107,9 +107,9 @@ const LOCATING_FLAGS = ['--bootstrap', '--namespace', '--context', '--project']
 
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
-  if (selectors.includes('run') && words[2]?.startsWith('-') === false) return []
+  if (selectors.includes('argument') && words[words[0] === 'runs' ? 2 : 1]?.startsWith('-') === false) return []
   if (words.some((word) => LOCATING_FLAGS.includes(word))) return []
-  if (selectors.includes('run') && pair !== undefined) return ['--cluster', pair]
+  if (selectors.includes('argument') && pair !== undefined) return ['--cluster', pair]
   const byName = name === undefined ? [] : ['--cluster', name]
   if (selectors.includes('cluster')) return flags ?? byName
   return selectors.includes('name') ? byName : []
@@ -130,7 +130,7 @@ export const addSelection = (words: readonly string[], cluster = selection?.clus
     value === undefined || !selectors.includes(name) || words.includes(`--${name}`) ? [] : [`--${name}`, value]
   return [
     ...(at < 0 ? [...words, ...clusterFlags] : words.toSpliced(at, 2, ...clusterFlags)),
-    ...flag('config', selection?.config ?? (selectors.includes('run') ? undefined : selection?.cluster?.config)),
+    ...flag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
     ...flag('store', selection?.store),
     ...flag('timeout', selection?.timeout === undefined ? undefined : formatTimeout(selection.timeout)),
   ]

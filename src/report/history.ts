@@ -155,7 +155,7 @@ export const findLatestResumableRun = (
   const found = open.find(({ started }) => flagValues.every((each) => started?.clusterFlags?.includes(each))) ?? open[0]
   if (found !== undefined) return found
   const where = cluster === undefined ? '' : ` on ${cluster}`
-  throw usageError(`there is no unfinished run${where}`, 'kdr runs list', 'no-unfinished-run')
+  throw usageError(`there is no unfinished run${where}`, kdr('runs', 'list'), 'no-unfinished-run')
 }
 
 /** Outcomes that count. A declined or refused run recovered nothing and did not try to. */
@@ -222,10 +222,10 @@ const findLatestIncident = (runs: readonly RunSummary[], cluster: string | undef
     runs.find(({ started }) => started !== null && hasObjectives(getRunKind(started))) ??
     runs[0]
   if (found !== undefined) return found
-  if (cluster !== undefined) throw usageError(`there is no run on ${cluster}`, 'kdr runs list', 'run-not-found')
+  if (cluster !== undefined) throw usageError(`there is no run on ${cluster}`, kdr('runs', 'list'), 'run-not-found')
   throw usageError(
     'there are no runs yet',
-    'kdr drill single-broker makes one, on a disposable cluster',
+    `${kdr('drill', 'single-broker')} makes one, on a disposable cluster`,
     'run-not-found',
   )
 }

@@ -199,7 +199,7 @@ const describeDecisions = (group: ItemGroup<ReportDecision>, report: IncidentRep
   const { what, why, effect } = first
   if (isRoutineApproval(first) && group.length > 1)
     return `${what}, and what followed${formatRepeats(group, 'approval', report)}`
-  const hasReason = why !== null && (effect === undefined ? !what.startsWith('Declined: ') : effect === 'lose-data')
+  const hasReason = why !== null && (effect === undefined ? first.declined !== true : effect === 'lose-data')
   return `${what}${hasReason ? `. ${capitalizeSentence(why)}` : ''}${formatRepeats(group, 'time', report)}`
 }
 

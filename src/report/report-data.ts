@@ -21,6 +21,7 @@ export interface ReportDecision {
   readonly why: string | null
   /** Only of an approved change. `why` then has what the question said about the change. */
   readonly effect?: Effect
+  readonly declined?: true
 }
 
 /** A part of the run on its time line. A phase that went on after a resume has several spans. */

@@ -5,6 +5,7 @@ import { compact, unique } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
 import { isRoutineResult, readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { getGuardName } from '../model/guards.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
 import { isIncomplete } from '../model/verdict.ts'
@@ -149,7 +150,7 @@ const listActionItems = (
 const listPreventionMeasures = ({ earlier, scenario, kind }: IncidentReportDraft): IncidentReport['prevention'] => {
   const drills = earlier?.drills.runs ?? 0
   const history = drills === 0 ? 'no earlier drill' : `${drills} so far`
-  const practice = `Practise this recovery every month: kdr drill ${isPairRunKind(scenario) ? 'failover' : scenario} (${history} on this machine)`
+  const practice = `Practise this recovery every month: ${kdr('drill', isPairRunKind(scenario) ? 'failover' : `${scenario}`)} (${history} on this machine)`
   return { infrastructure: [], automation: [], training: kind === 'recovery' ? [practice] : [] }
 }
 

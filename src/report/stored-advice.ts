@@ -8,7 +8,8 @@ const COMMAND_PATTERN = new RegExp(
     String.raw`(?: --follow| --dry-run| -v| --[a-z-]+ [\w.,:/@=-]*[\w/])*)(?=[,;:.)]*(?: (?!-)|$))`,
   'g',
 )
-const SELECTING_FLAG_PATTERN = / --(?:bootstrap|namespace|context|project|kafka-user|command-config|config) \S+/g
+const SELECTING_FLAG_PATTERN =
+  / --(?:bootstrap|namespace|context|release|project|kafka-user|command-config|config) \S+/g
 
 /** The advice with its commands printed again, for the reader's selection. */
 export const reprintStoredAdvice = (hint: string | null): string | null =>

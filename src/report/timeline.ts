@@ -184,6 +184,7 @@ const toGateDecision = (
     what: `${line.approved ? '' : 'Declined: '}${stripGateSuffix(sentence)}`,
     why: changes.length === 0 ? null : capitalizeSentence(changes.join('; ')),
     ...(line.approved && gate !== undefined && { effect: gate.effect }),
+    ...(!line.approved && { declined: true }),
   }
 }
 

@@ -6,6 +6,7 @@ import { compact, unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
@@ -93,7 +94,7 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
   // Where no disk is empty, none is created: these are the nodes of one cluster, and they only need a start.
   if (!disks.some(({ volume }) => isVolumeProvenEmpty(volume))) return
   const old = disks.find(({ volume }) => volume.state.known && !isVolumeProvenEmpty(volume))
-  const hint = 'kdr diagnose shows how to keep the data. If you do not need it, remove the container and the volume'
+  const hint = `${kdr('diagnose')} shows how to keep the data. If you do not need it, remove the container and the volume`
   if (old !== undefined) throw oldDataError(old.node, old.volume, 'holds data', hint)
 }
 

@@ -4,6 +4,7 @@
 import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { findKafkaLogsDir, readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
@@ -166,7 +167,7 @@ export const openHosts = ({
     if (paths.length === 0)
       throw new KdrError(`kdr does not know the data folders of ${name}`, {
         code: 'data-unreachable',
-        hint: 'kdr diagnose -v says why',
+        hint: `${kdr('diagnose', '-v')} says why`,
       })
     return paths
   }

@@ -116,6 +116,9 @@ export const KUBE_UNAUTHORIZED = {
   hint: 'log in again, and try kubectl auth whoami',
 }
 
+export const isKubeUnauthorized = (error: unknown): boolean =>
+  error instanceof KdrError && error.cause instanceof ApiException && error.cause.code === 401
+
 const formatAction = ({ verb, resource, name, namespace }: KubeAction, defaultNamespace: string): string => {
   const where = namespace === null ? '' : ` in namespace ${namespace ?? defaultNamespace}`
   return `${verb} ${resource}${name === undefined ? '' : ` ${name}`}${where}`

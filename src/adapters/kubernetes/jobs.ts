@@ -12,7 +12,7 @@ import {
 } from '../../ports/workers.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
-import { KDR_FIELD_MANAGER, KUBE_UNAUTHORIZED, type KubeClient, openKubeClient } from './client.ts'
+import { isKubeUnauthorized, KDR_FIELD_MANAGER, type KubeClient, openKubeClient } from './client.ts'
 import {
   describeWorkerFailure,
   findEndBehindSidecars,
@@ -315,7 +315,7 @@ const MESH_CONTAINER_NAMES = ['istio-proxy', 'linkerd-proxy']
 const ifDenied =
   <T>(fallback: T) =>
   (error: unknown): T => {
-    if (!hasCode(error, 'forbidden') || errorMessage(error).includes(KUBE_UNAUTHORIZED.text)) throw error
+    if (!hasCode(error, 'forbidden') || isKubeUnauthorized(error)) throw error
     return fallback
   }
 

@@ -17,8 +17,8 @@ import {
   UndecidedError,
 } from '../../engine/step.ts'
 import { type ExitName, errorMessage, KdrError, onCode, usageError } from '../../errors.ts'
-import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { escapeControlChars } from '../../model/escaping.ts'
+import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
@@ -166,7 +166,7 @@ const renderRepeatedSteps = <O>(
   return [
     '',
     'No steps here: the example of this page has none. ' +
-      `\`kdr recover ${scenario.id} --dry-run\` shows them for your cluster.`,
+      `\`${kdr('recover', scenario.id, '--dry-run')}\` shows them for your cluster.`,
   ]
 }
 
@@ -207,7 +207,7 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
   }
 }
 
-const SUBJECT_ARGUMENTS = { topic: ' NAME', group: ' --group NAME' } as const
+const SUBJECT_ARGUMENTS = { topic: ['NAME'], group: ['--group', 'NAME'] } as const
 
 const renderKdrCommands = <O>({
   scenario,
@@ -217,12 +217,15 @@ const renderKdrCommands = <O>({
   survey,
 }: RunbookPageView<O>): readonly string[] => {
   const words = isPairRunKind(scenario.id) ? scenario.id.replace('-', ' --').split(' ') : ['recover', scenario.id]
-  const command = (survey === null ? words : nameNextCommand(words, survey)).join(' ')
-  const on = cluster === null ? '' : ` ${cluster.flags.map(shellQuote).join(' ')}`
-  const recover = `kdr ${command}${subject === undefined ? '' : SUBJECT_ARGUMENTS[subject]}${on}`
+  const format = (...command: readonly string[]) => formatKdrCommand(command, cluster ?? undefined)
+  const recover = [
+    ...(survey === null ? words : nameNextCommand(words, survey)),
+    ...(subject ? SUBJECT_ARGUMENTS[subject] : []),
+  ]
+  const resume = kdr('runs', 'resume', ...(isPairRunKind(scenario.id) ? ['RUN'] : []))
   const commands = byHand
-    ? [`kdr diagnose${on} --watch`]
-    : [`kdr diagnose${on}`, `${recover} --dry-run`, recover, 'kdr runs resume']
+    ? [`${format('diagnose')} --watch`]
+    : [format('diagnose'), `${format(...recover)} --dry-run`, format(...recover), resume]
   return ['## With kdr', ...formatCommandBlock(commands)]
 }
 
@@ -339,7 +342,7 @@ const renderClusterPage = async (
     throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${entry.id}`, {
       code: 'nothing-seen',
       exit: 'unknown',
-      hint: 'kdr show <scenario> --offline prints the page without a cluster',
+      hint: `${kdr('show', 'SCENARIO', '--offline')} prints the page without a cluster`,
     })
   const options = buildScenarioOptions(world.settings, {
     ...invocation.options,
@@ -444,7 +447,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { args, options, terminal } = invocation
   const print = (page: string): void => terminal.out(...wrapMarkdownPage(page, terminal))
   if (options.planned && args[0] !== 'failover')
-    throw usageError('--planned applies to failover only', 'kdr show failover --planned')
+    throw usageError('--planned applies to failover only', kdr('show', 'failover', '--planned'))
   const id = options.planned ? 'failover-planned' : args[0]
   if (isPairRunKind(id)) {
     print(await renderPairPage(invocation, id))

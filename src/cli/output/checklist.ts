@@ -135,7 +135,7 @@ export class Checklist {
       case 'step.settled':
         return this.#formatResult(event)
       case 'step.nothing':
-        if (event.why.startsWith('declined')) return this.#formatEntry(style.none, key, event.why)
+        if (event.declined) return this.#formatEntry(style.none, key, event.why)
         if (this.#announced.has(key)) return this.#formatEntry(style.none, key, `not needed: ${event.why}`)
         return verbose ? this.#formatEntry(style.none, key, `nothing to do: ${event.why}`) : []
       case 'step.failed':

@@ -159,7 +159,7 @@ export const withPairRun = async <T>(
   }
   const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
   const target = kind === 'failback' ? primary : standby
-  refineCommandSelection({ cluster: { name: target.cluster, config: invocation.globals.config } })
+  refineCommandSelection({ cluster: { name: target.cluster, pair: name, config: invocation.globals.config } })
   const configured = Object.entries(run.world.settings.thresholds).filter(([, value]) => value !== undefined)
   const thresholds = { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) }
   try {

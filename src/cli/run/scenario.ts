@@ -12,7 +12,7 @@ import {
 import type { Runbook } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
@@ -27,7 +27,7 @@ export const resolveScenario = (id: string | undefined): Scenario => {
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,
-    isPairRunKind(id) ? `kdr ${id.replace('-', ' --')}` : `scenarios: ${ids.join(', ')}`,
+    isPairRunKind(id) ? formatKdrCommand(id.replace('-', ' --').split(' ')) : `scenarios: ${ids.join(', ')}`,
     'scenario-not-found',
   )
 }

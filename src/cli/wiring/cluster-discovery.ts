@@ -7,6 +7,7 @@ import { compact, omitUndefined } from '../../collections.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { formatKdrCommand } from '../../model/kdr-command.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatTable } from '../output/text.ts'
@@ -347,8 +348,7 @@ export const ambiguousClusterError = (
     (row) => `  ${row}`,
   )
   const [first] = found
-  const exampleFlags = first === undefined ? '' : formatClusterFlags(first)
-  const hint = `add the flags of one of them, as in kdr diagnose ${exampleFlags}`
+  const hint = `add the flags of one of them, as in ${formatKdrCommand(['diagnose'], first)}`
   return noClusterError(
     'no cluster was named, and kdr found several',
     [...rows, ...filterFailedSearches(searches).map(formatClusterSearch)],

@@ -2,6 +2,7 @@
 // The log lines behind the classes are the survey's `LogSignal`s.
 import { compact } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type ManualRepair } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -248,8 +249,8 @@ const classifyRunning: FailureRule = (facts) => {
       'unknown',
       'no',
       status.because,
-      'check the network, TLS and login between kdr and the broker: kdr doctor. ' +
-        'If the broker hangs, its registration soon expires, and kdr diagnose names its recovery',
+      `check the network, TLS and login between kdr and the broker: ${kdr('doctor')}. ` +
+        `If the broker hangs, its registration soon expires, and ${kdr('diagnose')} names its recovery`,
       node.state.by,
     )
   // It serves requests, so it is past the recovery of its logs.

@@ -6,6 +6,7 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -236,7 +237,7 @@ export const startFailedBroker = ({
       const now = await world.survey()
       const { broker, member: name } = from.value()
       const moved = describeBrokerMove(now, from.value())
-      if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
+      if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
       const { node, state } = observeNode(now, name) ?? {}
       if (node === undefined) return unknownNodeState(name)
       if (isAutoRestarting(node)) return { nothing: `the platform is starting ${name}` }
@@ -292,7 +293,7 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       const now = await world.survey()
       const { broker, member: name } = from.value()
       const moved = describeBrokerMove(now, from.value())
-      if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
+      if (moved !== null) return { blocked: moved, hint: kdr('diagnose') }
       const node = findNodeByName(now, name)
       if (node === undefined || !node.waiting.known || !node.uid.known)
         return { unknown: `kdr cannot see whether ${name} is on its network` }

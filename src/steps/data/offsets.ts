@@ -14,8 +14,8 @@ import {
 } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -61,7 +61,7 @@ const checkPastOffsets = async (
 ): Promise<StepResolution<{ readonly valid: readonly PastOffset[]; readonly warnings: readonly string[] }>> => {
   const { topics, hidden } = await readTopicIds(world, past, signal)
   if (hidden !== undefined)
-    return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: 'kdr doctor' }
+    return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: kdr('doctor') }
   const warnings = new Set<string>()
   const same = past.filter(({ topic, partition, topicId }) => {
     const now = topics.get(topic)
@@ -73,7 +73,7 @@ const checkPastOffsets = async (
       now === undefined
         ? 'no longer exists'
         : `was created again after ${name}, so its old offsets lead to other records`
-    if (!isSame) warnings.add(`${topic} ${state}: kdr sets no offset there; see kdr recover topic ${shellQuote(topic)}`)
+    if (!isSame) warnings.add(`${topic} ${state}: kdr sets no offset there; see ${kdr('recover', 'topic', topic)}`)
     else if (now.id === null || topicId === null)
       warnings.add(`without topic ids, kdr cannot tell whether ${topic} was created again`)
     return isSame
@@ -87,7 +87,7 @@ const checkPastOffsets = async (
     const [start, end] = [starts[index]?.offset, ends[index]?.offset]
     const partition = formatPartition(at)
     if (start?.known !== true || end?.known !== true)
-      return { unknown: `the offsets of ${partition} could not be read`, hint: 'kdr diagnose' }
+      return { unknown: `the offsets of ${partition} could not be read`, hint: kdr('diagnose') }
     if (at.offset > end.value)
       warnings.add(`${partition} ends at ${end.value}, before the old offset ${at.offset}: kdr sets no offset there`)
     else valid.push({ ...at, offset: maxOffset(at.offset, start.value) })
@@ -108,10 +108,10 @@ const resolveOffsetPlan = async (
   const signal = world.clock.deadline(hours(1))
   const opened = await openStore()
   const groups = getAccessPart(await world.survey(), 'groups')
-  if (!groups.known) return { unknown: `consumer groups could not be read: ${groups.why}`, hint: 'kdr doctor' }
+  if (!groups.known) return { unknown: `consumer groups could not be read: ${groups.why}`, hint: kdr('doctor') }
   const existing = groups.value.get(group)
   if (existing?.unreadable !== undefined)
-    return { unknown: `the offsets of ${group} could not be read: ${existing.unreadable}`, hint: 'kdr doctor' }
+    return { unknown: `the offsets of ${group} could not be read: ${existing.unreadable}`, hint: kdr('doctor') }
   const committed = Array.from(existing?.offsets ?? [], ([at, position]) => ({ ...at, ...position }))
   const { clusterId, topics } = await readTopicIds(world, committed, signal)
   const current = committed.map((at) => ({ ...at, topicId: topics.get(at.topic)?.id ?? null }))
@@ -217,7 +217,7 @@ export const setOffsets = (plan: Decision<OffsetPlan>): Step =>
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
       const offsets = listUnsetOffsets(await world.survey(), plan.value())
-      if (offsets === null) return { unknown: 'consumer groups could not be read', hint: 'kdr doctor' }
+      if (offsets === null) return { unknown: 'consumer groups could not be read', hint: kdr('doctor') }
       return offsets.length === 0
         ? { nothing: 'the group already has these offsets' }
         : { target: { group: plan.value().group, offsets } }

@@ -19,7 +19,7 @@ import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import type { GroupContents } from '../../model/contents.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { mapKnown } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -116,7 +116,7 @@ export const saveLiveTopic = (incident: Decision<TopicIncident>, openStore: Reco
     },
     preview: ({ topic }) => ({
       sentence: `back up ${topic} into the store`,
-      commands: [`kdr backup create --topic ${shellQuote(topic)}`],
+      commands: [kdr('backup', 'create', '--topic', topic)],
     }),
     act: async (world, { topic }, signal) => {
       const { name, records } = await saveCopy(world, openStore, { topics: [topic] }, signal)
@@ -177,7 +177,7 @@ interface ReplacedTopic {
 
 const runAgainHint = (topic: string): string =>
   `stop the producers of ${topic} and end their transactions, ` +
-  'then run the same kdr recover topic again: it saves these records too'
+  `then run the same ${nameCommand('recover')} topic again: it saves these records too`
 
 const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): GuardRefusal | null => {
   const found = findLiveTopic(now, topic)
@@ -192,7 +192,7 @@ const checkRecordsSaved = (now: Survey, { topic, id, ends }: ReplacedTopic): Gua
 const checkOffsetsSaved = (now: Survey, topic: string, saved: SavedCopy | null): GuardRefusal | null => {
   const kept = saved?.onlyGroups ?? null
   if (kept === null) return null
-  const hint = 'when kdr doctor can read the groups, run the same kdr recover topic again: it saves their offsets'
+  const hint = `when ${kdr('doctor')} can read the groups, run the same ${nameCommand('recover')} topic again: it saves their offsets`
   const groups = getAccessPart(now, 'groups')
   if (!groups.known)
     return buildUnknownRefusal('SAVED', `the saved copy may lack offsets of groups: ${groups.why}`, [topic], hint)
@@ -269,7 +269,7 @@ const replaceTopic = async (world: WriteWorld, restore: RestoreContext, target: 
   }
   throw new KdrError(`a client creates ${topic} again each time that kdr deletes it (auto.create.topics.enable)`, {
     code: 'topic-not-created',
-    hint: 'stop every client that knows the topic, then run kdr runs resume',
+    hint: `stop every client that knows the topic, then run ${kdr('runs', 'resume')}`,
   })
 }
 

@@ -18,6 +18,7 @@ import { getKraftView, listBrokersOnNodes } from '../../judgement/survey-views.t
 import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -70,7 +71,7 @@ const isQuorumBack = (now: Survey): boolean => {
 /** null: no broker answers, so there is nothing that a backup could read. */
 const findBackupCommand = ({ brokers, target }: Survey): string | null =>
   valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
-    ? `kdr backup create --cluster ${shellQuote(target.cluster)}`
+    ? kdr('backup', 'create', '--cluster', target.cluster)
     : null
 
 const offerBackup = (command: string | null): readonly string[] =>
@@ -206,7 +207,7 @@ const nodesStoppedGuard: Guard<NodesTarget> = {
     const because = `${joinTruncated(left)} may still run, and would go on with its old metadata log`
     return left.every((name) => observeNode(now, name) === null)
       ? buildUnknownRefusal(MAJORITY_GUARD, because, left)
-      : buildRefusal(MAJORITY_GUARD, because, left, 'start a new run, which stops it: kdr recover quorum')
+      : buildRefusal(MAJORITY_GUARD, because, left, `start a new run, which stops it: ${kdr('recover', 'quorum')}`)
   },
 }
 
@@ -363,7 +364,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       if (empty.length > 0)
         return {
           blocked: `${joinTruncated(empty)} does not have the copy`,
-          hint: 'start a new run: kdr recover quorum',
+          hint: `start a new run: ${kdr('recover', 'quorum')}`,
         }
       brokers = listBrokersOnNodes(now, members)
       const unpause = compact(members.map((name) => planOperatedStart(now, name)?.unpause)).slice(0, 1)

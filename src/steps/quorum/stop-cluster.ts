@@ -16,6 +16,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgemen
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
@@ -36,7 +37,7 @@ export const quorumLostGuard = <T>(): Guard<T> => ({
   check: (now) => {
     const held = valueOr(getQuorumStatus(now), null)?.held
     if (held === true)
-      return buildRefusal(MAJORITY_GUARD, 'there is a quorum: no broker has to be stopped', [], 'kdr diagnose')
+      return buildRefusal(MAJORITY_GUARD, 'there is a quorum: no broker has to be stopped', [], kdr('diagnose'))
     return held === false ? null : buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell whether the quorum is lost', [])
   },
 })

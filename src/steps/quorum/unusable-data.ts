@@ -18,6 +18,7 @@ import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guard
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known, unknown, valueOr } from '../../model/known.ts'
 import type { LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -251,7 +252,7 @@ const foreignEnsembleGuard: Guard<NodeTarget> = {
     const held = valueOr(getQuorumStatus(now), null)?.held
     if (held === false) return null
     return held === true && now.clusterId.known
-      ? buildRefusal('CLUSTER', 'ZooKeeper has this cluster again', [member], 'kdr diagnose')
+      ? buildRefusal('CLUSTER', 'ZooKeeper has this cluster again', [member], kdr('diagnose'))
       : buildUnknownRefusal('CLUSTER', 'the data of ZooKeeper could not be read', [member])
   },
 }

@@ -58,11 +58,11 @@ const findVoteTransfer = (now: Survey, member: string): VoteTransfer | null => {
   return { member, id: voter.id, gone: voter.directoryId, fresh: replica.directoryId, listeners: voter.listeners }
 }
 
-const NO_QUORUM_YET = 'kdr reads the votes once there is a quorum'
+const NO_QUORUM_YET = { unknown: 'kdr reads the votes once there is a quorum' }
 
 const resolveVotes = (now: Survey): StepResolution<{ readonly votes: readonly VoteTransfer[] }> => {
   const quorum = getQuorumStatus(now)
-  if (!quorum.known || quorum.value.held !== true) return { unknown: NO_QUORUM_YET }
+  if (!quorum.known || quorum.value.held !== true) return NO_QUORUM_YET
   const voteless = quorum.value.members.flatMap(({ name, voteless: without }) => (without === true ? [name] : []))
   if (voteless.length === 0) return { nothing: 'every controller votes with its current disk' }
   const votes = voteless.flatMap((name) => findVoteTransfer(now, name) ?? [])
@@ -86,7 +86,7 @@ const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ reado
     resolve: async (world) => {
       if (failedQuorum.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
-      return 'unknown' in found && found.unknown === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET } : found
+      return found === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET.unknown } : found
     },
     summary: ({ votes }) =>
       `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote`,

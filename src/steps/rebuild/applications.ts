@@ -8,6 +8,7 @@ import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { buildForcibleRefusal, buildForcibleUnknown } from '../../judgement/guards/platform.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
@@ -60,7 +61,7 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
       if (!applications.known)
         return {
           unknown: `the applications could not be read: ${applications.why}`,
-          hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach',
+          hint: applications.hint ?? `${kdr('doctor')} shows what kdr cannot reach`,
         }
       const all = applications.value
         .filter(({ name, finished }) => !finished || order.includes(name))

@@ -9,6 +9,7 @@ import { act, type Decision, decide, type Step, type StepResolution } from '../.
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -95,7 +96,7 @@ const findGroupConflict = (
     `it has committed offset ${committedOffset(other)} for ${formatPartition(other)}, ` +
     `the backup has ${other.offset}`
   return {
-    why: behind ? `${why}: if the backup is right, set it with kdr recover offsets` : why,
+    why: behind ? `${why}: if the backup is right, set it with ${kdr('recover', 'offsets', '--group', 'NAME')}` : why,
     behind,
   }
 }
@@ -359,7 +360,7 @@ export const repairGroupOffsets = (): Step =>
     resolve: async (world) => {
       const groups = findGroupsBeyondLogEnd(await world.survey())
       if (groups === null)
-        return { unknown: 'the offsets of consumer groups or partitions could not be read', hint: 'kdr doctor' }
+        return { unknown: 'the offsets of consumer groups or partitions could not be read', hint: kdr('doctor') }
       return groups.length === 0 ? { nothing: 'no group is beyond a log end offset' } : { target: { groups } }
     },
     preview: ({ groups }, commands) => ({

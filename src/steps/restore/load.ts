@@ -47,14 +47,14 @@ import {
 
 const PARALLEL_FILLER_CHECKS = 8
 
-const FOREIGN_RECORD_HINT = `stop the clients that write to it; then ${FOREIGN_RECORDS_ADVICE}`
+const adviseStoppingWriters = (): string => `stop the clients that write to it; then ${FOREIGN_RECORDS_ADVICE}`
 
 const foreignRecordError = (plan: PartitionRestorePlan, offset: bigint): KdrError => {
   const partition = formatTargetPartition(plan)
   const message = `${partition} has a record at offset ${offset} that another client wrote: kdr deletes nothing there`
   return new KdrError(message, {
     code: 'foreign-write',
-    hint: FOREIGN_RECORD_HINT,
+    hint: adviseStoppingWriters(),
   })
 }
 

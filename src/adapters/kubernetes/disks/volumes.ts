@@ -11,6 +11,7 @@ import {
   METADATA_LOG_DIR,
   type ZooKeeperContent,
 } from '../../../model/disks.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import { type NodeVolume, parsePodOrdinal, STRANDED_PHASE, type VolumeBacking } from '../../../model/node.ts'
 import { buildClaimName, type ExpectedPod, getContainerEnv, getPodTemplate } from '../read/roster.ts'
@@ -247,7 +248,8 @@ const getKafkaDiskStates = (
   )
 }
 
-const LIST_VOLUMES_HINT = 'let kdr list persistentvolumes: kdr doctor prints the Role that is missing'
+const adviseListingVolumes = (): string =>
+  `let kdr list persistentvolumes: ${kdr('doctor')} prints the Role that is missing`
 
 /**
  * Without its claim, the data may still exist on a volume that was kept: kdr needs permission to list volumes to tell.
@@ -261,7 +263,7 @@ const getStateFromBacking = (
     return unknown(
       `there is no such volume claim, and kdr cannot see whether its volume was kept: ${volumes.why}`,
       volumes.by,
-      LIST_VOLUMES_HINT,
+      adviseListingVolumes(),
     )
   if (backing?.phase === 'Missing' || backing?.phase === 'Released')
     return known('gone', 'PersistentVolumeClaims: there is no such volume claim')

@@ -3,6 +3,7 @@
 // a manager.
 import type { V1ObjectMeta, V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterNode, ManagingTool, NodeWorkload } from '../../../model/node.ts'
 import { getSpecVersion, toWorkloadRef } from '../objects.ts'
@@ -36,14 +37,15 @@ const STRIMZI_RESOURCE_BY_KIND: Readonly<Record<string, string>> = {
   KafkaBridge: 'kafkabridge',
 }
 
-const READ_STRIMZI_ADVICE = "let kdr read Strimzi's resources, then it does this itself: kdr doctor prints the Role"
+const adviseReadingStrimzi = (): string =>
+  `let kdr read Strimzi's resources, then it does this itself: ${kdr('doctor')} prints the Role`
 
 /** A sick broker blocks the reconciliation that would act on an annotation. Pods are created all the same. */
 const adviseOnKafkaPod = ([pod]: readonly OwnerChainLink[], cluster: string, namespace: string): string =>
   pod?.controller === null
-    ? `${READ_STRIMZI_ADVICE}. Or check that its operator runs, and end a pause: ` +
+    ? `${adviseReadingStrimzi()}. Or check that its operator runs, and end a pause: ` +
       `kubectl -n ${namespace} annotate kafka ${cluster} strimzi.io/pause-reconciliation-`
-    : `${READ_STRIMZI_ADVICE}. Or, while the other nodes are in sync: kubectl -n ${namespace} delete pod ${pod?.name}`
+    : `${adviseReadingStrimzi()}. Or, while the other nodes are in sync: kubectl -n ${namespace} delete pod ${pod?.name}`
 
 /** Strimzi's Cluster Operator restarts annotated pods itself. */
 const detectStrimzi: ManagerDetector = (chain, namespace) => {

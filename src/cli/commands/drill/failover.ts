@@ -11,6 +11,7 @@ import { createDrillApprover } from '../../../engine/approval.ts'
 import { executeRun } from '../../../engine/runner.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { LabPair } from '../../../model/lab.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import { type FaultInjector, PAIR_DRILL_FAULTS, type PairDrillFault } from '../../../ports/faults.ts'
@@ -102,7 +103,7 @@ const openDrillPair = async (invocation: DrillClusterInvocation): Promise<DrillP
   if (lab === null || pair === null)
     throw usageError(
       `lab ${name} has no standby`,
-      'remove --cluster, or start a lab with one: kdr lab up --with standby',
+      `remove --cluster, or start a lab with one: ${kdr('lab', 'up', '--with', 'standby')}`,
     )
   const faults = openLabFaults(lab.stateFile)
   return { pair, labs: await openLabLookup(env), faults, kafka: named === null ? kafka : lab.kafka, phases, cleanUp }
@@ -166,10 +167,7 @@ const listReportRows = (report: ReturnType<typeof buildReport>): readonly (reado
   return compact([
     ['Pair', `Kafka ${report.kafka}, ${report.platform}, ${mirror}`],
     fault !== null && ['Broken', `${report.broken.join(', ')} (${fault}), at ${report.recordsPerSecond} records/s`],
-    ...report.runs.map(({ scenario, outcome, run }) => [
-      'Run',
-      `${scenario} ${outcome}: kdr runs show ${shellQuote(run)}`,
-    ]),
+    ...report.runs.map(({ scenario, outcome, run }) => ['Run', `${scenario} ${outcome}: ${kdr('runs', 'show', run)}`]),
     report.policy === 'default' && ['Not tried', 'the failback: it needs the identity policy'],
     clientsSeconds !== null && [
       'Clients',

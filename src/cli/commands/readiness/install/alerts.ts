@@ -1,8 +1,8 @@
 // The alert rules for Prometheus and the dashboard for Grafana, as PromQL for each source of metrics. The metric names
 // are those of the exporters' own documentation: the JMX exporter with its example configuration for Kafka, which
 // Strimzi also uses, and kafka_exporter, which Strimzi also deploys.
-import { pick } from '../../../../collections.ts'
 import type { ReadinessLimits } from '../../../../judgement/readiness/check.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import type { PairSettings } from '../../../../model/pair/pair.ts'
 import { getBookmarkAgeLimit, getMirrorLagLimit } from '../../../../survey/mirror/pair-state.ts'
 
@@ -132,7 +132,7 @@ const buildStorageAlerts = ({
       summary:
         '{{ if $labels.broker }}The disk of broker {{ $labels.broker }}' +
         '{{ else }}{{ $labels.persistentvolumeclaim }}{{ end }} is {{ $value | humanizePercentage }} full',
-      next: 'kdr recover disk-full --dry-run',
+      next: kdr('recover', 'disk-full', '--dry-run'),
       panel: {
         title: 'Disks used',
         figure: disk,
@@ -149,7 +149,7 @@ const buildStorageAlerts = ({
         'No complete backup of Kafka is known',
         'The last complete backup of Kafka is {{ $value | humanizeDuration }} old',
       ),
-      next: 'kdr backup create --incremental',
+      next: kdr('backup', 'create', '--incremental'),
       panel: { title: 'Age of the last backup', figure: buildAgeQuery(backedUp), legend: 'backup', unit: 's' },
     },
     {
@@ -161,7 +161,7 @@ const buildStorageAlerts = ({
         'No backup of Kafka is known to be intact',
         'No backup of Kafka was found intact for {{ $value | humanizeDuration }}',
       ),
-      next: 'kdr backup verify latest',
+      next: kdr('backup', 'verify', 'latest'),
       panel: {
         title: 'Time since a backup was verified',
         figure: buildAgeQuery(checked),
@@ -190,7 +190,7 @@ const buildSelfAlerts = (
       alert: `${silence} > 600 or absent(kdr_look_timestamp_seconds${clusterSelector})`,
       for: '5m',
       summary: 'kdr has written no new metrics for 10 min, so that no other alert of kdr can fire',
-      next: 'kdr readiness --format prometheus',
+      next: kdr('readiness', '--format', 'prometheus'),
       panel: { title: 'Age of the metrics', figure: silence, legend: 'age', unit: 's' },
     },
     {
@@ -199,7 +199,7 @@ const buildSelfAlerts = (
       alert: `max by (what) (${unseen}) > 0`,
       for: '10m',
       summary: 'kdr cannot see {{ $labels.what }}',
-      next: 'kdr doctor',
+      next: kdr('doctor'),
       panel: { title: 'Not seen', figure: `count(${unseen}) or (0 * ${brokers})`, legend: 'things', unit: 'short' },
     },
   ]
@@ -231,7 +231,7 @@ const buildProtectAlerts = ({ cluster }: AlertScope): readonly AlertDefinition[]
       alert: `${inconsistent} > 0`,
       for: '2m',
       summary: 'The backups of kdr protect are no restorable moment for {{ $labels.application }}',
-      next: 'kdr backup show latest',
+      next: kdr('backup', 'show', 'latest'),
       panel: {
         title: 'Applications without a consistent backup',
         figure: inconsistent,
@@ -276,7 +276,7 @@ const buildPairAlerts = ({ pair }: AlertScope): readonly AlertDefinition[] => {
         'The lag of the mirror is not known: no heartbeat is seen on the standby',
         'The standby is {{ $value | humanizeDuration }} behind',
       ),
-      next: 'kdr readiness',
+      next: kdr('readiness'),
       panel: { title: 'Lag of the mirror', figure: lag, legend: 'lag', unit: 's' },
     },
     {
@@ -303,7 +303,7 @@ const buildStandbyAlerts = ({ pair, cluster }: AlertScope): readonly AlertDefini
     alert: `${failed} > 0`,
     for: '15m',
     summary: 'The check {{ $labels.check }} of the standby fails',
-    next: 'kdr readiness',
+    next: kdr('readiness'),
     panel: { title: 'Failing checks of the standby', figure: failed, legend: '{{check}}', unit: 'short' },
   } as const
   return pair === null ? [] : [alert]
@@ -326,7 +326,7 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
         scope.source === 'kdr'
           ? 'Kafka broker {{ $labels.broker }} is down'
           : 'Fewer Kafka brokers run than within the last day',
-      next: 'kdr diagnose',
+      next: kdr('diagnose'),
       panel: { title: 'Brokers up', figure: brokers, legend: 'brokers', unit: 'short' },
     },
     {
@@ -335,7 +335,7 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
       alert: `${offline} > 0`,
       for: '1m',
       summary: '{{ $value }} partitions have no leader: clients cannot use them',
-      next: 'kdr diagnose',
+      next: kdr('diagnose'),
       panel: { title: 'Partitions without a leader', figure: offline, legend: 'partitions', unit: 'short' },
     },
     {
@@ -344,7 +344,7 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
       alert: `${behind} > 0`,
       for: '5m',
       summary: '{{ $value }} partitions are under-replicated',
-      next: 'kdr diagnose',
+      next: kdr('diagnose'),
       panel: { title: 'Under-replicated partitions', figure: behind, legend: 'partitions', unit: 'short' },
     },
     {
@@ -370,14 +370,16 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
 export const needsKdrMetrics = (scope: AlertScope): boolean =>
   buildAlerts(scope).some(({ alert }) => /\bkdr_(?!protect_)/.test(alert))
 
+const escapeTemplate = (text: string): string => text.replaceAll('{{', '{{ "{{" }}')
+
 /** Alertmanager takes alerts with equal labels for one, so each has its cluster. A label's value is a template. */
 export const buildAlertGroups = (scope: AlertScope) => {
   const toRule = (each: AlertDefinition) => ({
     alert: each.name,
     expr: each.alert,
     for: each.for,
-    labels: { severity: each.severity, cluster: scope.name.replaceAll('{{', '{{ "{{" }}') },
-    annotations: pick(each, ['summary', 'next']),
+    labels: { severity: each.severity, cluster: escapeTemplate(scope.name) },
+    annotations: { summary: each.summary, next: escapeTemplate(each.next) },
   })
   return { groups: [{ name: `kdr ${scope.name}`, rules: buildAlerts(scope).map(toRule) }] }
 }

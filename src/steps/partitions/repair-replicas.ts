@@ -225,6 +225,10 @@ const keptCopiesGuard: Guard<RefetchTarget> = {
           [name],
           'kdr diagnose',
         )
+      // Kafka may refuse to assign a replica to a broker that is down.
+      const down = brokers.filter((id) => row.replicas.includes(id) && !isBrokerUp(now, id))
+      if (down.length > 0)
+        return buildUnknownRefusal('G1', `broker ${joinTruncated(down)} must be up to fetch ${name} again`, [name])
       if (!brokers.some((id) => row.isr.includes(id))) continue
       const minIsr = getEffectiveMinIsr(partitions.value, row)
       if (!minIsr.known)

@@ -35,6 +35,7 @@ import {
   type TargetTrial,
   type TrialFindings,
 } from './trial.ts'
+import { toTopicAlias } from './try-replacement.ts'
 
 interface FitRequest {
   readonly options: RestoreOptions
@@ -50,8 +51,6 @@ type TopicSettings = Readonly<Record<string, string>>
 const POLICY = 'cleanup.policy'
 const RETENTION = 'retention.ms'
 const MAX_BYTES = 'max.message.bytes'
-const MAX_TOPIC_NAME_CHARS = 249
-const ALIAS_SUFFIX = '.kdr'
 
 /** Asks what the cluster would refuse to create. It asks once for each replication factor with the same settings. */
 class CreationRules {
@@ -76,11 +75,10 @@ class CreationRules {
       some.length === 0 ? new Map<string, string>() : this.#world.backup.validateTopics(some, this.#signal)
     const refused = await validate([...open.values()])
     // Kafka applies its policy only to a name that is free.
-    const toAlias = (name: string) => name.slice(0, MAX_TOPIC_NAME_CHARS - ALIAS_SUFFIX.length) + ALIAS_SUFFIX
     const taken = [...open.values()].filter(({ name }) => refused.get(name)?.startsWith('TOPIC_ALREADY_EXISTS'))
-    const aliased = await validate(taken.map((topic) => ({ ...topic, name: toAlias(topic.name) })))
+    const aliased = await validate(taken.map((topic) => ({ ...topic, name: toTopicAlias(topic.name) })))
     for (const [key, { name }] of open) {
-      const why = [refused.get(name), aliased.get(toAlias(name))].find(
+      const why = [refused.get(name), aliased.get(toTopicAlias(name))].find(
         (one) => one !== undefined && isRefusedByRule(one),
       )
       this.#refusals.set(key, why ?? null)

@@ -53,6 +53,7 @@ import {
   startsBeforeBaseOffset,
 } from './context.ts'
 import { getInitialTopicConfigs, toNewTopics } from './topics.ts'
+import { validateReplacements } from './try-replacement.ts'
 
 export interface MissingNamesTarget {
   /** The names that they have in a survey. */
@@ -315,6 +316,9 @@ const isAnyMissing = (existing: Known<ReadonlySet<string>>, names: readonly stri
 const AUTHORIZATION_FAILED_PATTERN = /^(TOPIC|CLUSTER)_AUTHORIZATION_FAILED/
 const TOPIC_EXISTS_PATTERN = /^TOPIC_ALREADY_EXISTS/
 
+const listReplacedTopics = ({ plan }: RestoreContext, now: Survey) =>
+  plan.value().topics.filter((topic) => topicExists(now, topic) && needsReplacement(now, topic))
+
 /** Topics that the cluster would refuse to create. This also finds limits, policies and invalid names. */
 const validateTopicCreation = async (
   restore: RestoreContext,
@@ -322,8 +326,13 @@ const validateTopicCreation = async (
   now: Survey,
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, string>> => {
-  const missing = restore.plan.value().topics.filter((topic) => !topicExists(now, topic))
-  return missing.length === 0 ? new Map() : world.backup.validateTopics(toNewTopics(restore, missing), signal)
+  const replaced = listReplacedTopics(restore, now)
+  const created = [...restore.plan.value().topics.filter((topic) => !topicExists(now, topic)), ...replaced]
+  if (created.length === 0) return new Map()
+  const refused = new Map(await world.backup.validateTopics(toNewTopics(restore, created), signal))
+  // Kafka checks the permission before it notices that the name is taken.
+  for (const { target } of replaced) if (TOPIC_EXISTS_PATTERN.test(refused.get(target) ?? '')) refused.delete(target)
+  return refused
 }
 
 const explainMissingPermissions = (
@@ -345,6 +354,11 @@ const explainMissingPermissions = (
 const explainHiddenTopic = (topic: string): StepResolution<never> => ({
   blocked: `topic ${topic} exists, but kdr could not see it: kdr may not describe it, or it was created just now`,
   hint: 'grant kdr DESCRIBE on the topic, then run the same command again',
+})
+
+const explainIrreplaceableTopic = (topic: string, why: string): StepResolution<never> => ({
+  blocked: `kdr does not delete ${topic}, because the cluster refuses to create such a topic under any other name: ${why}`,
+  hint: `let an administrator allow it. If the rule does not apply once ${topic} is gone, back it up and delete it yourself`,
 })
 
 const resolvePermissions = async (
@@ -391,14 +405,18 @@ const resolvePermissions = async (
   if (hidden !== undefined) return explainHiddenTopic(hidden[0])
   const other = [...refused].find(([, text]) => !AUTHORIZATION_FAILED_PATTERN.test(text))
   if (other !== undefined) return { blocked: `the cluster refuses to create topic ${other[0]}: ${other[1]}` }
+  const unproven = await validateReplacements(world, toNewTopics(restore, listReplacedTopics(restore, now)), signal)
+  for (const [topic, why] of unproven) if (why !== null) return explainIrreplaceableTopic(topic, why)
   for (const { part, name, hint } of UNREADABLE_PARTS) {
     const existing = getAccessPart(now, part)
     if ({ groups, acls, quotas }[part].length > 0 && !existing.known)
       return { unknown: `${name} could not be read: ${existing.why}`, hint }
   }
-  return {
-    target: { needs: topics.length + groups.length, unknown: groupIntoAclGrants(gaps.unknown).map(describeAclGrant) },
-  }
+  const unknown = [
+    ...Array.from(unproven.keys(), (topic) => `whether a policy would refuse to create ${topic} again`),
+    ...groupIntoAclGrants(gaps.unknown).map(describeAclGrant),
+  ]
+  return { target: { needs: topics.length + groups.length, unknown } }
 }
 
 /** How long kdr waits for brokers that are too busy to answer, for example just after their start. */

@@ -1,0 +1,44 @@
+// Before kdr deletes a topic, it asks whether the cluster would create it again. Kafka applies its policies and limits
+// only to a name that is free, so kdr asks for the same topic under other names. Nothing is created.
+import type { NewTopic } from '../../ports/kafka-backup.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { CANARY_TOPIC_PREFIX } from '../checks/canary.ts'
+
+const MAX_TOPIC_NAME_CHARS = 249
+const ALIAS_SUFFIX = '.kdr'
+
+export const toTopicAlias = (name: string): string =>
+  name.slice(0, MAX_TOPIC_NAME_CHARS - ALIAS_SUFFIX.length) + ALIAS_SUFFIX
+
+/** ACLs and naming rules may allow only some of them. */
+const ALIASES: readonly ((name: string) => string)[] = [
+  toTopicAlias,
+  (name) => name + name.slice(-1),
+  (name) => name.slice(0, 1) + name,
+  (name) => toTopicAlias(CANARY_TOPIC_PREFIX + name),
+]
+
+/** These say nothing about the real name. INVALID_REQUEST: two topics have the same alias. */
+const ABOUT_ALIAS_PATTERN =
+  /^(?:TOPIC_ALREADY_EXISTS|INVALID_TOPIC|INVALID_REQUEST.*(?:uplicate|multiple entries)|\w+_AUTHORIZATION_FAILED)/
+
+/** By topic: Kafka's error, or null if it has judged none of the names. Topics that it would create are left out. */
+export const validateReplacements = async (
+  { backup }: ReadWorld,
+  topics: readonly NewTopic[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string | null>> => {
+  const open = new Map<string, string | null>(topics.map(({ name }) => [name, null]))
+  for (const toAlias of ALIASES) {
+    const asked = topics.filter(({ name }) => open.has(name))
+    if (asked.length === 0) break
+    const aliased = asked.map((topic) => ({ ...topic, name: toAlias(topic.name) }))
+    const refused = await backup.validateTopics(aliased, signal)
+    for (const { name } of asked) {
+      const why = refused.get(toAlias(name))
+      if (why === undefined) open.delete(name)
+      else if (!ABOUT_ALIAS_PATTERN.test(why)) open.set(name, open.get(name) ?? why)
+    }
+  }
+  return open
+}

@@ -1,0 +1,43 @@
+// A restore deletes a topic only if the cluster would create it again.
+import { expect, it } from 'vitest'
+import { executeRun } from '../../src/engine/runner.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpPartition,
+  openSourceCluster,
+  produceSampleRecords,
+} from './restore-setup.ts'
+
+const POLICY = 'POLICY_VIOLATION: at most 1 partition'
+const DENIED = 'TOPIC_AUTHORIZATION_FAILED'
+const EXISTS = 'TOPIC_ALREADY_EXISTS'
+
+it.each<[string, string, (alias: string) => string | null, string | null]>([
+  ['a policy refuses its shape', EXISTS, () => POLICY, POLICY],
+  ['only a canary name shows that', EXISTS, (alias) => (alias.startsWith('_') ? POLICY : DENIED), POLICY],
+  ['kdr may not create it', DENIED, () => null, 'lacks permissions'],
+  ['a policy only wants plain names', EXISTS, (alias) => (/^[a-z]+$/.test(alias) ? null : POLICY), null],
+  ['kdr may create no other name', EXISTS, () => DENIED, null],
+])('judges a topic to replace if %s', async (_, own, judgeAlias, refusal) => {
+  const [store, cluster] = [createMemoryStore(), await openSourceCluster()]
+  const name = await backUpSimulation(cluster, store, 'full')
+  await produceSampleRecords(cluster, 'orders', 0, 100, 5, 5)
+  const { deps } = composeRestore(cluster, store, { name, topics: ['orders'], existing: 'recreate' })
+  const validateTopics: typeof deps.ports.backup.validateTopics = async (topics) =>
+    new Map(
+      topics.flatMap((topic) => {
+        const why = topic.name === 'orders' ? own : judgeAlias(topic.name)
+        return why === null ? [] : [[topic.name, why]]
+      }),
+    )
+  const result = await executeRun({
+    ...deps,
+    ports: { ...deps.ports, backup: { ...deps.ports.backup, validateTopics } },
+  })
+  expect(result).toMatchObject(
+    refusal === null ? { exit: 'ok' } : { exit: 'refused', why: expect.stringContaining(refusal) },
+  )
+  expect((await dumpPartition(cluster, 'orders', 0))[0]).toBe(refusal === null ? '0 to 100' : '0 to 105')
+})

@@ -44,6 +44,8 @@ export interface MetadataLogCopy {
   readonly end: number
   /** The last election that the node has heard of (`quorum-state`). It may be far beyond `epoch`. */
   readonly electionEpoch: number
+  /** It ends with the records that kdr appends to a copy. */
+  readonly isSealed: boolean
   /** Why Kafka could not load it; null: every checksum is right, and no offset is missing. */
   readonly damage: string | null
   /** Names by topic id. */
@@ -66,6 +68,7 @@ export const EMPTY_METADATA_LOG: MetadataLogCopy = {
   epoch: 0,
   end: 0,
   electionEpoch: 0,
+  isSealed: false,
   damage: null,
   topics: new Map(),
   hasBrokers: false,

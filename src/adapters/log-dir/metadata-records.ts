@@ -46,12 +46,16 @@ const readVoter = (reader: WireReader): MetadataVoter => {
   return { id, directoryId, hosts: endpoints.map(({ host }) => host) }
 }
 
+/** The owner of the producer ids in kdr's seal. */
+const NO_BROKER = -1
+
 /** What the records of a copy add up to. */
 class MetadataReplay {
   readonly image = new MetadataImage()
   voters: readonly MetadataVoter[] | null = null
   nextProducerId = 0n
   hasBrokers = false
+  isSealed = false
   lastControlType: number | null = null
   epoch = 0
   end = 0
@@ -70,6 +74,8 @@ class MetadataReplay {
 
   #applyControl(type: number, reader: WireReader): void {
     this.lastControlType = type
+    // Every leader begins its epoch with a control record.
+    this.isSealed = false
     if (type !== CONTROL_TYPE.voters) return
     if (reader.i16() !== 0) throw new Error('it lists its voters in a version that kdr does not know')
     this.voters = reader.array(readVoter)
@@ -86,7 +92,8 @@ class MetadataReplay {
     reader.uvarint() // frame version
     if (reader.uvarint() !== RECORD_KEY.producerIds) return
     reader.uvarint() // version
-    reader.skip(12) // the broker that asked, and its epoch
+    this.isSealed = reader.i32() === NO_BROKER
+    reader.skip(8) // the epoch of that broker
     this.nextProducerId = reader.i64()
   }
 
@@ -174,6 +181,7 @@ export const parseMetadataFiles = (selected: readonly NodeFile[]): ParsedMetadat
     damage,
     voters,
     hasBrokers,
+    isSealed: replay.isSealed,
     topics: new Map(topics.map(({ id, name }) => [id, name])),
     lastBatches: lastBatches.map(
       ({ baseOffset, leaderEpoch, bytes }) =>
@@ -230,7 +238,7 @@ export const encodeSealSegment = (seal: MetadataLogSeal): NodeFile => {
   const { epoch, offset, at, nextProducerId, corrections, uncleanOff } = seal
   const values = [
     // No broker gets this block of producer ids.
-    beginRecord(RECORD_KEY.producerIds).i32(-1).i64(-1n).i64(nextProducerId).tags().finish(),
+    beginRecord(RECORD_KEY.producerIds).i32(NO_BROKER).i64(-1n).i64(nextProducerId).tags().finish(),
     ...uncleanOff.map(encodeUncleanOff),
     ...corrections.map(encodeCorrection),
   ]

@@ -65,8 +65,12 @@ export const hasForgottenCluster = (now: Survey, { identity, damage, topics, end
   return end === 0 || (onDisks.size > 0 && ![...topics.values()].some((name) => onDisks.has(name)))
 }
 
-/** The node has not run with this log: kdr installs one without `quorum-state`. */
-export const isInstalledCopy = ({ epoch, electionEpoch }: MetadataLogCopy): boolean => electionEpoch < epoch
+/**
+ * The node has not run with this log: kdr installs one without `quorum-state`. That alone proves nothing, because
+ * Strimzi deletes the file at every start.
+ */
+export const isInstalledCopy = ({ epoch, electionEpoch, isSealed }: MetadataLogCopy): boolean =>
+  isSealed && electionEpoch < epoch
 
 /**
  * One of these controllers has records of an empty quorum. Kafka compares logs by epoch and offset only, so it could keep

@@ -70,6 +70,7 @@ describe.each([
       epoch: 1003,
       end: 4,
       electionEpoch: 2000,
+      isSealed: true,
       damage: null,
       content: { nextProducerId: 1003n },
     })

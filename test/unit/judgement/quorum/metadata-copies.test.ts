@@ -136,6 +136,13 @@ describe('the best copy', () => {
       })
     })
 
+    it("is the brokers' also if Strimzi has deleted quorum-state", () => {
+      const died = { ...grown, electionEpoch: 0 }
+      expect(rebuild([...controllers(died, died, died), ...brokers(longer, longer)])).toMatchObject({
+        source: 'kafka1',
+      })
+    })
+
     it.each([
       ['a broker has fetched the later epoch', grown, makeCopy(8, 890)],
       ['it has every record of the brokers', makeCopy(8, 900, { lastBatches: ['799/7/1', '800/8/2'] }), longer],
@@ -144,7 +151,7 @@ describe('the best copy', () => {
     })
   })
 
-  const installed = makeCopy(1007, 801, { electionEpoch: 0 })
+  const installed = makeCopy(1007, 801, { isSealed: true, electionEpoch: 0 })
   it.each([
     ['an interrupted run has installed it on two of three', [installed, installed, EMPTY_METADATA_LOG]],
     ['it has installed it on two of four', [installed, installed, EMPTY_METADATA_LOG, EMPTY_METADATA_LOG]],
@@ -224,7 +231,7 @@ describe('a rebuild is refused', () => {
 })
 
 it('finishes an interrupted rebuild while a majority could elect an older log', () => {
-  const [installed, older] = [makeCopy(1008, 801, { electionEpoch: 0 }), makeCopy(8, 710)]
+  const [installed, older] = [makeCopy(1008, 801, { isSealed: true, electionEpoch: 0 }), makeCopy(8, 710)]
   const judge = (...copies: MetadataLogCopy[]) => canOutvoteRebuild(listReadCopies(controllers(...copies)), 2)
   expect(judge(installed, older, older)).toBe(true)
   expect(judge(installed, installed, older)).toBe(false)

@@ -8,6 +8,8 @@ rules:
   # Follow the workers, and say why one does not start.
   - { apiGroups: [""], resources: [pods, events, persistentvolumeclaims], verbs: [list] }
   - { apiGroups: [""], resources: [pods/log], verbs: [get] }
+  # Give the workers a CPU limit where the namespace demands one.
+  - { apiGroups: [""], resources: [resourcequotas, limitranges], verbs: [list] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -51,5 +51,9 @@ describe('the shipped roles', () => {
         .map((each) => each.replace(/^Role/, 'ClusterRole'))
         .sort(),
     ))
-  it('rbac-workers.yaml', () => expect(granted('rbac-workers.yaml')).toEqual(asked('workers')))
+  it('rbac-workers.yaml, and the limits of the namespace, without which Jobs run too', () => {
+    const [all, isLimit] = [granted('rbac-workers.yaml'), (each: string) => /resourcequotas|limitranges/.test(each)]
+    expect(all.filter((each) => !isLimit(each))).toEqual(asked('workers'))
+    expect(all.filter(isLimit)).toHaveLength(2)
+  })
 })

@@ -253,6 +253,8 @@ export interface DeclaredTopics {
   readonly kind: string
   /** `stopped`: it is scaled to 0 or not deployed. `starting`: it should run, and is not ready. */
   readonly state: 'running' | 'starting' | 'stopped'
+  /** Omitted: kdr can take topics from it. */
+  readonly cannotUnmanage?: { readonly why: string; readonly instead: string }
   /** The time between two turns. */
   readonly interval: Millis
   /** By the topic's name. Without the topics that the team itself has told the operator to leave alone. */

@@ -28,6 +28,8 @@ export interface KafkaApplication {
   readonly because: string
   /** The tool that would scale it up again. */
   readonly owner: Known<ManagingTool | null>
+  /** Only that tool can scale it. */
+  readonly isUnscalable?: true
 }
 
 /** A volume that no node uses and that may have data of this cluster. */
@@ -118,3 +120,19 @@ export const summarizeDeployment = ({ objects, lacks }: SavedDeployment): Deploy
   ),
   lacks,
 })
+
+/** Something that kdr cannot do under this operator. `recover`: change a node. `rebuild`: from saved resources. */
+export interface OperatorLimit {
+  readonly task: 'recover' | 'rebuild'
+  readonly why: string
+  readonly instead: string
+}
+
+export interface OperatorSupport {
+  /** Strimzi. */
+  readonly name: string
+  readonly version: Known<string>
+  /** It is newer than every version that kdr knows. */
+  readonly isNewer: boolean
+  readonly limits: readonly OperatorLimit[]
+}

@@ -11,7 +11,13 @@ import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
 import type { MetadataLogCopy, MetadataLogInstall } from '../model/metadata-log.ts'
 import type { ClusterNode, NodePrecautions, PlatformKind, TargetIdentity } from '../model/node.ts'
-import type { DeploymentPlan, KafkaApplication, SavedDeployment, UnusedVolume } from '../model/rebuild.ts'
+import type {
+  DeploymentPlan,
+  KafkaApplication,
+  OperatorSupport,
+  SavedDeployment,
+  UnusedVolume,
+} from '../model/rebuild.ts'
 import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Instant, Millis } from '../units.ts'
 
@@ -449,6 +455,8 @@ export interface SavedDeploymentAccess {
     encrypted: boolean,
     signal: AbortSignal,
   ): Promise<readonly Pick<PlatformPermission, 'verb' | 'resource' | 'name'>[]>
+  /** What kdr can do under this operator; after `use`, with those objects. null: kdr sees no operator. */
+  support(signal: AbortSignal): Promise<OperatorSupport | null>
   /** Whether a backup is of this cluster, although no node is left whose addresses could show that. */
   isOwn(brokers: readonly string[], saved: SavedDeployment | undefined): boolean
   /**

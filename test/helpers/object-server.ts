@@ -36,6 +36,8 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
   const forbidden = new Set<string>()
   /** Versions of an API, as `v1beta2`. */
   const unserved = new Set<string>()
+  /** Answers to the creation of `Kind name`. */
+  const rejected = new Map<string, readonly [code: number, message: string]>()
   const handle = (method: string, url: URL, body: StoredKubeObject): readonly [number, object] => {
     if (unserved.has(url.pathname.split('/')[3] ?? '')) return [404, { message: 'not found' }]
     const [plural, given] = url.pathname
@@ -45,7 +47,8 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
     if (resource === undefined) return [200, { resources: RESOURCES, items: [] }]
     const { kind } = resource
     const key = `${kind} ${given ?? body['metadata']?.name ?? ''}`
-    requests.push(`${method} ${key}`.trim())
+    const isDryRun = url.searchParams.has('dryRun')
+    requests.push(`${isDryRun ? 'DRY-RUN' : method} ${key}`.trim())
     if (forbidden.has(kind)) return [403, { message: 'forbidden' }]
     const found = objects.get(key)
     if (method === 'GET' && given === undefined) {
@@ -57,7 +60,10 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
       return [200, { metadata: {}, items }]
     }
     if (method === 'POST') {
+      const [code, message] = rejected.get(key) ?? []
+      if (code !== undefined) return [code, { message }]
       if (found !== undefined) return [409, { message: 'it exists' }]
+      if (isDryRun) return [200, body]
       if (resource.namespaced && ![...objects.keys()].some((each) => each.startsWith('Namespace '))) return [404, {}]
       const { status: _, ...created } = merge(body, { metadata: { uid: `uid-${requests.length}` } }) as StoredKubeObject
       objects.set(key, created)
@@ -93,5 +99,5 @@ export const startObjectServer = async (reconcile: (objects: Map<string, StoredK
     await new Promise((resolve) => server.close(resolve))
     rmSync(folder, { recursive: true, force: true })
   }
-  return { kubeconfig, objects, requests, forbidden, unserved, close }
+  return { kubeconfig, objects, requests, forbidden, unserved, rejected, close }
 }

@@ -68,8 +68,18 @@ export const requireRecoveryPermissions = async (
   throw missingPermissionsError(name, missing, need === 'saved-resources' ? REBUILD_ROLE_HINT : adviseOnMissingRole())
 }
 
+/** The guards of the steps refuse what is sure to fail. A rebuild has checked the version when it chose its source. */
+const listOperatorWarnings = async ({ platform }: World['ports'], signal: AbortSignal): Promise<readonly string[]> => {
+  const support = await platform.rebuild?.saved?.support(signal).catch(() => null)
+  if (support?.version.known !== true) return []
+  return compact([
+    support.isNewer && `${support.name} ${support.version.value} is newer than this kdr knows`,
+    ...support.limits.map(({ task, why }) => task === 'recover' && why),
+  ])
+}
+
 /**
- * What will stop a run that replaces the data of nodes, once it has stopped them. No refusal: the operator may do these
+ * What may stop a run half-way: its operator's version, or hosts that it cannot change. No refusal: the operator may do these
  * steps by hand.
  */
 export const listAccessWarnings = async (
@@ -78,11 +88,12 @@ export const listAccessWarnings = async (
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
   const checks = need === 'restore' ? await ports.platform.checkAccess?.(signal).catch(() => []) : []
-  return (checks ?? []).flatMap(({ need: what, subject, problem }) =>
+  const ofHosts = (checks ?? []).flatMap(({ need: what, subject, problem }) =>
     problem !== null && (what === 'control' || what === 'write-data')
       ? [`${subject}: ${problem.text}; ${kdr('doctor')} says what to do`]
       : [],
   )
+  return [...ofHosts, ...(await listOperatorWarnings(ports, signal))]
 }
 
 /**

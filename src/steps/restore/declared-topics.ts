@@ -115,6 +115,8 @@ export const unmanageTopics = (restore: RestoreContext): Step =>
       const topics = [...indexTopicPlans(restore.plan.value()).keys()].filter((name) => declared.topics.has(name))
       if (topics.length === 0) return { nothing: `${declared.operator} manages none of these topics` }
       if (!hasTopicsToWrite(restore, now)) return { nothing: 'every record is already loaded' }
+      const { cannotUnmanage } = declared
+      if (cannotUnmanage !== undefined) return { blocked: cannotUnmanage.why, hint: cannotUnmanage.instead }
       const target = toTarget(declared, false, topics)
       return checkManaged(now, target, false).state === 'done' ? { nothing: 'they are already unmanaged' } : { target }
     }),

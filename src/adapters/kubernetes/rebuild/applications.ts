@@ -25,6 +25,7 @@ import {
   type RoleSelectors,
 } from '../read/roster.ts'
 import { getControllerRef, getResource, listResources } from '../resources.ts'
+import { listStrimziApplications } from '../strimzi/applications.ts'
 import {
   getWorkloadResource,
   type KubeWorkloadObject,
@@ -330,7 +331,7 @@ export const listKubeApplications = async (
       because: 'the configuration names it',
     }),
   )
-  return [...chosen, ...(await Promise.all(others)).flat()]
+  return [...chosen, ...(await Promise.all(others)).flat(), ...listStrimziApplications(own.pods, client.namespace)]
 }
 
 // Scaling a program to 0 records its number of instances on the object, in the same write.

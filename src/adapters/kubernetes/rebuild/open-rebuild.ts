@@ -10,6 +10,7 @@ import { rebuildStrimziCluster } from '../strimzi/rebuild.ts'
 import { inspectRebuild, toStrimziPlan } from '../strimzi/rebuild-plan.ts'
 import { STRIMZI_CLUSTER_LABEL } from '../strimzi/resources.ts'
 import { isBackupOfNamespace, listBackupReads, listSavedObjects, saveStrimziDeployment } from '../strimzi/save.ts'
+import { readStrimziSupport } from '../strimzi/version.ts'
 import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
@@ -73,6 +74,7 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
       saved: {
         read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal),
         listReads: (encrypted, signal) => listBackupReads(client, encrypted, signal),
+        support: (signal) => readStrimziSupport(client, source, signal),
         isOwn: (brokers, saved) => isBackupOfNamespace(name, brokers, saved),
         use: (given) => {
           source = given

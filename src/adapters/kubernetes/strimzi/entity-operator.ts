@@ -1,6 +1,6 @@
 // The declarations of the platform port under Strimzi: finds the Topic and User Operators of the brokers' Kafka, and
 // reads and changes their resources. Where no broker pod has Strimzi's labels, it makes no request.
-import type { V1EnvVar } from '@kubernetes/client-node'
+import type { V1Deployment, V1EnvVar } from '@kubernetes/client-node'
 import { compact, unique } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { DeclaredTopics } from '../../../model/contents.ts'
@@ -12,8 +12,14 @@ import { createKubectlFormatter } from '../kubectl-commands.ts'
 import { nullIfNotFound, patchKubeObject } from '../objects.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import { listResources } from '../resources.ts'
-import { listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
-import { ANNOTATE_ARGUMENTS, type KafkaTopicResource, planManagedPatch, toDeclaredTopics } from './topics.ts'
+import { isStrimziBefore, listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
+import {
+  ANNOTATE_ARGUMENTS,
+  createTurnTimer,
+  type KafkaTopicResource,
+  planManagedPatch,
+  toDeclaredTopics,
+} from './topics.ts'
 import { forecastUserOperator, IGNORED_USERS_VARIABLE, type KafkaUserResource } from './users.ts'
 
 interface EntityOperatorSpec {
@@ -43,10 +49,13 @@ const PARALLEL_PATCHES = 8
 const getInterval = ({ reconciliationIntervalMs: ms, reconciliationIntervalSeconds: s }: EntityOperatorSpec = {}) =>
   ms ?? (s === undefined ? DEFAULT_INTERVAL_MS : seconds(s))
 
+const isReconciledBefore = ({ status }: KafkaWithEntityOperator, release: string): boolean =>
+  isStrimziBefore(status?.operatorLastSuccessfulVersion ?? release, release)
+
 /** Before 0.48, the operator always ignored `*` and ANONYMOUS. A pattern that only Java can read ignores no user. */
-const getIgnoredUsers = ({ spec, status }: KafkaWithEntityOperator): RegExp | null => {
-  if (/^0\.([0-3]?\d|4[0-7])\./.test(status?.operatorLastSuccessfulVersion ?? '')) return /^(?:\*|ANONYMOUS)$/
-  const variables = spec?.entityOperator?.template?.userOperatorContainer?.env
+const getIgnoredUsers = (kafka: KafkaWithEntityOperator): RegExp | null => {
+  if (isReconciledBefore(kafka, '0.48')) return /^(?:\*|ANONYMOUS)$/
+  const variables = kafka.spec?.entityOperator?.template?.userOperatorContainer?.env
   const pattern = variables?.find(({ name }) => name === IGNORED_USERS_VARIABLE)?.value
   try {
     return pattern === undefined ? null : new RegExp(`^(?:${pattern})$`)
@@ -73,9 +82,24 @@ const findBrokersKafka = async (client: KubeClient, [name, ...others]: readonly 
   return all.find(({ metadata }) => metadata.name === name) ?? null
 }
 
-const readOperatorState = async (client: KubeClient, cluster: string, signal: AbortSignal) => {
+const readEntityOperator = async (client: KubeClient, cluster: string, signal: AbortSignal) => {
   const labelSelector = `strimzi.io/name=${cluster}-entity-operator`
   const [deployment] = await listResources(client, 'deployments.apps', signal, { labelSelector })
+  return deployment
+}
+
+/** The Topic Operator that was the default before Strimzi 0.39 copies both ways through ZooKeeper. */
+const isBidirectional = (deployment: V1Deployment | undefined): boolean =>
+  deployment?.spec?.template?.spec?.containers.some(
+    ({ name, env = [] }) => name === 'topic-operator' && env.some((each) => each.name === 'STRIMZI_ZOOKEEPER_CONNECT'),
+  ) === true
+
+const BIDIRECTIONAL_LIMIT = {
+  why: 'this Strimzi runs the bidirectional Topic Operator, which cannot be told to leave a topic alone',
+  instead: 'use the unidirectional one (Strimzi 0.39 and later), or restore the topics under other names',
+}
+
+const getOperatorState = (deployment: V1Deployment | undefined) => {
   if (deployment?.spec?.replicas === 0) return 'stopped'
   return deployment === undefined || (deployment.status?.readyReplicas ?? 0) > 0 ? 'running' : 'starting'
 }
@@ -110,18 +134,32 @@ export const openStrimziDeclarations = (
     const kubectl = createKubectlFormatter({ ...target, namespace })
     return { kafka, spec, namespace, kubectl, isDeployed, resources: all as readonly Resource[] }
   }
+  const timeTurn = createTurnTimer(() => performance.now())
   const topics = async (signal: AbortSignal): Promise<DeclaredTopics | null> => {
     const watched = await listWatched<KafkaTopicResource>('KafkaTopic', signal)
     if (watched === null) return null
     const { kafka, spec, kubectl, isDeployed, resources } = watched
     const annotate = kubectl('annotate kafkatopic')
+    const deployment = isDeployed ? await readEntityOperator(client, kafka.metadata.name, signal) : undefined
+    const state = isDeployed ? getOperatorState(deployment) : 'stopped'
+    // A paused Kafka shows no version. v1 came long after the condition `Unmanaged`.
+    const isSilent =
+      kafka.apiVersion.endsWith('/v1beta2') &&
+      isStrimziBefore(kafka.status?.operatorLastSuccessfulVersion ?? '0', '0.44')
+    // A change starts a turn at once, so a longer interval need not be waited out.
+    const turn = Math.min(getInterval(spec), DEFAULT_INTERVAL_MS)
+    const declared = Array.from(
+      toDeclaredTopics(resources),
+      ([name, topic]) => [name, isSilent ? timeTurn(name, topic, turn) : topic] as const,
+    )
     return {
       operator: 'the Topic Operator',
       kind: 'KafkaTopic',
-      state: isDeployed ? await readOperatorState(client, kafka.metadata.name, signal) : 'stopped',
+      state,
+      ...(state !== 'stopped' && isBidirectional(deployment) && { cannotUnmanage: BIDIRECTIONAL_LIMIT }),
       interval: getInterval(spec),
       // Without an operator a KafkaTopic has no effect, but kdr still takes its own marks back.
-      topics: new Map([...toDeclaredTopics(resources)].filter(([, { isManaged }]) => isDeployed || !isManaged)),
+      topics: new Map(declared.filter(([, { isManaged }]) => isDeployed || !isManaged)),
       commands: { manage: [annotate, ANNOTATE_ARGUMENTS.manage], unmanage: [annotate, ANNOTATE_ARGUMENTS.unmanage] },
     }
   }

@@ -114,13 +114,20 @@ const parseClaimName = ({ metadata }: V1PersistentVolumeClaim, setName: string) 
 }
 
 /** The operator has a line `VERSION=IMAGE` for each version of Kafka, the newest last. */
-const findKafkaImage = ({ kafka }: PoolObjects, { operators }: StrimziSnapshot): string | undefined => {
-  const { image, version } = kafka?.spec?.kafka ?? {}
+export const listKafkaImages = (operators: readonly V1Deployment[]): ReadonlyMap<string, string> => {
   const variables = operators
     .flatMap(({ spec }) => spec?.template.spec?.containers ?? [])
     .flatMap(({ env = [] }) => env)
-  const lines = variables.find(({ name }) => name === 'STRIMZI_KAFKA_IMAGES')?.value?.match(/[^\s,=]+=[^\s,]+/g) ?? []
-  return image ?? (lines.find((line) => line.startsWith(`${version}=`)) ?? lines.at(-1))?.split('=')[1]
+  const lines = variables.flatMap(({ name, value }) => (name === 'STRIMZI_KAFKA_IMAGES' ? [value] : [])).join('\n')
+  return new Map(
+    Array.from(lines.matchAll(/([^\s,=]+)=([^\s,]+)/g), ([, version = '', image = '']) => [version, image]),
+  )
+}
+
+const findKafkaImage = ({ kafka }: PoolObjects, { operators }: StrimziSnapshot): string | undefined => {
+  const { image, version = '' } = kafka?.spec?.kafka ?? {}
+  const images = listKafkaImages(operators)
+  return image ?? images.get(version) ?? [...images.values()].at(-1)
 }
 
 /**

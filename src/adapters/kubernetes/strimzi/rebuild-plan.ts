@@ -5,10 +5,11 @@ import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { SavedDeploymentSource } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
-import { findApiResource, type KubeJsonObject } from '../objects.ts'
+import { findApiResource } from '../objects.ts'
 import { badDeploymentError } from '../rebuild/manifests.ts'
 import { isClaimLost } from '../rebuild/statefulsets.ts'
 import { listResources } from '../resources.ts'
+import { convertResource } from './convert.ts'
 import { isPauseRequested, PAUSED_BY_ANNOTATION } from './pause.ts'
 import { STRIMZI_API_VERSIONS, STRIMZI_CLUSTER_LABEL } from './resources.ts'
 import {
@@ -43,14 +44,6 @@ const chooseApiVersion = async (client: KubeClient, kafka: StrimziObject, signal
     `the backup has Kafka ${kafka.metadata.name}, but Strimzi is not installed in context ${client.context}`,
     `install Strimzi so that it watches namespace ${client.namespace}, then run the same command again`,
   )
-}
-
-/** v1 has no `operation` in an ACL. The API server drops the other fields that it no longer has. */
-const convertResource = (saved: StrimziObject, apiVersion: string): StrimziObject => {
-  const authorization = saved.spec?.['authorization'] as { readonly acls?: readonly KubeJsonObject[] } | undefined
-  if (apiVersion === saved.apiVersion || authorization?.acls === undefined) return { ...saved, apiVersion }
-  const acls = authorization.acls.map(({ operation, ...acl }) => ({ operations: [operation ?? []].flat(), ...acl }))
-  return { ...saved, apiVersion, spec: { ...saved.spec, authorization: { ...authorization, acls } } }
 }
 
 /** A renewal keeps the key of a CA. A Kafka that was applied again has new keys, which no client knows. */
@@ -101,7 +94,7 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
     .filter((each) => !live.has(formatObjectName(each)))
     // Pools that were applied again may have other names.
     .filter(({ kind }) => kind !== 'KafkaNodePool' || kafka?.status?.clusterId === undefined)
-    .map((each) => convertResource(each, apiVersion))
+    .map((each) => convertResource(each, saved, apiVersion))
   // An existing user keeps its Secret: the User Operator creates a missing one within seconds.
   const userSecrets = listSavedObjects(source, 'KafkaUser')
     .filter((user) => live.has(formatObjectName(user)))
@@ -126,6 +119,8 @@ export const inspectRebuild = async (client: KubeClient, source: SavedDeployment
       kafka === undefined ||
       (isPaused && (clusterId === undefined || pools.some(({ status }) => status?.nodeIds === undefined))),
     namespace,
+    hasNamespace: isActive,
+    missingResources: resources,
     kept,
     keptVolumes:
       kept.length === 0

@@ -24,6 +24,7 @@ import {
 } from '../objects.ts'
 import { deleteLostClaim } from '../rebuild/statefulsets.ts'
 import { listResources } from '../resources.ts'
+import { dryRunCreations, toCreatableObject } from './convert.ts'
 import {
   annotateStrimziResource,
   isPauseInEffect,
@@ -82,11 +83,10 @@ const mergeInto = ({ client, signal }: StrimziRebuild, object: KubeManifest, bod
 /** Leaves an object as it is that exists by now. */
 const createSaved = async (
   { client, signal }: StrimziRebuild,
-  { status: _, metadata: { name, labels, annotations }, ...rest }: StrimziObject,
-  more: Readonly<Record<string, string>> = {},
+  object: StrimziObject,
+  annotations?: Readonly<Record<string, string>>,
 ): Promise<void> => {
-  const metadata = { name, ...omitUndefined({ labels }), annotations: { ...annotations, ...more } }
-  await createKubeObject(client, { ...rest, metadata }, signal).catch(onCode(null, 'conflict'))
+  await createKubeObject(client, toCreatableObject(object, annotations), signal).catch(onCode(null, 'conflict'))
 }
 
 const TOPIC_FINALIZER = 'strimzi.io/topic-operator'
@@ -193,6 +193,14 @@ const copySecret = async (rebuild: StrimziRebuild, secret: StrimziObject): Promi
   }
 }
 
+const listSavedLogins = (source: SavedDeploymentSource, name: string): readonly StrimziObject[] => {
+  const users = listSavedObjects(source, 'KafkaUser').flatMap(listUserSecrets)
+  const names = [...listCaSecrets(name, 'cluster'), ...listCaSecrets(name, 'clients'), ...users].map(
+    ({ metadata }) => metadata.name,
+  )
+  return listSavedObjects(source, 'Secret').filter(({ metadata }) => names.includes(metadata.name))
+}
+
 /**
  * For a paused Kafka. Stops its pods, puts the saved Secrets back, and deletes the certificates that the other CA has
  * signed. The claims stay. A copy of each replaced Secret stays too.
@@ -209,11 +217,7 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
     const [pod] = await listResources(client, 'pods', signal, { labelSelector })
     return pod === undefined ? null : `pod ${pod.metadata?.name} is stopping`
   })
-  const users = listSavedObjects(source, 'KafkaUser').flatMap(listUserSecrets)
-  const names = [...listCaSecrets(name, 'cluster'), ...listCaSecrets(name, 'clients'), ...users].map(
-    ({ metadata }) => metadata.name,
-  )
-  for (const saved of listSavedObjects(source, 'Secret').filter(({ metadata }) => names.includes(metadata.name))) {
+  for (const saved of listSavedLogins(source, name)) {
     const live = await findObject(client, saved, signal)
     if (live !== null) {
       if (!isDeepStrictEqual(live.data, saved.data)) await copySecret(rebuild, live)
@@ -272,7 +276,7 @@ export const rebuildStrimziCluster = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const state = await inspectRebuild(client, source, signal)
-  const { name, kafka, namespace, kept, keptVolumes, replacesCas } = state
+  const { name, kafka, kept, keptVolumes, replacesCas } = state
   const rebuild = { client, source, state, signal, ...omitUndefined({ report }) }
   if (toStrimziPlan(state, source, client.namespace).digest !== digest)
     throw new KdrError(`the volumes of Kafka ${name} have changed since kdr showed what it would create`, {
@@ -291,7 +295,9 @@ export const rebuildStrimziCluster = async (
       signal,
     )
   for (const volume of kept) await retainVolume(client, volume, false, signal)
-  if (namespace === null || namespace.metadata.deletionTimestamp !== undefined) await createNamespace(rebuild)
+  if (!state.hasNamespace) await createNamespace(rebuild)
+  // Before any claim, pod or Secret is deleted.
+  await dryRunCreations(client, [...state.missing, ...(replacesCas ? listSavedLogins(source, name) : [])], signal)
   if (kafka !== undefined) await setMark(replacesCas ? 'certificates' : mark)
   await releaseDeletedTopics(rebuild)
   await createClaims(rebuild)

@@ -84,3 +84,7 @@ export const isStrimziInstalled = async (client: KubeClient, signal: AbortSignal
 
 export const hasStrimziCondition = ({ status }: StrimziResource, type: string): boolean =>
   status?.conditions?.some((condition) => condition.type === type && condition.status === 'True') ?? false
+
+/** `release`: as `0.44`. */
+export const isStrimziBefore = (version: string, release: string): boolean =>
+  version.localeCompare(release, 'en', { numeric: true }) < 0

@@ -32,6 +32,7 @@ export interface StrimziObject extends KubeManifest {
     readonly clusterId?: string
     readonly nodeIds?: readonly number[]
     readonly secret?: string
+    readonly operatorLastSuccessfulVersion?: string
   }
 }
 
@@ -60,6 +61,12 @@ export const listSavedObjects = ({ objects }: SavedDeployment, kind: string): re
 export const isBackupOfNamespace = (namespace: string, brokers: readonly string[], saved?: SavedDeployment): boolean =>
   saved?.objects.some(({ kind, name }) => kind === 'Namespace' && name === namespace) === true ||
   brokers.some((address) => address.includes(`-kafka-brokers.${namespace}.svc`))
+
+/** A rebuild sets the ids of KRaft and of node pools. After a migration, `zookeeper` may still be in the spec. */
+export const findUnbuildableShape = ({ metadata, spec }: StrimziObject): string | null =>
+  spec?.['zookeeper'] === undefined || metadata.annotations?.['strimzi.io/kraft'] === 'enabled'
+    ? null
+    : `Kafka ${metadata.name} uses ZooKeeper, and kdr rebuilds only KRaft clusters under Strimzi`
 
 /** The key of a CA, then its certificate. */
 export const listCaSecrets = (cluster: string, ca: 'cluster' | 'clients'): readonly StrimziObject[] =>
@@ -233,8 +240,10 @@ export const saveStrimziDeployment = async (
   const unheld = referenced.filter((each) => !isHeld(each))
   const inline: string[] = []
   const specs = [kafka, ...pools].map((each) => (encrypted ? each : omitInlineSecrets(each, inline)))
+  const unbuildable = findUnbuildableShape(kafka)
   lacks.push(
     ...compact([
+      unbuildable !== null && `what a rebuild needs: ${unbuildable}; keep your own copy of the resources`,
       !encrypted && `the Secrets of the CAs and users, because it is not encrypted; ${NEW_LOGINS}`,
       unheld.length > 0 && `${formatObjectNames(unheld)}, which the resources refer to; ${CREATE_BY_HAND}`,
       inline.length > 0 &&

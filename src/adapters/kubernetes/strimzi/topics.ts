@@ -3,6 +3,7 @@
 
 import { groupBy } from '../../../collections.ts'
 import type { DeclaredTopic } from '../../../model/contents.ts'
+import type { Millis } from '../../../units.ts'
 import { isPauseRequested } from './pause.ts'
 import { hasStrimziCondition, type StrimziResource } from './resources.ts'
 
@@ -27,6 +28,22 @@ const findReadyCondition = ({ status }: KafkaTopicResource) => status?.condition
 
 const isObserved = (resource: KafkaTopicResource): boolean =>
   isManaged(resource) ? findReadyCondition(resource) !== undefined : hasStrimziCondition(resource, 'Unmanaged')
+
+/**
+ * Before Strimzi 0.44 the status does not show that the operator has seen a change of `managed`. The returned function
+ * counts a change as seen once kdr has watched it for an interval, in which the operator visits every topic.
+ */
+export const createTurnTimer = (now: () => Millis) => {
+  const seen = new Map<string, { readonly isManaged: boolean; readonly since: Millis }>()
+  return (name: string, topic: DeclaredTopic, interval: Millis): DeclaredTopic => {
+    const { isManaged } = topic
+    const before = seen.get(name) ?? { isManaged: true, since: Number.NEGATIVE_INFINITY }
+    const since = before.isManaged === isManaged ? before.since : now()
+    seen.set(name, { isManaged, since })
+    const hadTurn = now() - since >= interval
+    return { ...topic, isObserved: isManaged ? topic.isObserved && hadTurn : topic.isObserved || hadTurn }
+  }
+}
 
 /** Of several KafkaTopics for one topic, the operator follows the oldest. */
 const toDeclaredTopic = (all: readonly KafkaTopicResource[]): DeclaredTopic => {

@@ -31,7 +31,7 @@ import type { World } from '../../wiring/world-type.ts'
 import { checkDeclaredLogin } from './login.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
-import { checkPlatformAccess } from './platform.ts'
+import { checkOperatorVersion, checkPlatformAccess } from './platform.ts'
 
 const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
   process: 'check the state file, and whether this user may read the processes',
@@ -260,6 +260,7 @@ export const checkClusterAccess = async (
     ...allowed,
     ...(await checkDeclaredLogin(world.ports.platform, signal)),
     ...(await checkPlatformAccess(world.ports.platform, signal)),
+    ...(await checkOperatorVersion(world.ports.platform, survey, signal)),
     ...checkBrokersReachable(survey),
     checkQuorumVisible(survey),
     ...checkServicesVisible(survey),

@@ -4,6 +4,8 @@ import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { kdr } from '../../../model/kdr-command.ts'
+import type { OperatorSupport } from '../../../model/rebuild.ts'
+import type { Survey } from '../../../model/survey.ts'
 import type { AccessCheck, PlatformReader } from '../../../ports/platform.ts'
 import { plural } from '../../../units.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
@@ -41,3 +43,30 @@ export const checkPlatformAccess = async (
     .catch(
       unlessAborted(signal, (error) => [CHECKS_BY_NEED.login.unknown(errorMessage(error), kdr('diagnose', '-v'))]),
     ) ?? []
+
+const OPERATOR_VERSION = defineDoctorCheck('operator-version', 'Version of the operator', 'optional')
+
+const judgeOperatorSupport = ({ name, version, isNewer, limits }: OperatorSupport): DoctorFinding => {
+  const { pass, fail, unknown } = OPERATOR_VERSION
+  const subject = version.known ? `${name} ${version.value}` : name
+  if (limits.length > 0)
+    return fail(`${subject}: ${limits.map(({ why }) => why).join('; ')}`, `move to a current ${name}, with KRaft`)
+  if (!version.known) return unknown(`${name}: ${version.why}`, 'apply deploy/rbac-strimzi.yaml')
+  return isNewer
+    ? unknown(`${subject} is newer than this kdr knows`, 'update kdr, or try a recovery on a test cluster')
+    : pass(toEvidence(1, 'version'), subject)
+}
+
+/** Empty if kdr sees no operator. */
+export const checkOperatorVersion = async (
+  { rebuild }: Pick<PlatformReader, 'rebuild'>,
+  { members }: Survey,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> => {
+  // The check of the platform reports one that does not answer.
+  if (rebuild?.saved === undefined || !members.known) return []
+  return rebuild.saved.support(signal).then(
+    (support) => (support === null ? [] : [judgeOperatorSupport(support)]),
+    unlessAborted(signal, (error) => [OPERATOR_VERSION.unknown(errorMessage(error))]),
+  )
+}

@@ -274,7 +274,7 @@ export const useSavedDeployment = async (
 
 const PLAN_TIMEOUT_MS: Millis = minutes(1)
 
-/** Files that the operator names come first. Throws the errors of the platform's plan. */
+/** Files that the operator names come first. Throws `operator-unsupported`, and the errors of the platform's plan. */
 const chooseRebuildSource = async (
   invocation: RebuildInvocation,
   world: World,
@@ -284,6 +284,9 @@ const chooseRebuildSource = async (
   const { platform, clock } = world.ports
   const signal = clock.deadline(PLAN_TIMEOUT_MS, invocation.interruption.signal)
   const plan = await platform.rebuild?.plan([], signal)
+  const limit = (await platform.rebuild?.saved?.support(signal))?.limits.find(({ task }) => task === 'rebuild')
+  if (limit !== undefined)
+    throw new KdrError(limit.why, { code: 'operator-unsupported', exit: 'refused', hint: limit.instead })
   return { fromBackup: plan?.keptVolumes === undefined ? 'new' : 'kept' }
 }
 

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { openKubernetesLock } from '../../../../../src/adapters/kubernetes/lease.ts'
 import { openKubernetes } from '../../../../../src/adapters/kubernetes/open-kubernetes.ts'
+import { createTurnTimer } from '../../../../../src/adapters/kubernetes/strimzi/topics.ts'
 import { type SavedDeployment, summarizeDeployment } from '../../../../../src/model/rebuild.ts'
 import type { RebuildReader, SavedDeploymentAccess } from '../../../../../src/ports/platform.ts'
 import { type StoredKubeObject, startObjectServer } from '../../../../helpers/object-server.ts'
@@ -251,6 +252,8 @@ describe('after a complete loss', () => {
 
   it('keeps the ACLs of v1beta2 for an operator that serves only v1', async () => {
     get('KafkaUser app')['spec'].authorization = { acls: [{ operation: 'Read' }, { operations: ['Write'] }] }
+    const resources = { limits: { memory: '8Gi' } }
+    get('Kafka main')['spec'].kafka = { version: '4.1.1', replicas: 3, resources }
     const saved = await save()
     removeAllBut()
     server.unserved.add('v1beta2')
@@ -259,10 +262,21 @@ describe('after a complete loss', () => {
     reader = platform.rebuild as RebuildReader
     access = reader.saved as SavedDeploymentAccess
     await rebuild(saved)
+    expect(get('Kafka main')['spec']).toEqual({ kafka: { version: '4.1.1' } })
+    expect(get('KafkaNodePool mixed')['spec']).toEqual({ roles: ['broker'], resources })
     expect(get('KafkaUser app')['spec'].authorization.acls).toEqual([
       { operations: ['Read'] },
       { operations: ['Write'] },
     ])
+  })
+
+  it('deletes nothing if a saved Secret could not be created', async () => {
+    const saved = await save()
+    putSecrets('new-secret')
+    get('Kafka main')['metadata'].uid = 'applied-again'
+    server.rejected.set('Secret app', [403, 'a policy wants an owner label'])
+    await expect(rebuild(saved)).rejects.toThrow('owner label')
+    expect(server.requests.filter((each) => /^(?:DELETE|PATCH|POST)/.test(each))).toEqual([])
   })
 
   it('puts the saved CAs back into a Kafka that was applied again, but not over CAs that it has replaced itself', async () => {
@@ -374,4 +388,75 @@ describe('with kept volumes', () => {
     await plan(saved)
     await expect(platform.builder?.deploy([], { digest }, signal)).rejects.toMatchObject({ code: 'deployment-changed' })
   })
+})
+
+describe('the version of Strimzi', () => {
+  const putOperator = (image: string) => {
+    const containers = [{ image, env: [{ name: 'STRIMZI_KAFKA_IMAGES', value: '4.1.1=a\n4.2.0=b' }] }]
+    const template = { metadata: { labels: { 'strimzi.io/kind': 'cluster-operator' } }, spec: { containers } }
+    put('Deployment', 'operator', { spec: { template } })
+  }
+  const listLimitsAfterLoss = async () => {
+    const saved = await save()
+    removeAllBut('Deployment')
+    await plan(saved)
+    return (await access.support(signal))?.limits.map(({ task, why }) => `${task}: ${why}`)
+  }
+
+  it.each([
+    ['strimzi/operator:0.34.0', '0.34.0', ['recover', 'rebuild'], false],
+    ['strimzi/operator:0.41.0', '0.41.0', [], false],
+    ['strimzi/operator:1.10.0', '1.10.0', [], true],
+    ['vendor/streams-operator:2.7.0', '0.40.0', ['rebuild'], false],
+  ])('is read from %s or the status', async (image, value, tasks, isNewer) => {
+    putOperator(image)
+    get('Kafka main')['status'].operatorLastSuccessfulVersion = '0.40.0'
+    const limits = tasks.map((task) => ({ task }))
+    expect(await access.support(signal)).toMatchObject({ version: { value }, limits, isNewer })
+  })
+
+  it('rules out a rebuild with ZooKeeper, which the backup says too', async () => {
+    get('Kafka main')['spec'].zookeeper = { replicas: 3 }
+    expect((await save()).lacks).toEqual([expect.stringContaining('uses ZooKeeper')])
+    expect(await listLimitsAfterLoss()).toEqual([expect.stringMatching(/^rebuild: .*uses ZooKeeper/)])
+  })
+
+  it('rules out a Kafka that it does not run, and a resource that it does not take', async () => {
+    putOperator('strimzi/operator:1.0.0')
+    get('Kafka main')['spec'].kafka.version = '3.9.0'
+    server.rejected.set('Kafka main', [422, 'Kafka.kafka.strimzi.io "main" is invalid: Unsupported value: "oauth"'])
+    server.rejected.set('KafkaUser app', [400, 'admission webhook denied the request: not in namespace default'])
+    expect(await listLimitsAfterLoss()).toEqual([
+      expect.stringContaining('runs only 4.1.1, 4.2.0'),
+      expect.stringMatching(/Kafka main of the backup: .*oauth/),
+    ])
+  })
+
+  it('before 0.44 counts a change of a KafkaTopic as seen after an interval', () => {
+    let now = 0
+    const timeTurn = createTurnTimer(() => now)
+    const isObserved = (at: number, isManaged: boolean) => {
+      now = at
+      return timeTurn('orders', { resources: [], configs: {}, problem: null, isManaged, isObserved: isManaged }, 100)
+        .isObserved
+    }
+    expect([isObserved(0, true), isObserved(10, false), isObserved(110, false)]).toEqual([true, false, true])
+    expect([isObserved(120, true), isObserved(220, true)]).toEqual([false, true])
+  })
+
+  it('may have a Topic Operator that leaves no topic alone', async () => {
+    get('Kafka main')['spec'].entityOperator = { topicOperator: {} }
+    const containers = [{ name: 'topic-operator', env: [{ name: 'STRIMZI_ZOOKEEPER_CONNECT' }] }]
+    const metadata = { labels: { 'strimzi.io/name': 'main-entity-operator' } }
+    put('Deployment', 'main-entity-operator', { metadata, spec: { template: { spec: { containers } } } })
+    expect((await platform.declarations?.topics(signal))?.cannotUnmanage?.why).toContain('bidirectional')
+  })
+})
+
+it.each(['KafkaConnect', 'KafkaMirrorMaker2'])('counts the pods of a %s as an application', async (kind) => {
+  const labels = { 'strimzi.io/kind': kind, 'strimzi.io/cluster': 'copy' }
+  const ownerReferences = [{ kind: 'StrimziPodSet', name: 'copy', controller: true }]
+  for (const name of ['copy-0', 'copy-1']) put('Pod', name, { metadata: { labels, ownerReferences } })
+  const pause = expect.stringContaining(`scale ${kind.toLowerCase()}/copy --replicas=0`)
+  expect(await reader.applications([], signal)).toMatchObject([{ replicas: 2, owner: { value: { pause } } }])
 })

@@ -1,0 +1,109 @@
+// Which Strimzi runs a Kafka, and what kdr cannot do on it. The numbers come from Strimzi's changelog.
+import type { V1Deployment } from '@kubernetes/client-node'
+import { compact } from '../../../collections.ts'
+import { onCode } from '../../../errors.ts'
+import { nameCommand } from '../../../model/kdr-command.ts'
+import { type Known, known, unknown } from '../../../model/known.ts'
+import type { OperatorLimit, OperatorSupport } from '../../../model/rebuild.ts'
+import type { SavedDeploymentSource } from '../../../ports/platform.ts'
+import type { KubeClient } from '../client.ts'
+import { listResources } from '../resources.ts'
+import { findClusterOperators } from './cluster-operator.ts'
+import { listSchemaErrors } from './convert.ts'
+import { listKafkaImages } from './pod-sets.ts'
+import { inspectRebuild } from './rebuild-plan.ts'
+import { isStrimziBefore } from './resources.ts'
+import { findUnbuildableShape, listClusterObjects, listSavedObjects, type StrimziObject } from './save.ts'
+
+/** kdr follows the resources of the releases before this one. */
+const FIRST_UNKNOWN_RELEASE = '1.3'
+
+/** A Helm chart or a vendor may put its own version into the tag. Only Strimzi's own image is named like this. */
+const OPERATOR_IMAGE_PATTERN = /strimzi\/operator:(\d+\.\d+\.\d+)/
+
+/** The running operator first: the status is that of the last reconciliation that succeeded. */
+const findVersion = (operators: readonly V1Deployment[], kafkas: readonly StrimziObject[]): Known<string> => {
+  const containers = operators.length === 1 ? (operators[0]?.spec?.template.spec?.containers ?? []) : []
+  const [tag] = compact(containers.map(({ image = '' }) => OPERATOR_IMAGE_PATTERN.exec(image)?.[1]))
+  if (tag !== undefined) return known(tag, 'the image of the Cluster Operator')
+  const [written] = compact(kafkas.map(({ status }) => status?.operatorLastSuccessfulVersion))
+  return written === undefined
+    ? unknown('neither the Cluster Operator nor a Kafka resource shows it', 'Kubernetes')
+    : known(written, 'the status of the Kafka resource')
+}
+
+const RESTORE_BY_HAND = `apply your own resources: on the old volumes if all are kept, else before ${nameCommand('backup restore')}`
+
+const VERSION_LIMITS: readonly (OperatorLimit & { readonly before: string })[] = [
+  {
+    before: '0.35',
+    task: 'recover',
+    why: 'before Strimzi 0.35, nodes may have no StrimziPodSet, and kdr refuses to change those',
+    instead: 'do the steps by hand',
+  },
+  {
+    before: '0.41',
+    task: 'rebuild',
+    why: 'kdr rebuilds a cluster only under Strimzi 0.41 and later',
+    instead: RESTORE_BY_HAND,
+  },
+]
+
+/** Each Strimzi runs only a few versions of Kafka, whatever image the resource names. */
+const findKafkaVersionLimit = ({ spec }: StrimziObject, operators: readonly V1Deployment[]): OperatorLimit | null => {
+  const { version } = (spec?.['kafka'] ?? {}) as { readonly version?: string }
+  const offered = [...listKafkaImages(operators).keys()]
+  if (version === undefined || offered.length === 0 || offered.includes(version)) return null
+  return {
+    task: 'rebuild',
+    why: `the backup asks for Kafka ${version}, and this Strimzi runs only ${offered.join(', ')}`,
+    instead: `install a Strimzi that runs Kafka ${version}, or ${RESTORE_BY_HAND}`,
+  }
+}
+
+const CONVERT_BY_HAND =
+  'install the Strimzi that ran the cluster, or apply a converted resource yourself (a Kafka paused). ' +
+  'Then run the same command again'
+
+/** KafkaTopics may be thousands, and have the same fields in every version. */
+const listResourceLimits = async (
+  client: KubeClient,
+  source: SavedDeploymentSource,
+  operators: readonly V1Deployment[],
+  signal: AbortSignal,
+): Promise<readonly OperatorLimit[]> => {
+  const { saved, kafka, missingResources, hasNamespace } = await inspectRebuild(client, source, signal)
+  const resources = missingResources.filter(({ kind }) => kind !== 'KafkaTopic')
+  const errors = await listSchemaErrors(client, resources, hasNamespace, signal)
+  return compact([
+    kafka === undefined && findKafkaVersionLimit(saved, operators),
+    ...errors.map((why): OperatorLimit => ({ task: 'rebuild', why, instead: CONVERT_BY_HAND })),
+  ])
+}
+
+/** `saved`: what a rebuild would create. null: kdr sees no Kafka resource. Throws as `inspectRebuild`. */
+export const readStrimziSupport = async (
+  client: KubeClient,
+  saved: SavedDeploymentSource | null,
+  signal: AbortSignal,
+): Promise<OperatorSupport | null> => {
+  const live = await listClusterObjects(client, 'Kafka', signal).catch(onCode([], 'forbidden'))
+  const kafkas = saved === null ? live : listSavedObjects(saved, 'Kafka')
+  if (kafkas.length === 0) return null
+  const local = await listResources(client, 'deployments.apps', signal).catch(onCode([], 'forbidden'))
+  const operators = await findClusterOperators(client, known(local, 'Deployments'), signal)
+  const version = findVersion(operators, live)
+  const isBefore = (release: string) => version.known && isStrimziBefore(version.value, release)
+  return {
+    name: 'Strimzi',
+    version,
+    isNewer: version.known && !isBefore(FIRST_UNKNOWN_RELEASE),
+    limits: compact([
+      ...VERSION_LIMITS.map(({ before, ...limit }) => isBefore(before) && limit),
+      ...compact(kafkas.map(findUnbuildableShape)).map(
+        (why): OperatorLimit => ({ task: 'rebuild', why, instead: RESTORE_BY_HAND }),
+      ),
+      ...(saved === null ? [] : await listResourceLimits(client, saved, operators, signal)),
+    ]),
+  }
+}

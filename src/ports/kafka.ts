@@ -213,6 +213,8 @@ export interface KafkaReader {
    * not answer, `api-not-offered` before Kafka 3.0.
    */
   transactions(signal: AbortSignal): Promise<readonly TransactionState[]>
+  /** With an authorizer: whether it is proven that `transactions` hides none. */
+  readonly mayDescribeAllTransactions?: (signal: AbortSignal) => Promise<boolean>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** By the id of each registered broker. Throws `no-broker-answered`. */
   servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>

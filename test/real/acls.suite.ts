@@ -356,6 +356,24 @@ export const describeAcls = (kafka: LabVersion): void => {
       ]).toEqual([true, true])
     })
 
+    it('proves that no transaction is hidden only for a user that may describe every id', async () => {
+      const ask = (kafka: KafkaClient) => kafka.mayDescribeAllTransactions?.(newDeadline())
+      expect([await ask(admin), await ask(limited)]).toEqual([true, false])
+      const acls = [
+        makeAcl('limited', 'TRANSACTIONAL_ID', '*', 'DESCRIBE'),
+        makeAcl('limited', 'CLUSTER', 'kafka-cluster', 'DESCRIBE_CONFIGS'),
+      ]
+      const deny = makeAcl('limited', 'TRANSACTIONAL_ID', 'pay', 'DESCRIBE', {
+        permission: 'DENY',
+        patternType: 'PREFIXED',
+      })
+      await admin.createAcls(acls, newDeadline())
+      await waitUntil('it may describe every id', async () => (await ask(limited)) === true)
+      await admin.createAcls([deny], newDeadline())
+      await waitUntil('some ids are hidden', async () => (await ask(limited)) === false)
+      await admin.deleteAcls([...acls, deny], newDeadline())
+    })
+
     it('creates DENY ACLs before ALLOW ACLs, so that a failure in between permits nothing forbidden', async () => {
       const deny = makeAcl('late', 'TOPIC', 'open', 'READ', { permission: 'DENY' })
       // No cluster has this name: the broker refuses the binding.

@@ -52,7 +52,12 @@ import {
   deletePartitionRecords,
   validateNewTopics,
 } from './admin/topics.ts'
-import { describeProducers, listAllTransactions, writeAbortMarker } from './admin/transactions.ts'
+import {
+  describeProducers,
+  listAllTransactions,
+  mayDescribeAllTransactions,
+  writeAbortMarker,
+} from './admin/transactions.ts'
 import { type CapabilityCache, ClusterClient } from './connection/cluster.ts'
 import type { LinkSettings } from './connection/link.ts'
 import { RawFetcher } from './data/raw-fetch.ts'
@@ -94,6 +99,7 @@ export const openKafka = (
     configs: (type, names, keys, signal) => readEffectiveConfigs(cluster, type, names, keys, signal),
     producers: (partitions, signal) => describeProducers(cluster, partitions, signal),
     transactions: (signal) => listAllTransactions(cluster, signal),
+    mayDescribeAllTransactions: (signal) => mayDescribeAllTransactions(cluster, signal),
     groups: (signal) => listConsumerGroups(cluster, signal),
     servers: (signal) => readAllBrokerFacts(cluster, signal),
     describeGroup: (group, signal) => describeConsumerGroup(cluster, group, signal),

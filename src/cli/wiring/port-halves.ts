@@ -60,6 +60,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'quorum',
     'metadataOffset',
     'controllerMetadata',
+    'mayDescribeAllTransactions',
   ]),
   ...pick(kafka, ['offsets', 'endOfEpoch', 'fetch', 'producers', 'transactions', 'groups', 'describeGroup', 'close']),
 })

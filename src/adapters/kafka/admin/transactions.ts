@@ -1,5 +1,6 @@
 // Producers by the partition leaders, and transactions by their coordinators. A transaction whose marker was lost
 // hangs at the leader, while its coordinator no longer knows it (kafka-transactions find-hanging, KAFKA-20716).
+import { randomBytes } from 'node:crypto'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { unknown } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
@@ -9,7 +10,9 @@ import { joinErrorMessages, knownUnlessRefused, settleAll } from '../connection/
 import { CONTROLLER_TIMEOUT_MS, requestByRoute } from '../connection/routing.ts'
 import { findLeaderEndpoint } from '../data/records.ts'
 import { DescribeProducers, DescribeTransactions, ListTransactions, WriteTxnMarkers } from '../messages/transactions.ts'
-import { throwOnKafkaError } from '../protocol/error-codes.ts'
+import { getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
+import { buildAclSampleNames, hasBuiltInAuthorizer } from './metadata.ts'
+import { listAclBindings } from './security.ts'
 
 /** Unknown for each partition whose leader does not answer. */
 export const describeProducers = async (
@@ -81,4 +84,29 @@ export const writeAbortMarker = async (
   const marker = { producerId, producerEpoch, partitions: [at], coordinatorEpoch: Math.max(0, coordinatorEpoch) }
   const [answer] = await cluster.request(endpoint, 'write', WriteTxnMarkers, [marker], signal, CONTROLLER_TIMEOUT_MS)
   throwOnKafkaError(`the abort of producer ${producerId} on ${formatPartition(at)}`, answer?.rows[0]?.error ?? -1)
+}
+
+/** A broker gives these answers only after it has checked the permission (KafkaApis.handleDescribeTransactions). */
+const AUTHORIZED_ERRORS = ['NOT_COORDINATOR', 'TRANSACTIONAL_ID_NOT_FOUND']
+
+/**
+ * Kafka's own authorizers treat all ids alike that match the same ACLs. So one id for each ACL, and one that matches
+ * none, prove it for all.
+ */
+export const mayDescribeAllTransactions = async (cluster: ClusterClient, signal: AbortSignal): Promise<boolean> => {
+  const [metadata, acls] = [await cluster.metadata([], signal), await listAclBindings(cluster, signal)]
+  if (!acls.known || !(await hasBuiltInAuthorizer(cluster, metadata, signal))) return false
+  const patterns = acls.value
+    .filter(({ resourceType }) => resourceType === 'TRANSACTIONAL_ID')
+    .map(({ resourceName, patternType }) => ({ name: resourceName, prefixed: patternType === 'PREFIXED' }))
+  const ids = buildAclSampleNames(patterns, randomBytes(12).toString('hex'))
+  // Each broker has its own super.users.
+  const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
+  const answers = await Promise.all(
+    endpoints.map((at) => cluster.request(at, 'read', DescribeTransactions, ids, signal)),
+  )
+  const rows = answers.flat()
+  return (
+    rows.length > 0 && rows.every(({ error }) => error === 0 || AUTHORIZED_ERRORS.includes(getKafkaErrorName(error)))
+  )
 }

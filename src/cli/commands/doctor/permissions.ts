@@ -54,6 +54,7 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
   // Optional: steps report a missing permission for these two and go on.
   producers: [],
   transactions: [],
+  mayDescribeAllTransactions: [],
   groups: [['DESCRIBE', 'cluster']],
   // A broker answers this before authentication.
   servers: [],

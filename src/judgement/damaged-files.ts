@@ -24,6 +24,7 @@ import { findNodeByName, type Survey } from '../model/survey.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from './findings.ts'
 import { hasQuorumGuard } from './guards/start-stop.ts'
 import { buildRunningIsrLookup } from './loss/compare-replicas.ts'
+import { isTopicTiered } from './loss/tiering.ts'
 import { usesKraft } from './quorum/identity.ts'
 import { getKraftView, hasDied, listBrokersOnNodes, listDamageLines } from './survey-views.ts'
 
@@ -49,10 +50,11 @@ export const findDamagedFiles = (
   signals: readonly LogSignal[],
 ): readonly DamageFinding[] => {
   const died = hasDied(signals)
+  const isTiered = (topic: string) => isTopicTiered(now, topic)
   const found = listFileDamages(usesKraft(now)).flatMap(({ id, signature, find }) => {
     const lines = listDamageLines(signals).filter((line) => signature.test(line))
     return dirs.flatMap((dir) =>
-      (find?.({ dir, dirs, lines, died }) ?? []).map(
+      (find?.({ dir, dirs, lines, died, isTiered }) ?? []).map(
         ({ damaged, names, partition = null, unconfirmed }): DamageFinding => ({
           damage: id,
           dir: dir.path,
@@ -101,7 +103,8 @@ export const describeFindings = (
     return `${damage.cause}${damage.cause.startsWith(files) ? '' : ` (${files})`}${then(damage)}`
   })
 
-const MANUAL_MOVES: Readonly<Record<Exclude<MoveCondition, 'never'>, string>> = {
+const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
+  never: 'read its log',
   always: 'move that file or folder out of the log directory',
   'other-replica': 'if another broker has the partition in sync, move its folder out of the log directory',
   'no-election': `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
@@ -109,8 +112,8 @@ const MANUAL_MOVES: Readonly<Record<Exclude<MoveCondition, 'never'>, string>> = 
 }
 
 /** For disks that kdr cannot reach. */
-export const describeManualRepair = ({ condition, byHand = 'read its log' }: FileDamage): string =>
-  condition === 'never' ? byHand : MANUAL_MOVES[condition]
+export const describeManualRepair = ({ condition, byHand }: FileDamage): string =>
+  (condition === 'never' || condition === 'always' ? byHand : undefined) ?? MANUAL_MOVES[condition]
 
 // The conditions.
 

@@ -36,6 +36,7 @@ import {
   withPreexisting,
   withSource,
 } from './findings.ts'
+import { checkTieredLogs } from './loss/tiering.ts'
 import { computeLeaderImbalance } from './plans/reassignment.ts'
 import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems } from './preexisting.ts'
 import { findMetadataDoubt, findMetadataLossProof, listServingBrokers } from './quorum/identity.ts'
@@ -415,9 +416,10 @@ export const checkClusterHealth = (
     before: before ?? NO_PREEXISTING_PROBLEMS,
     asBefore: before === null ? () => false : buildIsNoWorseThanBefore(before),
   }
-  return HEALTH_CHECKS.map(([id, title, check]) => ({
+  const checks = HEALTH_CHECKS.map(([id, title, check]) => ({
     id,
     title,
     ...skipIfLacking(survey, id, check(survey, criteria)),
   }))
+  return [...checks, ...checkTieredLogs(survey)]
 }

@@ -222,6 +222,8 @@ export interface ReplicaOnDisk {
   readonly topicId: string | null
   /** The offset after the last record. */
   readonly end: number
+  /** From log-start-offset-checkpoint, which has every tiered partition, and others only after kafka-delete-records. */
+  readonly logStart?: number
   /**
    * From the last checkpoint, which is a few seconds old (replica.high.watermark.checkpoint.interval.ms); null: no
    * checkpoint has it.

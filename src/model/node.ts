@@ -173,7 +173,7 @@ export const getFullLine = ({ line, fullLine }: LogSignal): string => fullLine ?
 
 /** What the log of a running broker says about one of its replicas, or about its log cleaner. */
 export interface ReplicaLogEvent {
-  readonly kind: 'invalid-fetch' | 'fetch-error' | 'fetcher-failed' | 'uncleanable' | 'cleaner-died'
+  readonly kind: 'invalid-fetch' | 'fetch-error' | 'fetcher-failed' | 'other-topic-id' | 'uncleanable' | 'cleaner-died'
   /** `orders-3`; null: the event is about all partitions. */
   readonly partition: string | null
   /** The broker that the fetcher read from, and the offset that it asked for; null: the event names none. */
@@ -184,6 +184,8 @@ export interface ReplicaLogEvent {
   /** The cleaner had died before, and was started again. */
   readonly repeated: boolean
 }
+
+export const isCleanerEvent = ({ kind }: ReplicaLogEvent): boolean => kind === 'uncleanable' || kind === 'cleaner-died'
 
 /**
  * Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable,

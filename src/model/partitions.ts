@@ -51,6 +51,8 @@ export interface TopicInfo {
   readonly uncleanElection: Known<boolean>
   /** cleanup.policy: `delete`, `compact` or both, separated by a comma. */
   readonly cleanupPolicy: Known<string>
+  /** remote.storage.enable (KIP-405). Omitted: not known, or a Kafka without that setting. */
+  readonly isTiered?: boolean
 }
 
 /** A view of one partition. `leader` is -1 if it has none. */

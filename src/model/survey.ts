@@ -112,10 +112,24 @@ export interface LaggingReplica {
   readonly behind: number | null
   /** Its log end offset; null: not known. */
   readonly end: number | null
+  /** Kafka's error, if the broker answers but has not opened this replica. */
+  readonly refusal?: string
   /** With `stalls`: the bytes per second that a throttle allows it. Omitted: kdr saw none. */
   readonly throttledTo?: number
   /** With `stalls`: what is wrong with the records that it has to fetch next. Omitted: kdr saw nothing. */
   readonly leaderDamage?: string
+}
+
+/** A partition with tiered storage and a leader. */
+export interface TieredLog extends Pick<PartitionRow, 'topic' | 'partition'> {
+  readonly start: number
+  readonly isEmpty: boolean
+  /** No retention moves its start. */
+  readonly keepsForever: boolean
+  /** The replicas in sync whose leader epochs do not reach back to their log start. */
+  readonly withoutEpochs: readonly number[]
+  /** Whether a consumer gets it; false: kdr may not read the topic. Omitted: not tried. */
+  readonly firstRecord?: Known<boolean>
 }
 
 /** A broker or a topic with a replication throttle (KIP-73). */
@@ -160,6 +174,8 @@ export interface Survey {
   /** By partition name. */
   readonly logs: Known<ReadonlyMap<string, LogEndOffsets>>
   readonly lagging: Known<readonly LaggingReplica[]>
+  /** Omitted if it was not asked for, or kdr sees no tiered topic. */
+  readonly tiered?: Known<readonly TieredLog[]>
   readonly throttles: Known<readonly ReplicationThrottle[]>
   readonly transactions: Known<readonly OpenTransaction[]>
   /** null: no Schema Registry is expected. */
@@ -242,6 +258,9 @@ export type SurveyAspect =
   | 'lagging'
   /** With `lagging` and `members`: the causes of a lag that the survey before has also seen, or of any in the first. */
   | 'stalls'
+  | 'tiered'
+  /** `tiered`, with a fetch from the start of some logs. */
+  | 'first-records'
   | 'throttles'
   | 'transactions'
   | 'registry'
@@ -289,6 +308,7 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'transactions',
   'lagging',
   'stalls',
+  'tiered',
   'all-signals',
   'declarations',
 ]

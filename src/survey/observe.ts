@@ -35,6 +35,7 @@ import {
 import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
 import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
+import { readTieredLogs } from './tiered-logs.ts'
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
 const EMPTY_REBUILD_QUERY: RebuildQuery = { applications: [], deployment: [] }
@@ -92,7 +93,7 @@ const readRegistryAspect = async (context: SurveyContext, nodes: Survey['members
 const readReplicaDetails = async (
   context: SurveyContext,
   pendingMetadata: Promise<Known<MetadataView>>,
-): Promise<Pick<Survey, 'logs' | 'lagging' | 'throttles' | 'transactions'>> => {
+): Promise<Pick<Survey, 'logs' | 'lagging' | 'throttles' | 'transactions' | 'tiered'>> => {
   const readDetail = <T>(
     aspect: SurveyAspect & keyof Survey,
     by: string,
@@ -104,7 +105,7 @@ const readReplicaDetails = async (
         ? readInWave(context, 'last', by, (signal) => read(context.ports.kafka, metadata.value, signal))
         : metadata
     })
-  const [logs, lagging, throttles, transactions] = await Promise.all([
+  const [logs, lagging, throttles, transactions, tiered] = await Promise.all([
     readDetail('logs', 'ListOffsets', readLogEndOffsets),
     Promise.resolve(readDetail('lagging', 'ListOffsets', readLaggingReplicas)).then(async (lagging) =>
       explainLag(context, await pendingMetadata, lagging),
@@ -113,8 +114,9 @@ const readReplicaDetails = async (
     readDetail('transactions', 'DescribeProducers, ListTransactions', (kafka, view, signal) =>
       readOpenTransactions(kafka, view, context.clock, signal),
     ),
+    readTieredLogs(context, pendingMetadata),
   ])
-  return { logs, lagging, throttles, transactions }
+  return { logs, lagging, throttles, transactions, ...omitUndefined({ tiered }) }
 }
 
 /** Values that only a restore or a verification needs. */

@@ -130,7 +130,8 @@ const readBrokerConfig = async (
 /** Coordinators hide transactions that a principal may not describe. Without an authorizer they hide none. */
 const seesAllTransactions = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<boolean> => {
   const authorizer = await readBrokerConfig(kafka, view, 'authorizer.class.name', signal)
-  return authorizer !== undefined && (authorizer ?? '') === ''
+  if (authorizer === undefined) return false
+  return (authorizer ?? '') === '' || (await kafka.mayDescribeAllTransactions?.(signal)) === true
 }
 
 /** No broker lists the transactions of a partition without a live leader. Their commit may be half written. */
@@ -212,14 +213,16 @@ export const readLaggingReplicas = async (
   const copies = live.map(async (broker): Promise<readonly LaggingReplica[]> => {
     const own = rows.filter((row) => isOutOfSync(broker, row))
     if (own.length === 0) return []
-    const local = indexOffsets(await kafka.offsets({ kind: 'local-end', broker }, own, signal))
-    return own.map((row) => {
-      const [end, copied] = [ends.get(row), local.get(row)]
+    const answers = await kafka.offsets({ kind: 'local-end', broker }, own, signal)
+    const local = indexOffsets(answers)
+    return own.map((row, at) => {
+      const [end, copied, answer] = [ends.get(row), local.get(row), answers[at]?.offset]
       return {
         partition: formatPartition(row),
         broker,
         behind: end === undefined || copied === undefined ? null : Math.max(0, end - copied),
         end: copied ?? null,
+        ...(answer?.known === false && KAFKA_ERROR_PATTERN.test(answer.why) && { refusal: answer.why }),
       }
     })
   })

@@ -1,10 +1,11 @@
 // Evidence of why a replica does not catch up, or is not compacted: the log of its running broker, the throttles, and
-// the records that it has to fetch next. The patterns come from AbstractFetcherThread and LogCleaner.
+// the records that it has to fetch next. The patterns come from AbstractFetcherThread, LogCleaner and
+// ReplicaManager.
 import { omitUndefined, unique } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { corruptBatchError, hasValidBatchCrc, walkBatches } from '../model/batches/batch.ts'
 import { type Known, known, valueOr } from '../model/known.ts'
-import type { ReplicaLogEvent } from '../model/node.ts'
+import { isCleanerEvent, type ReplicaLogEvent } from '../model/node.ts'
 import { type PartitionRow, parsePartition } from '../model/partitions.ts'
 import type { LaggingReplica, ReplicationThrottle, Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
@@ -26,6 +27,10 @@ const EVENT_PATTERNS = (
     ['invalid-fetch', `${FETCHER}Found invalid messages during fetch ${POSITION}`],
     ['fetch-error', `${FETCHER}(?:Error|(?:Error|Unexpected error occurred) while processing data) ${POSITION}`],
     ['fetcher-failed', `${FETCHER}Partition ${PARTITION} marked as failed`],
+    [
+      'other-topic-id',
+      String.raw`\[Broker id=\d+\] Topic I[Dd] in memory: \S+ does not match the topic I[Dd] for partition ${PARTITION}`,
+    ],
     [
       'uncleanable',
       String.raw`(?:${CLEANER})?Unexpected exception thrown .* partition \(${PARTITION}\) as uncleanable`,
@@ -107,7 +112,7 @@ export const mergeCleanerLog = (
 export const parseReplicaEvents = (lines: readonly string[]): readonly ReplicaLogEvent[] => {
   const fetchers = new Map<string | null, ReplicaLogEvent>()
   const cleaners = new Map<string | null, ReplicaLogEvent>()
-  const tableOf = ({ leader }: ReplicaLogEvent) => (leader === null ? cleaners : fetchers)
+  const tableOf = (event: ReplicaLogEvent) => (isCleanerEvent(event) ? cleaners : fetchers)
   let wasCleanerRevived = false
   let traced: ReplicaLogEvent | null = null
   for (const line of lines) {

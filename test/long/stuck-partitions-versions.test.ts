@@ -1,8 +1,10 @@
 // Stuck partitions on real brokers: the diagnosis names each cause, and the command that it advises repairs it.
+import { existsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { PartitionFault } from '../../src/ports/faults.ts'
-import { areAllInSync, type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
-import { expectExit, expectRecovered, grantRecovery, listIntentKeys } from '../real/kdr-run.ts'
+import { areAllInSync, getSandboxLabs, type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { expectExit, expectRecovered, flattenOutput, grantRecovery, listIntentKeys } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 interface DiagnosisJson {
@@ -72,5 +74,19 @@ describe.each(['3.5', '4'])('stuck partitions on Kafka %s', (kafka) => {
     else expect(await countReadable(topic)).toBe(fault === 'leave-throttle' ? 20 : 5)
     if (fault === 'leave-throttle') expect(await readThrottleCheck()).toMatchObject({ result: 'PASS' })
     expect((await diagnose()).verdict).toBe('healthy')
+  })
+
+  // With KRaft, the broker sets such a folder aside itself.
+  it.runIf(kafka === '3.5')('a replica with another topic id ends the recovery, which names it', async () => {
+    await lab.clients.kafka.createTopic('renewed', [[1, 2, 3]], {}, newDeadline())
+    const file = join(getSandboxLabs(lab.sandbox), name, 'kafka3', 'data', 'renewed-0', 'partition.metadata')
+    await waitUntil('the replica exists', async () => existsSync(file))
+    expectExit(await lab.sandbox.kdr(['lab', 'break', 'stop-broker', '--broker', '3', '--name', name]), 0)
+    writeFileSync(file, 'version: 0\ntopic_id: AAECAwQFBgcICQoLDA0ODw')
+    const cause = /renewed-0 on broker 3 has not begun to follow its leader: .* another topic id/
+    const result = await lab.sandbox.kdr(['recover', 'single-broker', '--cluster', name, ...grantRecovery(name)])
+    expect(result.code).not.toBe(0)
+    expect(flattenOutput(result)).toMatch(cause)
+    expect((await diagnose()).because).toMatch(cause)
   })
 })

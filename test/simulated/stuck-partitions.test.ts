@@ -6,7 +6,8 @@ import { CLEANER_DIED_LOG, formatFailedFetcherLog } from '../../src/adapters/sim
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
-import { known } from '../../src/model/known.ts'
+import { createStallDetector } from '../../src/judgement/plans/stalled-replicas.ts'
+import { known, unknown } from '../../src/model/known.ts'
 import { formatPartition } from '../../src/model/partitions.ts'
 import { DIAGNOSIS_ASPECTS, findBrokerNode } from '../../src/model/survey.ts'
 import type { PartitionFault } from '../../src/ports/faults.ts'
@@ -245,4 +246,48 @@ it('brings back a replica that a killed kdr has removed', async () => {
   expect([result.exit, getStuck(simulation).replicas]).toEqual(['failed', [2, 1]])
   expect((await resumeRun(composeRun(simulation, { scenario, pace }).deps, result.run)).exit).toBe('ok')
   expect(getStuck(simulation)).toMatchObject({ replicas: [2, 1, 3], isr: expect.arrayContaining([3]) })
+})
+
+describe('a replica that never begins to follow', () => {
+  const observeWith = async (why: string, log: (name: string) => readonly string[] = () => []) => {
+    const simulation = await breakWith('fail-follower')
+    const { kafka, platform } = simulation.ports
+    const offsets: typeof kafka.offsets = async (query, ...rest) =>
+      (await kafka.offsets(query, ...rest)).map((each) =>
+        query.kind === 'local-end' ? { ...each, offset: unknown(why, 'test') } : each,
+      )
+    const logs = async () => log(formatPartition(locate(simulation)))
+    const ports = { ...simulation.ports, kafka: { ...kafka, offsets }, platform: { ...platform, logs } }
+    return { simulation, observe: observeThrough(simulation, ports) }
+  }
+
+  it('ends the wait within a minute if the log shows another topic id', async () => {
+    const { simulation, observe } = await observeWith('NOT_LEADER_OR_FOLLOWER', (name) => [
+      `ERROR [Broker id=3] Topic ID in memory: a does not match the topic ID for partition ${name} received: b.`,
+    ])
+    const [began, { deps }] = [simulation.clock.now(), composeRun(simulation, { scenario, pace })]
+    expect((await startRun({ ...deps, observe })).why).toMatch(/-0 on broker 3 .* has another topic id/)
+    expect(simulation.clock.now() - began).toBeLessThan(seconds(60))
+  })
+
+  it.each([
+    ['NOT_LEADER_OR_FOLLOWER', /-0 on broker 3 has not begun to follow/],
+    ['no answer', /-0 on broker 3 is not in sync/],
+  ])('is named after half a minute of "%s", also while its broker copies another', async (why, because) => {
+    const { simulation, observe } = await observeWith(why)
+    const now = await observe(DIAGNOSIS_ASPECTS, null, never)
+    if (!now.partitions.known || !now.lagging.known) throw new Error('the survey is incomplete')
+    const [stuck, table] = [now.lagging.value, now.partitions.value]
+    const [other] = [...table.rows()].filter((row) => row.topic !== locate(simulation).topic && row.leader === 1)
+    const partitions = known(
+      table.map((row) => ({ ...row, isr: row.isr.filter((id) => id !== 3) })),
+      'test',
+    )
+    const detect = createStallDetector(false)
+    const detectAt = (at: number) => {
+      const copying = { partition: formatPartition(other ?? table.row(0)), broker: 3, end: at, behind: 100 - at }
+      return detect({ ...now, partitions, takenAt: seconds(at), lagging: known([...stuck, copying], 'test') })
+    }
+    expect([0, 20, 31].map(detectAt)).toMatchObject([[], [], [{ because: expect.stringMatching(because) }]])
+  })
 })

@@ -25,6 +25,7 @@ const EXEC_LIMITS = { bytes: 16 * MIB, files: 50 }
 
 /**
  * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>,
+ * s<topic-partition> <log start>,
  * p<directory> <last segment> <bytes> <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the
  * segment was changed, in s>. A folder that may not be read ends the script: it is not missing.
  */
@@ -36,6 +37,8 @@ for d in "$@"; do
     echo "@$l"
     c=$l/replication-offset-checkpoint
     [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "h$t-$p $o"; done < "$c"
+    c=$l/log-start-offset-checkpoint
+    [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "s$t-$p $o"; done < "$c"
     for p in "$l"/*-*; do
       [ -d "$p" ] || continue
       case \${p##*-} in *[!0-9]*) continue ;; esac
@@ -87,12 +90,14 @@ interface LogDirListing {
 
 const parseLogDirListing = (text: string, machineSince: number | null): LogDirListing => {
   const [folder = '', ...lines] = text.split('\n')
-  const pairs = lines.filter((line) => line.startsWith('h')).map((line) => line.slice(1).split(' '))
-  const watermarks = new Map(
-    pairs.flatMap(([name = '', offset = '']) =>
-      parseInteger(offset) === null ? [] : [[name, Number(offset)] as const],
-    ),
-  )
+  const parseOffsets = (mark: string) =>
+    new Map(
+      lines
+        .filter((line) => line.startsWith(mark))
+        .map((line) => line.slice(1).split(' '))
+        .flatMap(([name = '', offset]) => (parseInteger(offset) === null ? [] : [[name, Number(offset)] as const])),
+    )
+  const [watermarks, starts] = [parseOffsets('h'), parseOffsets('s')]
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
@@ -107,12 +112,12 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
         machineSince,
       }
       const path = `${folder}/${name}/${segment}`
-      const modified = omitUndefined({ modifiedAt: parseSeconds(changed) ?? undefined })
+      const optional = omitUndefined({ modifiedAt: parseSeconds(changed) ?? undefined, logStart: starts.get(name) })
       return [
         {
           ...parsed,
           ...about,
-          ...modified,
+          ...optional,
           path,
           base: Number(segment.slice(0, 20)),
           bytes: Number(bytes),

@@ -126,6 +126,7 @@ export const scanSegmentEnd = (content: Buffer, path: string): SegmentEnd => {
 }
 
 export const HIGH_WATERMARK_FILE = 'replication-offset-checkpoint'
+const LOG_START_FILE = 'log-start-offset-checkpoint'
 const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
 const PARTITION_METADATA_FILE = 'partition.metadata'
 const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
@@ -143,7 +144,7 @@ const parseCheckpointLines = (text: string | null, entry: RegExp): readonly stri
     .filter((line) => entry.test(line))
 
 /** Lines of `topic partition offset`, by partition name. */
-const parseHighWatermarks = (text: string | null): ReadonlyMap<string, number> =>
+const parseOffsetCheckpoint = (text: string | null): ReadonlyMap<string, number> =>
   new Map(
     parseCheckpointLines(text, OFFSET_ENTRY_PATTERN).map((line) => {
       const [topic, partition, offset] = line.split(' ')
@@ -185,6 +186,14 @@ const toReplica = (
       epochStart: start === undefined ? null : Number(start),
     },
   ]
+}
+
+const addLogStarts = (replicas: readonly ReplicaOnDisk[], checkpoint: string | null): readonly ReplicaOnDisk[] => {
+  const starts = parseOffsetCheckpoint(checkpoint)
+  return replicas.map((replica) => {
+    const logStart = starts.get(`${replica.topic}-${replica.partition}`)
+    return logStart === undefined ? replica : { ...replica, logStart }
+  })
 }
 
 /** A segment may hold a million batches, and one read for each of them would take 1 min. */
@@ -240,7 +249,7 @@ const PARALLEL_PARTITION_READS = 32
 /** Replicas in one log directory. Throws the file system's errors, and `data-unreachable` for unknown formats. */
 export const readLogDirReplicas = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
   // Before the segments: a running broker must not seem to have committed more than it has.
-  const watermarks = parseHighWatermarks(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
+  const watermarks = parseOffsetCheckpoint(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
   const names = (await readdir(folder, { withFileTypes: true })).filter(
     (entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null,
   )
@@ -250,7 +259,7 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
     const part = await Promise.all(some.map(({ name }) => readPartitionFiles(folder, name)))
     found.push(...part.flat().flatMap((files) => toReplica(files, watermarks, machineSince)))
   }
-  return addMissingReplicas(found, watermarks)
+  return addMissingReplicas(addLogStarts(found, await readTextOrNull(join(folder, LOG_START_FILE))), watermarks)
 }
 
 /** Follows the batches of a segment as its bytes arrive, and keeps only one header. */
@@ -292,9 +301,11 @@ export const readTarReplicas = async (
     const [, name = '', file = '', ...below] = path.split('/')
     return parsePartitionDirName(name) === null || below.length > 0 ? { name, file: '' } : { name, file }
   }
+  let logStarts: string | null = null
   let scanner = createSegmentScanner('', 0)
   const chooseCollector = (path: string, size: number): ChunkCollector | null => {
-    const { file } = locate(path)
+    const { name, file } = locate(path)
+    if (name === LOG_START_FILE) return createChunkCollector()
     if (!SEGMENT_FILE_PATTERN.test(file))
       return file === EPOCH_CHECKPOINT_FILE || file === PARTITION_METADATA_FILE ? createChunkCollector() : null
     scanner = createSegmentScanner(path, size)
@@ -305,6 +316,7 @@ export const readTarReplicas = async (
     requireEndMark: true,
   })) {
     const { name, file } = locate(path)
+    if (name === LOG_START_FILE) logStarts = content.toString('utf8')
     const files = partitions.get(name) ?? {}
     if (file === EPOCH_CHECKPOINT_FILE) files.epochs = content.toString('utf8')
     if (file === PARTITION_METADATA_FILE) files.metadata = content.toString('utf8')
@@ -312,9 +324,9 @@ export const readTarReplicas = async (
       files.segment = { name: file, end: scanner.end(), modifiedAt }
     partitions.set(name, files)
   }
-  const watermarks = parseHighWatermarks(checkpoint)
+  const watermarks = parseOffsetCheckpoint(checkpoint)
   const found = [...partitions].flatMap(([name, { epochs = null, metadata = null, segment }]) =>
     segment === undefined ? [] : toReplica({ name, epochs, metadata, segment }, watermarks, machineSince),
   )
-  return addMissingReplicas(found, watermarks)
+  return addMissingReplicas(addLogStarts(found, logStarts), watermarks)
 }

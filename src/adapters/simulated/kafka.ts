@@ -68,6 +68,7 @@ const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInf
   minIsrCapped: topic.capped,
   uncleanElection: known(isUncleanAllowed(cluster, topic), by),
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
+  isTiered: topic.configs.get('remote.storage.enable') === 'true',
 })
 
 const toPartitionRow = ({

@@ -6,6 +6,7 @@ import { compact, unique } from '../../collections.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'
 import {
   formatPartition,
@@ -19,6 +20,7 @@ import { plural } from '../../units.ts'
 import { listFailedLogDirs } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
 import { brokerStopGuards } from '../guards/start-stop.ts'
+import { describeMissingEpochs } from '../loss/tiering.ts'
 import { describePause, findOperator, findOperatorProblem, listHeldNodes, listUncreatedNodes } from '../operator.ts'
 import { describeFindings, explainLaggingReplicas, isHopeless } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
@@ -276,7 +278,20 @@ const checkOperator = (survey: Survey): RuleResult => {
     : match(problem, `start the operator: ${commands.restart}`)
 }
 
+const adviseOnTieredEpochs = (): string =>
+  'stop that broker at once. If another replica is in sync, move the folder of the partition out of the log directory, ' +
+  `else put back its leader-epoch-checkpoint. Then run ${kdr('diagnose')}`
+
+const checkTieredEpochs = (survey: Survey): RuleResult => {
+  if (survey.tiered?.known === false) return ruleUnknown(`the start of the tiered logs: ${survey.tiered.why}`)
+  const because = describeMissingEpochs(survey)
+  return because === null
+    ? RULE_NOT_APPLICABLE
+    : { ...ruleMatches(AT_RISK, because, 'ListOffsets'), advice: adviseOnTieredEpochs(), doNot: [] }
+}
+
 const RISK_CHECKS = [
+  checkTieredEpochs,
   checkAdvertisedAddresses,
   checkFailedLogDirs,
   checkTooFewReplicas,

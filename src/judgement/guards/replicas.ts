@@ -4,6 +4,7 @@
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
+import { RESTORE_EPOCHS_BY_HAND } from '../../model/damaged-files/tiering.ts'
 import { valueOr } from '../../model/known.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
@@ -22,6 +23,7 @@ import {
   type ReplicaFacts,
 } from '../loss/compare-replicas.ts'
 import { listContestedCopies } from '../loss/folder-identity.ts'
+import { lacksTieredEpochs } from '../loss/tiering.ts'
 import { hasDied, listBrokersOnNodes, listDamageLines } from '../survey-views.ts'
 import { getDiskFitness } from './partitions.ts'
 
@@ -171,6 +173,18 @@ const checkDamagedSegment = (
   )
 }
 
+/** Kafka starts with an empty or missing leader-epoch-checkpoint. */
+const checkTieredEpochs = (now: Survey, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
+  const names = listNames(
+    mayLead.filter(({ copies }) => copies.some((copy) => copy.broker === broker && lacksTieredEpochs(now, copy))),
+  )
+  if (names.length === 0) return null
+  const because =
+    `broker ${broker} has no leader epochs for ${joinTruncated(names)}. ` +
+    'As leader of a tiered partition, it would delete the remote segments'
+  return refuseAsDataLoss(because, names, `first start another broker that was in sync, or ${RESTORE_EPOCHS_BY_HAND}`)
+}
+
 const describeLeaderLoss = (broker: number, details: readonly string[]): string =>
   `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ` +
   joinTruncated(details, 3)
@@ -263,6 +277,7 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
     checkLaggingCopy(now, mayLead, broker),
     checkMissingFolder(mayLead, broker),
     checkDamagedSegment(now, offline, broker),
+    checkTieredEpochs(now, mayLead, broker),
     checkLeaderEnds(now, facts, broker),
     checkRunningDisks(now, facts, broker),
   ]

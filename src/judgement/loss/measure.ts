@@ -1,14 +1,14 @@
 // The loss of acknowledged records (acks=all) in a recovery. It is a subtraction: where a log ended before, less where
 // the same leader epoch ends afterwards, so that new records hide nothing. Only a partition whose replica in sync has
-// served throughout needs no numbers.
-import { unique } from '../../collections.ts'
+// served throughout needs no numbers. A tiered log can also lose its start.
+import { compact, unique } from '../../collections.ts'
 import { formatPartitionRanges, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, listSurveyedBrokerIds, type Survey, type TieredLog } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated, sortIds } from '../findings.ts'
 import {
@@ -19,6 +19,7 @@ import {
   type ReplicaCopy,
 } from './compare-replicas.ts'
 import { listRecreatedCopies } from './folder-identity.ts'
+import { describeMissingEpochs, listTieredLogs } from './tiering.ts'
 
 /** How far one log reached. */
 interface BaselineLogMark {
@@ -40,6 +41,8 @@ export interface PartitionBaseline {
   /** The latest leader epoch that any disk knows; -1: none. */
   readonly diskEpoch: number
   readonly marks: readonly BaselineLogMark[]
+  /** The highest log start that a disk had saved; null: none had one. Older journals lack it. */
+  readonly logStart: number | null
   /** Acknowledged records that no disk had any more. */
   readonly missing: number
   /** How many replicas may have lost records that no disk shows; null: the marks do not cover all replicas. */
@@ -108,7 +111,16 @@ export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBa
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
   const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
-  return { topicId, leaderEpoch, diskEpoch, marks, missing, damaged: unread.length > 0 || unmarked ? null : damaged }
+  const starts = copies.flatMap(({ logStart }) => logStart ?? [])
+  return {
+    topicId,
+    leaderEpoch,
+    diskEpoch,
+    marks,
+    logStart: starts.length > 0 ? Math.max(...starts) : null,
+    missing,
+    damaged: unread.length > 0 || unmarked ? null : damaged,
+  }
 }
 
 /**
@@ -121,6 +133,7 @@ export const buildCommittedBaseline = (
   topicId,
   leaderEpoch: null,
   diskEpoch: -1,
+  logStart: null,
   marks: copies.flatMap((copy) => {
     const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0
     return toLogMark(copy, committed, committed).map((mark) => ({ ...mark, start: null }))
@@ -177,6 +190,15 @@ const countLostRecords = (
       cut > 0 && !isServed ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null,
   }
 }
+
+/** The offsets by which a tiered log now begins later, although neither a retention nor Kafka Streams deletes any. */
+const countLostAtStart = (log: TieredLog | undefined, recorded: readonly PartitionBaseline[]): number =>
+  log?.keepsForever !== true || log.topic.endsWith('-repartition')
+    ? 0
+    : Math.max(
+        0,
+        ...recorded.map((each) => ('logStart' in each && each.logStart !== null ? log.start - each.logStart : 0)),
+      )
 
 export interface LossFacts {
   readonly baselines: readonly RecordLossBaseline[]
@@ -303,6 +325,8 @@ export const measureRecordLoss = (
     ),
   )
   const unclean = listUncleanElectionTopics(table, before, uncleanSeen)
+  const tiered = new Map(listTieredLogs(now).map((log) => [formatPartition(log), log]))
+  doubts.push(...compact([describeMissingEpochs(now), now.tiered?.known === false && now.tiered.why]))
   const counts = { lost: 0, served: 0, compared: 0 }
   for (const row of table.rows()) {
     const name = formatPartition(row)
@@ -323,7 +347,7 @@ export const measureRecordLoss = (
       .reduce(pickWorseLoss, { lost: 0, doubt: null })
     const { lost, doubt } = isServed ? subtracted : addDiskDoubt(table, row, recorded, subtracted)
     if (!isServed && unclean.has(row.topic)) doubts.push(`unclean election may have been on for ${row.topic}`)
-    counts.lost += lost
+    counts.lost += lost + countLostAtStart(tiered.get(name), recorded)
     counts[isServed ? 'served' : 'compared'] += 1
     if (doubt !== null) doubts.push(doubt)
   }

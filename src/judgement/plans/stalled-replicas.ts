@@ -2,8 +2,9 @@
 // every wait for replicas read the same findings.
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import type { StepProgress } from '../../engine/step.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
-import type { ReplicaLogEvent } from '../../model/node.ts'
+import { isCleanerEvent, type ReplicaLogEvent } from '../../model/node.ts'
 import { formatPartition, type PartitionRow, parsePartition } from '../../model/partitions.ts'
 import {
   findBrokerNode,
@@ -21,9 +22,18 @@ import { joinTruncated } from '../findings.ts'
 export interface ReplicaStall {
   /**
    * `damaged-leader`: the follower refuses the leader's records. `failed-fetcher`: it has given the partition up.
-   * `fetch-error`: another error. `uncleanable`: the log cleaner has given up this copy.
+   * `fetch-error`: another error. `uncleanable`: the log cleaner has given up this copy. `unopened`: its broker
+   * answers, but not for this replica. `other-topic-id`: the same, and its log says that the folder is another topic's.
    */
-  readonly cause: 'damaged-leader' | 'failed-fetcher' | 'throttle' | 'fetch-error' | 'unexplained' | 'uncleanable'
+  readonly cause:
+    | 'damaged-leader'
+    | 'failed-fetcher'
+    | 'throttle'
+    | 'fetch-error'
+    | 'unopened'
+    | 'other-topic-id'
+    | 'unexplained'
+    | 'uncleanable'
   readonly row: PartitionRow
   readonly broker: number
   /** The log end offset of the replica; null: not known. */
@@ -84,12 +94,29 @@ interface ReplicaCircumstances {
   readonly followed: ReadonlySet<number>
 }
 
+/** With ZooKeeper, a broker logs the reason once, often only in state-change.log, and does not try again. */
+const explainUnopened = (row: PartitionRow, broker: number, refusal: string, isLogged: boolean): ReplicaStall => {
+  const [name, stall] = [formatPartition(row), { row, broker, end: null, isProven: isLogged }]
+  const subject = `${name} on broker ${broker} has not begun to follow its leader`
+  const repair = `stop broker ${broker}, move the folder ${name} out of its log directory, then run ${kdr('diagnose')}`
+  if (isLogged) {
+    const because = `${subject}: its partition.metadata has another topic id than the cluster`
+    const instead = `if broker ${row.leader} has the cluster's topic id: ${repair}`
+    return { ...stall, cause: 'other-topic-id', because, instead }
+  }
+  const instead =
+    `if that lasts, search the logs of broker ${broker} for ${name}, also state-change.log. ` +
+    `If its partition.metadata has another topic id than the leader's: ${repair}`
+  return { ...stall, cause: 'unopened', because: `${subject}: the broker answers ${refusal}`, instead }
+}
+
 const explainReplica = (
   now: Survey,
   row: PartitionRow,
-  { partition, broker, behind, end, leaderDamage, throttledTo }: LaggingReplica,
+  { partition, broker, behind, end, refusal, leaderDamage, throttledTo }: LaggingReplica,
   { logged, isMoving, followed }: ReplicaCircumstances,
 ): ReplicaStall => {
+  if (refusal !== undefined) return explainUnopened(row, broker, refusal, logged?.kind === 'other-topic-id')
   // A line about another leader or offset is history.
   const event = logged?.leader === row.leader && (logged.offset ?? end) === end ? logged : undefined
   const stall = { row, broker, end, isProven: true }
@@ -121,7 +148,10 @@ const explainReplica = (
     const because = `${subject} gets an error from its leader, broker ${row.leader}${quoteError(event)}`
     return { ...stall, cause: 'fetch-error', because, instead: `read the log of broker ${row.leader}` }
   }
-  const because = `${subject} copies nothing from broker ${row.leader}, and kdr finds no cause`
+  const because =
+    end === null
+      ? `${subject} is not in sync, and the broker does not say how much it has copied`
+      : `${subject} copies nothing from broker ${row.leader}, and kdr finds no cause`
   // A new copy helps neither a replica that has every record, nor one that cannot reach its leader.
   const mayHelp = (behind ?? 0) > 0 && followed.has(row.leader)
   const look = `check the network between brokers ${broker} and ${row.leader}, and the log of the controller`
@@ -135,7 +165,7 @@ export const explainLaggingReplicas = (now: Survey): readonly ReplicaStall[] => 
   return [...groupBy(valueOr(now.lagging, []), ({ broker }) => broker)].flatMap(([broker, replicas]) => {
     if (listFailedLogDirs(now, broker).length > 0) return []
     const events = new Map(
-      listEvents(now, broker).flatMap((each) => (each.leader === null ? [] : [[each.partition, each]])),
+      listEvents(now, broker).flatMap((each) => (isCleanerEvent(each) ? [] : [[each.partition, each]])),
     )
     const followed = new Set(rows.flatMap(({ isr, leader }) => (isr.includes(broker) ? [leader] : [])))
     return replicas.flatMap((each) => {
@@ -200,7 +230,8 @@ export const describeFindings = ([first, ...more]: readonly Pick<ReplicaStall, '
   `${first?.because}${more.length > 0 ? `; and ${more.length} more` : ''}`
 
 /** Waiting cannot help these replicas. */
-export const isHopeless = ({ cause }: ReplicaStall): boolean => cause === 'damaged-leader' || cause === 'failed-fetcher'
+export const isHopeless = ({ cause }: ReplicaStall): boolean =>
+  cause === 'damaged-leader' || cause === 'failed-fetcher' || cause === 'other-topic-id'
 
 /** How long a replica may make little or no progress. One that cannot catch up needs only a second survey. */
 const STALL_TIMEOUT_MS = { slow: seconds(30), hopeless: seconds(10) }
@@ -239,7 +270,7 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
     const getEndBefore = ({ row, broker }: ReplicaStall, before: StallSample | undefined) =>
       before?.ends.get(`${formatPartition(row)} ${broker}`)
     const standsStill = (stall: ReplicaStall, before: StallSample | undefined) =>
-      stall.end !== null && getEndBefore(stall, before) === stall.end
+      getEndBefore(stall, before) === stall.end
     // A fetcher serves its partitions in turn, so one of thousands may stand still for a while.
     const busy = new Set(all.flatMap((stall) => (standsStill(stall, slow) ? [] : [stall.broker])))
     const stalls = all.filter((stall) => {
@@ -249,8 +280,13 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
       const isSlow = (sample.left.get(stall.broker) ?? 0) * 2 > (slow?.left.get(stall.broker) ?? 0)
       return getEndBefore(stall, slow) !== undefined && isSlow
     })
-    last = { lagging: now.lagging, stalls }
-    return stalls
+    // These are only named: no repair begins, and the wait goes on.
+    const stalled = new Set(stalls)
+    const waiting = all
+      .filter((stall) => !stalled.has(stall) && stall.cause !== 'throttle' && standsStill(stall, slow))
+      .map((stall) => ({ ...stall, instead: stall.instead ?? `broker ${stall.broker} still copies other partitions` }))
+    last = { lagging: now.lagging, stalls: [...stalls, ...waiting] }
+    return last.stalls
   }
 }
 
@@ -264,7 +300,9 @@ export const reportStalls = (
   const hopeless = stalls.filter(isHopeless)
   const [first] = hopeless
   if (stalls.length === 0 || progress.state === 'done') return progress
-  const detail = `${progress.detail}; ${describeFindings(unique([...hopeless, ...stalls]))}`
+  const named = unique([...hopeless, ...stalls])
+  const advice = named[0]?.cause === 'unopened' && named[0].instead
+  const detail = compact([progress.detail, describeFindings(named), advice]).join('; ')
   if (first === undefined || hopeless.length < explainLaggingReplicas(now).filter(isAwaited).length)
     return { ...progress, detail }
   const instead = first.instead ?? `kdr has no further repair: read the log of broker ${first.broker}`

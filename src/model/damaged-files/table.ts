@@ -24,7 +24,7 @@ import {
   listSegments,
   parseFileOffset,
 } from './formats.ts'
-import { EPOCH_CHECKPOINT, listTieredFoldersWithoutEpochs } from './tiering.ts'
+import { EPOCH_CHECKPOINT, listTieredFoldersWithoutEpochs, RESTORE_EPOCHS_BY_HAND } from './tiering.ts'
 
 /**
  * When kdr may move it.
@@ -55,6 +55,8 @@ interface DamageSearch {
   readonly lines: readonly string[]
   /** The node ended itself with an error. */
   readonly died: boolean
+  /** Undefined: not known. */
+  readonly isTiered: (topic: string) => boolean | undefined
 }
 
 export interface FileDamage {
@@ -67,7 +69,7 @@ export interface FileDamage {
   readonly condition: MoveCondition
   /** What happens after the move. */
   readonly cure: string
-  /** What a person can do if the condition does not hold. */
+  /** What a person can do if the condition does not hold, or kdr cannot reach the disk. */
   readonly byHand?: string
   /** kdr cannot see in the files whether it was repaired. */
   readonly unmeasured?: true
@@ -98,7 +100,7 @@ const inFolders =
 /** The first of these lines is logged for every error, the others name a wrong format in the words of 2.8 and later. */
 const buildCheckpointSignature = (file: string): RegExp =>
   new RegExp(
-    `(?:Error while reading|Malformed line in|entries in|version.{0,40} (?:in|of the)) checkpoint file.{0,300}/${file}`,
+    `(?:Error while reading|Malformed line in|entries in|version.{0,40} (?:in|of the)) checkpoint file.{0,1000}/${file}`,
   )
 
 const buildCheckpointRow = (file: string, cure: string): FileDamage => ({
@@ -112,7 +114,7 @@ const buildCheckpointRow = (file: string, cure: string): FileDamage => ({
 
 // Folders that are no partitions. Only a broker minds them, and only in a directory of log.dirs.
 
-const FOREIGN_FOLDER_SIGNATURE = /Found directory .{1,300} is not in the form of topic-partition/
+const FOREIGN_FOLDER_SIGNATURE = /Found directory .{1,1000} is not in the form of topic-partition/
 
 const listForeignFolders = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] => {
   const foreign = listFolders(dir, 'foreign')
@@ -134,7 +136,7 @@ const findRenamedPartition = ({ dirs }: DamageSearch, folder: DataSubfolder): st
 // partition.metadata. With KRaft, Kafka deletes or sets aside a folder without it, so the file is never moved alone.
 
 const TOPIC_ID_SIGNATURE =
-  /(?:partition metadata file|checkpoint file).{0,300}\/partition\.metadata|logs loading: java\.lang\.NullPointerException|does not have a topic ID, which is not allowed/
+  /(?:partition metadata file|checkpoint file).{0,1000}\/partition\.metadata|logs loading: java\.lang\.NullPointerException|does not have a topic ID, which is not allowed/
 
 /** Only some versions exit if the file is missing. */
 const listFoldersWithoutId = ({ dir, lines }: DamageSearch): readonly DataSubfolder[] =>
@@ -157,7 +159,7 @@ const toFolderSite = (partition: string, file: string): DamageSite => ({
 
 // Segments and their indexes. kdr does not read terabytes, so it goes by the file that the log names.
 
-const SEGMENT_SIGNATURE = /CorruptRecordException.{0,100} in file .{1,300}\d{20}\.log/
+const SEGMENT_SIGNATURE = /CorruptRecordException.{0,100} in file .{1,1000}\d{20}\.log/
 
 const parseLoggedFile = (line: string) => {
   const [, folder = '', file = ''] = /\/([^/\s]+)\/(\d{20}\.[a-z]+)/.exec(line) ?? []
@@ -200,7 +202,7 @@ const COPY_FOLDER_FIRST = 'Kafka cuts a log off at a damaged batch, so copy the 
 // The metadata log. Kafka loads the newest snapshot, then the segments after it.
 
 const SNAPSHOT_SIGNATURE =
-  /fault in MetadataLoader#handleLoadSnapshot|(?:starting SharedServer|raft IO thread).{0,200}CorruptRecordException|CorruptRecordException.{0,300}\d{10}\.checkpoint/
+  /fault in MetadataLoader#handleLoadSnapshot|(?:starting SharedServer|raft IO thread).{0,200}CorruptRecordException|CorruptRecordException.{0,1000}\d{10}\.checkpoint/
 
 const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly DamageSite[] =>
   listMetadataFolders(dir).flatMap((folder): readonly DamageSite[] => {
@@ -235,6 +237,9 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     cure:
       'Kafka writes it again, but only for the segments that it recovers. ' +
       'If this replica leads next, a follower may keep records that were never acknowledged',
+    byHand:
+      'move that file out of the log directory, unless its topic is tiered: Kafka would delete the remote segments. ' +
+      'Move the whole folder of a tiered partition, and only if another broker has it in sync',
     find: inFolders(listAllLogFolders, 'leader-epoch-checkpoint', isValidEpochCheckpoint),
   },
   {
@@ -243,11 +248,9 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     cause: `${EPOCH_CHECKPOINT} is damaged on a broker with tiered storage`,
     condition: 'other-replica',
     cure: 'the whole folder goes, and the broker copies the partition from its leader',
-    byHand:
-      `put back ${EPOCH_CHECKPOINT} from another replica, or from the newest segment in the remote store. ` +
-      'Do not remove it if the topic is tiered: Kafka then deletes the remote segments',
-    find: ({ dir, dirs }) =>
-      listTieredFoldersWithoutEpochs(dir, dirs).map(({ name }) => toFolderSite(name, EPOCH_CHECKPOINT)),
+    byHand: RESTORE_EPOCHS_BY_HAND,
+    find: ({ dir, dirs, isTiered }) =>
+      listTieredFoldersWithoutEpochs(dir, dirs, isTiered).map(({ name }) => toFolderSite(name, EPOCH_CHECKPOINT)),
   },
   {
     id: 'metadata-topic-id',
@@ -297,7 +300,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
   {
     id: 'index',
     signature:
-      /Unexpected aborted transaction version|no larger than the last (?:offset|timestamp) appended.{0,300}\.(?:time)?index/,
+      /Unexpected aborted transaction version|no larger than the last (?:offset|timestamp) appended.{0,1000}\.(?:time)?index/,
     cause: 'an index of a segment is damaged',
     condition: 'other-replica',
     cure: 'Kafka builds the indexes again from the segment',
@@ -381,7 +384,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
   {
     id: 'bootstrap-checkpoint',
     mode: 'kraft',
-    signature: /Exception.{0,300}\/bootstrap\.checkpoint/,
+    signature: /Exception.{0,1000}\/bootstrap\.checkpoint/,
     cause: 'bootstrap.checkpoint is damaged',
     condition: 'always',
     cure: 'Kafka needs it only for the first start of a new cluster',
@@ -414,7 +417,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     id: 'metadata-log',
     mode: 'kraft',
     signature: new RegExp(
-      `${SNAPSHOT_SIGNATURE.source}|Inconsistent snapshot state|CorruptRecordException.{0,300}/${METADATA_LOG_DIR}/`,
+      `${SNAPSHOT_SIGNATURE.source}|Inconsistent snapshot state|CorruptRecordException.{0,1000}/${METADATA_LOG_DIR}/`,
     ),
     cause: `the metadata log in ${METADATA_LOG_DIR} is damaged or incomplete`,
     condition: 'quorum',

@@ -1,5 +1,6 @@
 // What the files of a broker say about tiered storage. A leader finds remote segments by its leader-epoch-checkpoint,
 // and deletes those before its first epoch (RemoteLogManager, 3.6 to 4.3). All replicas share these segments.
+import { parsePartition } from '../partitions.ts'
 import {
   classifyFolderName,
   type DataSubfolder,
@@ -15,6 +16,10 @@ import {
 
 export const EPOCH_CHECKPOINT = 'leader-epoch-checkpoint'
 
+export const RESTORE_EPOCHS_BY_HAND =
+  `put back ${EPOCH_CHECKPOINT} from another replica, or from the newest segment in the remote store. ` +
+  'Do not remove it if the topic is tiered: Kafka then deletes the remote segments'
+
 const NEVER_TIERED_PATTERN = /^__(?:consumer_offsets|transaction_state|remote_log_metadata)-\d+$/
 
 /** By folder. Kafka lists every tiered partition here, and others only after kafka-delete-records. */
@@ -26,11 +31,12 @@ const readLogStarts = (dir: LogDirFiles): ReadonlyMap<string, number> => {
 
 /**
  * The partitions that may be tiered, and whose epochs do not reach back to their log start. `dirs`: all log directories
- * of the broker.
+ * of the broker. The files decide where `isTiered` does not know.
  */
 export const listTieredFoldersWithoutEpochs = (
   dir: LogDirFiles,
   dirs: readonly LogDirFiles[],
+  isTiered: (topic: string) => boolean | undefined,
 ): readonly DataSubfolder[] => {
   const hasTiering = dirs.some(({ folders }) => folders.some(({ name }) => name === REMOTE_INDEX_CACHE_DIR))
   const logStarts = readLogStarts(dir)
@@ -40,8 +46,9 @@ export const listTieredFoldersWithoutEpochs = (
     if (content === null) return false
     const [first] = listSegments(folder)
     const beginsRemotely = first !== undefined && (logStarts.get(folder.name) ?? Infinity) < parseFileOffset(first)
-    if (!isValidEpochCheckpoint(content)) return hasTiering || beginsRemotely
+    const declared = isTiered(parsePartition(folder.name).topic)
+    if (!isValidEpochCheckpoint(content)) return declared ?? (hasTiering || beginsRemotely)
     // The saved log start lags behind retention, so only a file without any epoch is certain to be too short.
-    return hasTiering && beginsRemotely && listCheckpointEntries(content).length === 0
+    return (declared ?? hasTiering) && beginsRemotely && listCheckpointEntries(content).length === 0
   })
 }

@@ -146,6 +146,7 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   'leader-balance': describeTopicsCheck(),
   disk: kafkaToolCheck('kafka-log-dirs', '--describe'),
   'log-dirs': kafkaToolCheck('kafka-log-dirs', '--describe'),
+  'log-starts': kafkaToolCheck('kafka-get-offsets', '--time', 'earliest'),
   advertised: kafkaToolCheck('kafka-broker-api-versions'),
   canary: canaryCheck,
   'canary-time': canaryCheck,

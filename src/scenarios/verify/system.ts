@@ -211,7 +211,7 @@ export const verifySystem = (
     judge: async (world) => {
       const expected = await loadExpectedSchemas(world, options)
       const judgeOnce = async () => {
-        const survey = await world.survey([...STANDARD_ASPECTS, 'schemas'])
+        const survey = await world.survey([...STANDARD_ASPECTS, 'schemas', 'first-records'])
         const now = options.platform
           ? survey
           : await inferQuorumFromCanary(survey, kafka, world.clock.deadline(QUORUM_PROOF_TIMEOUT_MS)).catch(

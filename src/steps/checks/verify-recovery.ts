@@ -82,7 +82,16 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       'Every broker must be up, and every partition must have a leader and its full ISR. ' +
       'Records must pass through each recovered broker.',
     proves: 'recovery',
-    aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...extraAspects],
+    aspects: [
+      'members',
+      'brokers',
+      'coordination',
+      'partitions',
+      'log-dirs',
+      'reassigning',
+      'first-records',
+      ...extraAspects,
+    ],
     budget: { expected: seconds(5), deadline: minutes(5), scalesWithCluster: true },
     resolve: async (world) => {
       await loss.read(world)

@@ -2,6 +2,7 @@
 // - Grow the volume, where the platform can do that with the data on it.
 // - Once the broker runs again, move its largest replicas to other brokers. While it is down this frees nothing: at its
 //   start Kafka keeps what was moved away, under the name -stray (LogManager.loadLog).
+
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
@@ -31,6 +32,7 @@ import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from
 import {
   type DiskStepInputs,
   describeFixedSizeClaims,
+  describeRetentionCost,
   listBoundClaims,
   listGrownClaims,
   type MeasuredDiskInputs,
@@ -206,7 +208,7 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
       if (expiring === null) return 'nothing is moved: the disk has room, or no broker can take a replica'
       return (
         `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. ` +
-        `These records are lost then, so that is your decision: ${expiring.command}`
+        `${describeRetentionCost(expiring)}: ${expiring.command}`
       )
     },
   })

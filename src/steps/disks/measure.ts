@@ -1,5 +1,6 @@
 // Measures a broker's disks. Before the recovery: how full they are and what fills them, decided once, so that a
 // resumed run knows the state before it freed space. Before the start: whether there is enough free space now.
+
 import { compact, sumBy } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -10,6 +11,7 @@ import {
 } from '../../judgement/brokers/classify-failure.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { isTopicTiered } from '../../judgement/loss/tiering.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isDiskFull } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -80,19 +82,28 @@ export interface RetentionAdvice {
   readonly words: string
   /** The command that would halve its retention. */
   readonly command: string
+  /** Only the local copies of a tiered topic go. Older journals lack it. */
+  readonly keepsRecords: boolean
 }
 
-const RETENTION_KEY = 'retention.ms'
-
 /** The topic's own override; null: it uses the brokers' default, or no broker answered. */
-const readTopicRetention = async ({ backup, clock }: ReadWorld, topic: string): Promise<number | null> => {
+const readTopicRetention = async (
+  { backup, clock }: Pick<ReadWorld, 'backup' | 'clock'>,
+  topic: string,
+  key: string,
+): Promise<number | null> => {
   const overrides = await callWithin(clock, seconds(10), (signal) => backup.topicOverrides([topic], signal)).catch(
     () => new Map(),
   )
   const own = overrides.get(topic)
-  const value = own?.known === true ? own.value.get(RETENTION_KEY) : undefined
+  const value = own?.known === true ? own.value.get(key) : undefined
   return value === undefined ? null : Number(value)
 }
+
+export const describeRetentionCost = (advice: RetentionAdvice | null): string =>
+  advice !== null && 'keepsRecords' in advice && advice.keepsRecords
+    ? 'A local retention frees only segments that the remote store has'
+    : 'These records are lost, so that is your decision'
 
 const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
   const topic = partitions.known ? partitions.value.topic(name) : undefined
@@ -106,23 +117,31 @@ const describeRetention = (retention: number | null): string => {
 
 /** `topics`: the largest first. null: no topic has records that expire. */
 export const suggestShorterRetention = async (
-  world: ReadWorld,
+  world: Pick<ReadWorld, 'backup' | 'clock' | 'platform'>,
   now: Survey,
   topics: TopicSizes,
 ): Promise<RetentionAdvice | null> => {
   const largest = topics.find(({ topic }) => hasDeletePolicy(now, topic))
   if (largest === undefined) return null
   const { topic, bytes } = largest
-  const retention = await readTopicRetention(world, topic)
+  const formatCommand = (key: string, value: number) =>
+    formatAlterConfigCommand(world.platform.commands, { type: 'topic', name: topic }, { [key]: `${value}` })
+  // A shorter retention.ms would delete the remote segments first, which frees no disk.
+  if (isTopicTiered(now, topic) === true) {
+    const local = (await readTopicRetention(world, topic, 'local.retention.ms')) ?? -1
+    return {
+      words: `shorter local retention of the tiered topic ${topic} would free most: it has ${formatBytes(bytes)} here`,
+      command: formatCommand('local.retention.ms', local < 0 ? hours(1) : Math.floor(local / 2)),
+      keepsRecords: true,
+    }
+  }
+  const retention = await readTopicRetention(world, topic, 'retention.ms')
   const kept = describeRetention(retention)
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
   return {
     words: `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}`,
-    command: formatAlterConfigCommand(
-      world.platform.commands,
-      { type: 'topic', name: topic },
-      { [RETENTION_KEY]: `${shorter}` },
-    ),
+    command: formatCommand('retention.ms', shorter),
+    keepsRecords: false,
   }
 }
 
@@ -296,7 +315,7 @@ const describeManualOptions = (measured: DiskMeasurement, claims: readonly Volum
   const later = expiring === null ? '' : `: ${expiring.words} (${expiring.command})`
   return (
     `${ways.join('; or ')}. Then run this again. Once the broker runs, delete topics or lower their retention, ` +
-    `else the disk fills up again${later}. These records are lost, so that is your decision`
+    `else the disk fills up again${later}. ${describeRetentionCost(expiring)}`
   )
 }
 

@@ -9,6 +9,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } fro
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
+import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -185,7 +186,7 @@ const planProtectiveElections = (now: Survey, disks: ReplicaDisks, broker: numbe
     if (row === undefined || (row.leader >= 0 && !isOutOfService(now, row.leader))) return []
     const { name, copies, behind, whole, eligible, crashed, unread, missing } = compareReplicas(now, facts, row)
     const live = listLiveReplicas(now, row)
-    const leader = live.find((id) => whole.some((copy) => copy.broker === id))
+    const leader = live.find((id) => whole.some((copy) => copy.broker === id && !lacksTieredEpochs(now, copy)))
     const harmful = behind.filter((each) => each.harmful)
     // Kafka itself elects an eligible broker that has every record, once that is back.
     const waits = !crashed && whole.some((copy) => eligible?.includes(copy.broker))

@@ -3,6 +3,7 @@
 // Where no broker can lead without loss, the operator types the loss, and kdr elects the replica with the most records
 // (KIP-460: a one-time election; the topic's setting stays off). Then it looks for transactions that hang because of
 // it.
+
 import { compact } from '../../collections.ts'
 import {
   act,
@@ -18,6 +19,7 @@ import { listHangingTransactions, listProvenHanging } from '../../judgement/diag
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'
+import { describeRemoteLoss } from '../../judgement/loss/tiering.ts'
 import {
   assessLeaderless,
   formatRecordRange,
@@ -288,7 +290,7 @@ const previewUncleanElection = (election: UncleanElection, commands: PlatformCom
 }
 
 const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step =>
-  act<UncleanElection>({
+  act<UncleanElection & { readonly remoteLoss: string | null }>({
     id: 'elect-unclean',
     title: 'Elect a leader outside the last known ISR and lose the records it lacks',
     why:
@@ -304,7 +306,7 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
     ],
     losses: (target) => ({
       partitions: [target.name],
-      statement: describeElectionLoss(target),
+      statement: compact([...describeElectionLoss(target), 'remoteLoss' in target && target.remoteLoss]),
       challenge: target.acknowledged.atMost === null ? 'unknown' : `${target.acknowledged.atMost}`,
     }),
     resolve: async (world) => {
@@ -314,7 +316,8 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === planned.name)
       if (found === undefined) return { nothing: `${planned.name} has a leader` }
       if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: 'kdr diagnose' }
-      return { target: found.election }
+      const remote = describeRemoteLoss(now, planned.topic)
+      return { target: { ...found.election, remoteLoss: remote && `${planned.name}: ${remote}` } }
     },
     preview: previewUncleanElection,
     act: (world, target, signal) => electChosenLeaders(world, [target], signal),

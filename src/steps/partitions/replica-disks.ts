@@ -29,6 +29,7 @@ import {
   type RecordLossBaseline,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
+import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
@@ -220,7 +221,10 @@ const summarizeComparison = (
 const orderLateNodes = (now: Survey, compared: readonly ReplicaComparison[]): readonly string[] => {
   const lacking = compared.flatMap((each) => [
     ...each.behind.filter(({ lost, harmful }) => lost || harmful),
-    ...listContestedCopies(each).map((copy) => ({ copy, harmful: true })),
+    ...[...listContestedCopies(each), ...each.copies.filter((copy) => lacksTieredEpochs(now, copy))].map((copy) => ({
+      copy,
+      harmful: true,
+    })),
   ])
   const count = (broker: number, harmful: boolean): number =>
     lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length

@@ -167,6 +167,7 @@ const RESOURCE_TYPE_TOPIC = 2
 const RESOURCE_TYPE_BROKER = 4
 /** Other settings may hold secrets, so they are dropped. */
 const RETAINED_CONFIG_KEYS = [
+  'remote.storage.enable',
   'min.insync.replicas',
   'unclean.leader.election.enable',
   'cleanup.policy',

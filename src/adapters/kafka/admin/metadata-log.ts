@@ -17,6 +17,7 @@ import {
   CLEANUP_POLICY_CONFIG,
   MIN_ISR_CONFIG,
   readTopicPolicies,
+  TIERING_CONFIG,
   type TopicPolicies,
   UNCLEAN_ELECTION_CONFIG,
 } from './metadata.ts'
@@ -181,5 +182,6 @@ const fillPoliciesFromLog = (policy: TopicPolicies, image: MetadataImage, topic:
     minIsr: orElse(policy.minIsr, MIN_ISR_CONFIG, Number),
     uncleanElection: orElse(policy.uncleanElection, UNCLEAN_ELECTION_CONFIG, (value) => value === 'true'),
     cleanupPolicy: orElse(policy.cleanupPolicy, CLEANUP_POLICY_CONFIG, String),
+    isTiered: policy.isTiered ?? image.setting(topic, TIERING_CONFIG)?.trim().toLowerCase() === 'true',
   }
 }

@@ -171,7 +171,8 @@ const proveNoTopicHidden = (
 export const MIN_ISR_CONFIG = 'min.insync.replicas'
 export const UNCLEAN_ELECTION_CONFIG = 'unclean.leader.election.enable'
 export const CLEANUP_POLICY_CONFIG = 'cleanup.policy'
-const POLICY_KEYS = [MIN_ISR_CONFIG, UNCLEAN_ELECTION_CONFIG, CLEANUP_POLICY_CONFIG]
+export const TIERING_CONFIG = 'remote.storage.enable'
+const POLICY_KEYS = [MIN_ISR_CONFIG, UNCLEAN_ELECTION_CONFIG, CLEANUP_POLICY_CONFIG, TIERING_CONFIG]
 const TOPICS_PER_REQUEST = 1000
 
 const FETCH_API_KEY = 1
@@ -191,8 +192,10 @@ const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCap
   const minIsr = Number(answer.values.get(MIN_ISR_CONFIG) ?? Number.NaN)
   const unclean = answer.values.get(UNCLEAN_ELECTION_CONFIG)
   const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)
+  const tiering = answer.values.get(TIERING_CONFIG)
   return {
     minIsrCapped,
+    ...(tiering != null && { isTiered: tiering === 'true' }),
     minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : unknown(describeMissingSetting(MIN_ISR_CONFIG), source),
     uncleanElection:
       unclean === 'true' || unclean === 'false'

@@ -1,0 +1,68 @@
+// What tiered storage changes: all replicas share the remote segments, and a leader deletes those that are before the
+// first leader epoch that it knows.
+import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { toEvidence } from '../../model/evidence.ts'
+import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey, TieredLog } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
+import {
+  type CheckOutcome,
+  failCheck,
+  type HealthCheck,
+  joinTruncated,
+  passCheck,
+  skipCheck,
+  unknownCheck,
+} from '../findings.ts'
+
+/** Undefined: kdr could not read the settings of the topic. */
+export const isTopicTiered = ({ partitions }: Survey, topic: string): boolean | undefined =>
+  valueOr(partitions, null)?.topic(topic)?.isTiered
+
+/** As leader, this copy would delete the remote segments. Without the settings, the disk tells whether it is tiered. */
+export const lacksTieredEpochs = (now: Survey, { topic, epoch, end, logStart }: ReplicaOnDisk): boolean =>
+  epoch === null && end > (logStart ?? 0) && (isTopicTiered(now, topic) ?? logStart !== undefined)
+
+export const listTieredLogs = ({ tiered }: Survey): readonly TieredLog[] =>
+  tiered === undefined ? [] : valueOr(tiered, [])
+
+/** null: kdr has seen no such replica. */
+export const describeMissingEpochs = (now: Survey): string | null => {
+  const replicas = listTieredLogs(now).flatMap((log) =>
+    log.withoutEpochs.map((broker) => `${formatPartition(log)} on broker ${broker}`),
+  )
+  return replicas.length === 0
+    ? null
+    : `the leader epochs of ${joinTruncated(replicas, 3)} do not reach back to the log start. ` +
+        'As leader, such a replica deletes the older remote segments'
+}
+
+const judgeLogStarts = (now: Survey, logs: readonly TieredLog[]): CheckOutcome => {
+  const missing = describeMissingEpochs(now)
+  if (missing !== null) return failCheck(missing)
+  const unread = logs.flatMap(({ firstRecord, ...at }) =>
+    firstRecord?.known === false ? [`${formatPartition(at)} (${firstRecord.why})`] : [],
+  )
+  if (unread.length > 0) return unknownCheck(`the first record of ${joinTruncated(unread, 3)}`)
+  const { length } = logs.filter(({ firstRecord }) => firstRecord !== undefined && isKnownTrue(firstRecord))
+  const text = `checked the leader epochs of ${plural(logs.length, 'partition')}, and read the first record of ${length}`
+  return passCheck(toEvidence(logs.length, 'partition'), text, skipCheck('no tiered partition has a leader'))
+}
+
+/** No check if the survey has no tiered topic. */
+export const checkTieredLogs = (now: Survey): readonly HealthCheck[] => {
+  const { tiered } = now
+  if (tiered === undefined) return []
+  const outcome = tiered.known ? judgeLogStarts(now, tiered.value) : unknownCheck(tiered.why)
+  return [{ id: 'log-starts', title: 'Tiered logs reach back to their start', source: tiered.by, ...outcome }]
+}
+
+/** What else the election of a replica that lacks records loses; null: nothing. */
+export const describeRemoteLoss = (now: Survey, topic: string): string | null => {
+  if (topic === '__remote_log_metadata')
+    return 'Kafka no longer finds the remote segments of other topics that the lost records describe'
+  return isTopicTiered(now, topic) === true
+    ? 'the remote store does not bring these records back. The new leader may delete their remote segments'
+    : null
+}

@@ -5,9 +5,11 @@ import { compact } from '../../collections.ts'
 import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { type Diagnosis, type DiagnosisClue, findBrokerNode, isQuorumHidden, type Survey } from '../../model/survey.ts'
+import { formatManualRepair } from '../brokers/classify-failure.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { describeOperator } from '../operator.ts'
 import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
+import { findQuorumRepair } from '../quorum/repairs.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
 import {
@@ -122,11 +124,23 @@ const createRuleMatcher =
     return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated))
   }
 
+/** No recovery of the quorum helps while the platform cannot run its node. A broker's recovery names that itself. */
+const addQuorumRepair = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
+  const repair = diagnosis.verdict === 'unknown' || diagnosis.next[1] === 'zookeeper' ? findQuorumRepair(survey) : null
+  if (repair === null) return diagnosis
+  return {
+    ...diagnosis,
+    because: `${diagnosis.because}; ${repair.because}`,
+    next: [],
+    instead: formatManualRepair(repair),
+  }
+}
+
 /** Pure; errors: none. */
 export const createDiagnoser =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
-    const diagnosis = createRuleMatcher(table)(survey, context)
+    const diagnosis = addQuorumRepair(createRuleMatcher(table)(survey, context), survey)
     const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
     const notes = describeOperator(survey, compact(down.map((id) => findBrokerNode(survey, id))))
     return {

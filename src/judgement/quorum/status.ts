@@ -6,7 +6,7 @@ import type { StepResolution } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, type NodeState } from '../../model/node.ts'
+import { type ClusterNode, filterNodesByRole, listStrandedVolumes, type NodeState } from '../../model/node.ts'
 import {
   findIdleSoleController,
   isEnsembleInSync,
@@ -51,6 +51,8 @@ export interface QuorumNode {
   readonly combined?: true
   /** KIP-853: the node runs on another disk than the one that has its vote, and follows without a vote. */
   readonly voteless?: true
+  /** Its Kubernetes node is dead or gone. */
+  readonly lacksMachine?: true
 }
 
 export interface QuorumStatus {
@@ -141,6 +143,7 @@ const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): Quoru
     zxid: findLastZxid(node),
     ...(isCombined(node) ? { combined: true } : {}),
     ...(voteless ? { voteless } : {}),
+    ...((node.repair?.cause === 'machine' || listStrandedVolumes(node).length > 0) && { lacksMachine: true }),
   }
 }
 
@@ -250,6 +253,7 @@ const sortForStart = (nodes: readonly QuorumNode[]): readonly QuorumNode[] =>
   [...nodes].sort(
     (a, b) =>
       DISK_START_ORDER.indexOf(a.disk) - DISK_START_ORDER.indexOf(b.disk) ||
+      Number(a.lacksMachine === true) - Number(b.lacksMachine === true) ||
       Number(b.state === 'running') - Number(a.state === 'running') ||
       compareZxids(a, b),
   )

@@ -3,6 +3,7 @@
 // controller: it says when that is safe, and how to do it.
 import { compact } from '../../collections.ts'
 import { inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
@@ -13,6 +14,7 @@ import {
   quorumStopGuards,
 } from '../../judgement/guards/start-stop.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { findQuorumRepair } from '../../judgement/quorum/repairs.ts'
 import {
   formatQuorumName,
   getQuorumStatus,
@@ -179,6 +181,8 @@ const resolveNodeStart = (
   commands: PlatformCommands,
 ): StepResolution<QuorumNodeTarget> => {
   const { member, failedQuorum } = inputs
+  const repair = findQuorumRepair(now)
+  if (repair !== null) return { blocked: repair.because, hint: formatManualRepair(repair) }
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
   if (observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }

@@ -5,6 +5,7 @@ import { getBrokerStatus } from '../../../../src/judgement/brokers/status.ts'
 import { strandedClaimsGuard } from '../../../../src/judgement/guards/stranded-claims.ts'
 import { type LogSignal, type ManualRepair, STRANDED_PHASE } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import {
   asKnown,
   changeNode,
@@ -41,6 +42,29 @@ describe('a repair that the platform offers', () => {
   it.each(['heap', 'probe'] as const)('needs a sign in the log: %s', (cause) =>
     expect(classifyFailure(offer(cause, []), 2).restart).toBe('yes'),
   )
+
+  it.each([
+    ['machine', UNKNOWN_VALUE],
+    ['memory', asKnown('stopped' as const)],
+  ] as const)('is the advice for a controller: %s', (cause, state) => {
+    const voters = asKnown(
+      [101, 102, 103].map((id) => ({
+        id,
+        logEndOffset: 1n,
+        lastCaughtUpAgo: 0,
+        lastFetchAgo: id === 103 ? 600_000 : 0,
+      })),
+    )
+    const now = changeNode(changeQuorum(makeHealthySurvey('kraft'), { voters }), 'ctl3', {
+      state,
+      repair: { cause, because: 'the cause', advice: 'do this', command },
+    })
+    expect(diagnoseCluster(now)).toMatchObject({
+      because: expect.stringContaining('the cause'),
+      next: [],
+      instead: `do this: ${command}`,
+    })
+  })
 
   it('does not count for a broker that serves', () =>
     expect(classifyFailure(offer('memory', [], makeHealthySurvey()), 2).kind).toBe('healthy'))

@@ -5,6 +5,7 @@ import { valueOr } from '../../model/known.ts'
 import type { NodeOperator } from '../../model/node.ts'
 import { type ClusterNode, extendOrdinalRange, type PodSelectors } from '../../model/node.ts'
 import type { NodeRef, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
+import type { Millis } from '../../units.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../log-dir/data-files.ts'
 import { installZkData } from '../log-dir/install-files.ts'
@@ -40,7 +41,7 @@ import { execInPod } from './network/exec.ts'
 import { checkKubePermissions } from './permissions.ts'
 import { podChangedError, startNodePod, stopNodePod } from './pod-writes.ts'
 import { getClaimsFingerprint, openPodInspector, type PodInspector } from './read/inspector.ts'
-import { readPodNodes } from './read/nodes.ts'
+import { getNetworkIdentity, listPodAddresses, readPodNodes } from './read/nodes.ts'
 import { getMainContainer, getPodIncarnation, getPodState, readPod, readPodLog } from './read/pods.ts'
 import { listKubePrecautions } from './read/precautions.ts'
 import { requireOneCluster } from './read/releases.ts'
@@ -48,10 +49,12 @@ import {
   type ExpectedPod,
   getOrdinalRange,
   getRolesOfPod,
+  listDeclaredPods,
   listExpectedPods,
   parseRoleSelectors,
 } from './read/roster.ts'
 import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
+import { readKubeManifests } from './rebuild/manifests.ts'
 import { type KubeRebuild, openKubeRebuild } from './rebuild/open-rebuild.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
 import { probeHang } from './strimzi/hang-probe.ts'
@@ -322,6 +325,7 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly selectors: PodSelectors
   /** Omitted: nothing is configured. */
   readonly connection?: ListenerRequest
+  readonly requestTimeout?: Millis
   readonly listeners?: ListenerChoice
 }
 
@@ -331,7 +335,7 @@ export interface KubernetesSettings extends KubeconfigChoice {
  */
 export const openKubernetes = (settings: KubernetesSettings): PlatformReader & PlatformWriter => {
   const client = openKubeClient(settings)
-  const inspector = openPodInspector(client)
+  const inspector = openPodInspector(client, settings.requestTimeout)
   const dialer = openKubeDialer(client)
   const listener = openListenerSource(
     client,
@@ -359,4 +363,18 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
       client.close()
     },
   }
+}
+
+/** The nodes that these manifests would create, for a namespace that has lost them all. Throws `bad-deployment`. */
+export const listDeclaredNodes = (
+  { namespace, selectors }: Pick<KubernetesSettings, 'namespace' | 'selectors'>,
+  files: readonly string[],
+) => {
+  const own = readKubeManifests(files, namespace).filter(
+    ({ kind, metadata }) => kind === 'StatefulSet' && metadata.namespace === namespace,
+  )
+  return listDeclaredPods(own, parseRoleSelectors(selectors)).map((entry) => ({
+    roles: entry.roles,
+    addresses: listPodAddresses(getNetworkIdentity(entry, namespace), entry.roles, entry.container),
+  }))
 }

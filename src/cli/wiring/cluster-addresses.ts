@@ -1,17 +1,28 @@
 // Finds the addresses of a cluster's servers before the first survey.
 import { systemClock } from '../../adapters/system/clock.ts'
 import { KdrError, usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known } from '../../model/known.ts'
-import type { NodeRole } from '../../model/node.ts'
+import type { ClusterNode, NodeRole } from '../../model/node.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 
+/** After a complete loss on Kubernetes, only the manifests know the nodes; null: kdr needs none of them. */
+const listPlannedNodes = async (
+  { platform, bootstrap }: ChosenCluster['settings'],
+  nodes: readonly ClusterNode[],
+  deployment: readonly string[],
+) =>
+  platform.kind !== 'kubernetes' || bootstrap.length > 0 || nodes.some(({ roles }) => roles.includes('broker'))
+    ? null
+    : (await import('../../adapters/kubernetes/open-kubernetes.ts')).listDeclaredNodes(platform, deployment)
+
 /** The configured addresses, else those that the platform's nodes advertise. */
 export const resolveClusterAddresses = async (
-  { name, kind, settings }: ChosenCluster,
+  { name, kind, settings, deployment }: ChosenCluster & { readonly deployment: readonly string[] },
   platform: PlatformReader,
   timeout: Millis,
   abort: AbortSignal,
@@ -27,7 +38,11 @@ export const resolveClusterAddresses = async (
     return error instanceof KdrError && error.exit === 'usage' ? Promise.reject(error) : null
   })
   if (nodes === null) return { endpoints: bootstrap, zookeeper }
-  const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
+  const planned = await listPlannedNodes(settings, nodes, deployment)
+  const of = (role: NodeRole) =>
+    (planned ?? nodes).flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
+  if (planned !== null && of('broker').length > 0)
+    return { endpoints: of('broker'), zookeeper: zookeeper.length > 0 ? zookeeper : of('zookeeper') }
   // An operator may create the brokers later.
   const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
   const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? of('broker'))
@@ -40,7 +55,8 @@ export const resolveClusterAddresses = async (
     kind === 'found'
       ? 'add --bootstrap kafka-1:9092, with the address of a broker'
       : `set clusters.${name}.kafka.bootstrap`
-  throw usageError(`no broker address is known for ${name}`, hint, 'no-bootstrap')
+  const rebuild = `. If the cluster is lost, add --deployment with its manifests to: ${kdr('recover', 'complete-loss')}`
+  throw usageError(`no broker address is known for ${name}`, planned === null ? hint : hint + rebuild, 'no-bootstrap')
 }
 
 /**

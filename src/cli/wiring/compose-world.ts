@@ -164,12 +164,12 @@ const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']
 const openPlatform = async (
   settings: ClusterSettings,
   listeners: ListenerChoice,
-  { env, terminal, options }: Pick<Invocation, 'env' | 'terminal' | 'options'>,
+  { env, terminal }: Pick<Invocation, 'env' | 'terminal'>,
+  { deployment, requestTimeout }: { readonly deployment: readonly string[]; readonly requestTimeout: Millis },
 ): Promise<PlatformReader & PlatformWriter> => {
   const { name: cluster, platform, bootstrap } = settings
   if (platform.kind === 'docker') {
     const { openDocker } = await import('../../adapters/docker/open-docker.ts')
-    const deployment = options.deployment?.map((path) => resolve(path)) ?? settings.rebuild?.deployment ?? []
     return openDocker({ ...platform, cluster, env, deployment, listeners })
   }
   if (platform.kind === 'kubernetes') {
@@ -183,6 +183,7 @@ const openPlatform = async (
       cluster,
       env,
       listeners,
+      requestTimeout,
       connection: { ...settings, onSecrets: terminal.registerSecrets },
     })
   }
@@ -211,9 +212,11 @@ export const composeWorld = async (
   }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal' | 'options'>,
   getSurveyTimeout = () => getDefaultSurveyTimeout(chosen.settings.platform.kind),
 ): Promise<World> => {
+  const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
+  const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
   const listeners = createListenerChoice(chosen.settings)
   const [opened, lock] = await Promise.all([
-    openPlatform(chosen.settings, listeners, { env, terminal, options }),
+    openPlatform(chosen.settings, listeners, { env, terminal }, { deployment, requestTimeout: timeout }),
     openClusterLock(chosen.settings, env),
   ])
   const { settings } = chosen
@@ -225,12 +228,12 @@ export const composeWorld = async (
   const clock = systemClock
   const [began, surveyTimeout] = [clock.monotonic(), timeoutFlag ?? getSurveyTimeout()]
   const lookupTime = surveyTimeout * ADDRESS_LOOKUP_TIME.most
-  const lookUpAddresses = () => resolveClusterAddresses(chosen, first, lookupTime, interruption.signal)
+  const lookUpAddresses = () =>
+    resolveClusterAddresses({ ...chosen, deployment }, first, lookupTime, interruption.signal)
   const guessed = await lookUpAddresses()
   const { dial, listener } = platform
   const note = listener?.current()?.note
   if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
-  const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
   const closed = new AbortController()
   let loginFailure: KdrError | null = null
   const sasl = resolveSaslCredentials(settings.sasl, {

@@ -82,8 +82,8 @@ export const findNodeIdInEnv = (
     : unknown('kdr found no id on its disk, in its log or in its environment', by)
 }
 
-/** Time limit for one pod, disks and log together: a whole survey has 8 s. */
-const INSPECT_TIMEOUT_MS = seconds(3)
+/** Of the timeout of a request: for the settings of a pod, and then for its disks and log together. */
+const TIMEOUT_SHARES = { settings: 0.5, inspection: 0.75 } as const
 /** How long kdr waits before it asks a kubelet again that did not answer. */
 const KUBELET_BACKOFF_MS = seconds(10)
 /** How long kdr keeps free space, and a log without an id. */
@@ -168,7 +168,7 @@ const wasCancelled = (error: unknown, { signal, timeout }: InspectionSignals): b
   signal.aborted && !timeout.aborted && error === signal.reason
 
 const describeFailure = (error: unknown): string =>
-  error instanceof DOMException ? `no answer within ${INSPECT_TIMEOUT_MS / 1000} s` : errorMessage(error)
+  error instanceof DOMException ? 'no answer in time' : errorMessage(error)
 
 /** `read` never rejects; a cache miss is null. */
 const createDiskReader = (client: KubeClient) => {
@@ -265,16 +265,16 @@ const createLogIdReader = (client: KubeClient) => {
 }
 
 /** Has a cache of its own: open one for each opening of the platform. */
-export const openPodInspector = (client: KubeClient): PodInspector => {
+export const openPodInspector = (client: KubeClient, requestTimeout = seconds(4)): PodInspector => {
   const diskReader = createDiskReader(client)
   const readId = createLogIdReader(client)
   return {
-    addOwnSettings: createOwnSettingsReader(client),
+    addOwnSettings: createOwnSettingsReader(client, Math.ceil(requestTimeout * TIMEOUT_SHARES.settings)),
     remember: diskReader.remember,
     replicas: diskReader.replicas,
     inspect: async (entry, running, reporting, claims, signal) => {
       const { pod, container, roles } = entry
-      const timeout = AbortSignal.timeout(INSPECT_TIMEOUT_MS)
+      const timeout = AbortSignal.timeout(Math.ceil(requestTimeout * TIMEOUT_SHARES.inspection))
       const logAbort = new AbortController()
       const before = diskReader.getCached(entry)
       const needsLog = reporting && (before === null || findNodeIdOnDisk(entry, before) === null)

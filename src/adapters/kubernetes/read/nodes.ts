@@ -197,7 +197,7 @@ const readNodeEvents = async (
   )
 }
 
-const getNetworkIdentity = ({ pod, statefulSet, strimzi, name }: ExpectedPod, namespace: string) => ({
+export const getNetworkIdentity = ({ pod, statefulSet, strimzi, name }: ExpectedPod, namespace: string) => ({
   pod: name,
   service: (pod ?? strimzi?.template)?.spec?.subdomain ?? statefulSet?.spec?.serviceName ?? null,
   namespace,

@@ -4,7 +4,7 @@
 import type { V1Container, V1Pod } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { unfoldLogLine } from '../../../model/log-lines.ts'
-import { KIB, seconds } from '../../../units.ts'
+import { KIB, type Millis, seconds } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPod } from '../network/exec.ts'
 import { findKubeletProblem } from './placement.ts'
@@ -30,7 +30,6 @@ for p in /proc/[0-9]*; do
   tr '\\0' '\\n' < "$p/cmdline" | sed -n '/^kafka[.]Kafka$/,$p' | { read -r _ && read -r file && cd "$p/cwd" && cat "$file" && echo && cat; } && break
 done 2>/dev/null | grep -E '^ *${KEY_SOURCE}'`
 
-const READ_TIMEOUT_MS = seconds(2)
 const RETRY_MS = seconds(30)
 const LOG_HEAD_BYTES = 64 * KIB
 
@@ -104,7 +103,7 @@ const isGuessed = ({ roles, container, pod }: ExpectedPod): boolean =>
   getContainerEnv(container, 'KAFKA_ZOOKEEPER_CONNECT', 'KAFKA_CFG_ZOOKEEPER_CONNECT') === undefined
 
 /** Returns the roster with what its nodes say. Asks each node until it has answered once, and never rejects. */
-export const createOwnSettingsReader = (client: KubeClient) => {
+export const createOwnSettingsReader = (client: KubeClient, timeoutMs: Millis) => {
   const answers = new Map<string, OwnSettings>()
   const retryAt = new Map<string, number>()
   const ask = async ({ name, container }: ExpectedPod, pod: V1Pod, signal: AbortSignal): Promise<void> => {
@@ -124,7 +123,7 @@ export const createOwnSettingsReader = (client: KubeClient) => {
     const due = roster
       .filter(({ name }) => !answers.has(name) && performance.now() >= (retryAt.get(name) ?? 0))
       .filter((entry) => isGuessed(entry) && findKubeletProblem(entry, snapshot) === null)
-    const timeout = AbortSignal.timeout(READ_TIMEOUT_MS)
+    const timeout = AbortSignal.timeout(timeoutMs)
     await Promise.all(due.map((entry) => entry.pod && ask(entry, entry.pod, AbortSignal.any([signal, timeout]))))
     return applyOwnSettings(roster, answers)
   }

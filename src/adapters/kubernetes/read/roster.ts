@@ -2,7 +2,7 @@
 
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
-import { valueOr } from '../../../model/known.ts'
+import { known, valueOr } from '../../../model/known.ts'
 import type { NodeRole, PodSelectors } from '../../../model/node.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { getControllerRef } from '../resources.ts'
@@ -367,7 +367,7 @@ const toAbsentEntry = (
 
 const listAbsentEntries = (
   statefulSet: V1StatefulSet,
-  { claims }: KubeSnapshot,
+  { claims }: Pick<KubeSnapshot, 'claims'>,
   pods: ReadonlyMap<string, V1Pod>,
   selectors: RoleSelectors,
 ): ExpectedPod[] => {
@@ -422,6 +422,12 @@ const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: Role
       toAbsentEntry(statefulSet, roles, ordinal, describeScaledDown(statefulSet, ordinal, false)),
     )
   })
+
+export const listDeclaredPods = (
+  statefulSets: readonly V1StatefulSet[],
+  selectors: RoleSelectors,
+): readonly ExpectedPod[] =>
+  statefulSets.flatMap((each) => listAbsentEntries(each, { claims: known([], 'manifests') }, new Map(), selectors))
 
 /** Adds to the pods of Strimzi what its resources say, and the nodes that have no pod. */
 const addStrimziNodes = (

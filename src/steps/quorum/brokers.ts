@@ -1,5 +1,7 @@
 // The brokers once the quorum is back: checks that the quorum belongs to their cluster, waits until running brokers
 // have registered again, and starts the others.
+
+import { unique } from '../../collections.ts'
 import {
   type Decision,
   decide,
@@ -126,9 +128,10 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
     budget: { expected: seconds(10), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey()
-      return {
-        target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers: failedQuorum.value().brokers },
-      }
+      // Without a pod, a combined node had no known id when the run began.
+      const running = listSurveyedBrokerIds(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
+      const brokers = unique([...failedQuorum.value().brokers, ...running])
+      return { target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers } }
     },
     minTimeout: ({ session }) => session + minutes(1),
     preview: ({ session, brokers }, commands) => ({

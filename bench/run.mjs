@@ -15,7 +15,7 @@ import { growth } from './parts/growth.mjs'
 import { limits } from './parts/limits.mjs'
 import { manifest } from './parts/manifest.mjs'
 import { memory } from './parts/memory.mjs'
-import { protect } from './parts/protect.mjs'
+import { protect, requests } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
 import { start } from './parts/start.mjs'
@@ -33,6 +33,7 @@ const PARTS = {
   limits,
   workers,
   protect,
+  requests,
   memory: () => memory,
   manifest,
   week: () => week,

@@ -1,11 +1,11 @@
 // The rows of a run: what kdr needs, what the other tool needs, and whether that meets the target. A row without a
 // figure is no pass.
-
 const short = (value) => String(Number(value.toPrecision(3)))
 const seconds = (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`)
 const WORDS = {
   s: seconds,
   objects: String,
+  requests: String,
   '%': (value) => `${short(value)} %`,
   MiB: (value) => `${Math.round(value)} MiB`,
 }

@@ -5,6 +5,7 @@
 //   or 180th. The records are those of all 60,480 cuts.
 // - `planMerges` alone runs after each of the 60,480 cuts, on a model of that store. This gives the most objects that
 //   the store has at any time. The model must end with the same moments as the store.
+// The chain is never renewed, as on a cluster whose full backup outweighs the week.
 // Saved surveys are not counted. Node has to read TypeScript for this file: parts/week.mjs starts the newest one.
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
@@ -81,15 +82,13 @@ const modelWeek = () => {
     candidates.push(toCandidate({ name: String(cut), type, date, bytes, chain: { sequence: cut } }, last))
     last = String(cut)
     // Windows end on full minutes, so no plan can be due in between.
-    for (const { type, members } of timeOf(cut) % 60_000 === 0 ? planMerges(candidates, timeOf(cut)) : []) {
+    for (const { members } of timeOf(cut) % 60_000 === 0 ? planMerges(candidates, timeOf(cut)) : []) {
       const { parent } = candidates.find(({ backupManifest }) => backupManifest === members[0])
       const [end, sum] = [members.at(-1), members.reduce((total, one) => total + one.bytes, 0)]
-      const merged = { ...end, name: `${end.name}+${type}`, type, bytes: sum, merged: {} }
+      const merged = { ...end, name: `${end.name}+`, bytes: sum, merged: {} }
       for (const child of candidates) if (child.parent === end.name) child.parent = merged.name
-      if (type !== 'full') {
-        candidates = candidates.filter(({ backupManifest }) => !members.includes(backupManifest))
-        replaced.push(...members.map(() => cut))
-      }
+      candidates = candidates.filter(({ backupManifest }) => !members.includes(backupManifest))
+      replaced.push(...members.map(() => cut))
       candidates.push(toCandidate(merged, parent))
     }
     replaced = replaced.filter((since) => since > cut - DELETE_AFTER_CUTS)

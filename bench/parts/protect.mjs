@@ -85,3 +85,17 @@ export const protect = ({ minutes }) => {
     row('memory in the last quarter − in the second', 'growth', 'MiB', 10),
   ]
 }
+
+export const requests = ({ minutes }) => [
+  {
+    what: 'store requests a day of a busy `kdr protect`',
+    unit: 'requests',
+    target: () => 80_000,
+    run: async ({ node, run }) => {
+      const [loader, script] = ['../../test/helpers/typescript.mjs', '../requests.mjs'].map((file) =>
+        path.join(import.meta.dirname, file),
+      )
+      return { ours: JSON.parse((await run([node, '--import', loader, script, String(minutes)])).out).all }
+    },
+  },
+]

@@ -118,6 +118,7 @@ export interface FakeTopic {
 
 export class FakeCluster {
   clusterId: string | null = 'cluster-1'
+  endpoint = 'one:9092'
   complete: Known<true> = known(true, 'fake')
   readonly topics = new Map<string, FakeTopic>()
   groups: GroupOffsets[] = []
@@ -142,7 +143,7 @@ export class FakeCluster {
   readonly backup = {
     topics: async (names: readonly string[] | null): Promise<TopicListing> => ({
       clusterId: this.clusterId,
-      brokers: [{ id: 1, endpoint: 'one:9092', rack: null }],
+      brokers: [{ id: 1, endpoint: this.endpoint, rack: null }],
       topics: [...this.topics]
         .filter(([name]) => names === null || names.includes(name))
         .map(([name, { id, partitions }]) => ({

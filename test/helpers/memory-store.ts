@@ -4,11 +4,21 @@ import type { BackupStore } from '../../src/ports/backup-store.ts'
 
 export interface MemoryStore extends BackupStore {
   readonly objects: Map<string, Buffer>
+  /** The names of the objects that a lifecycle rule has moved to an archive class. */
+  readonly archived: Set<string>
 }
 
 export const createMemoryStore = (options: { readonly partLimit?: number } = {}): MemoryStore => {
   const objects = new Map<string, Buffer>()
+  const archived = new Set<string>()
+  const describe = (name: string, bytes: number) => ({
+    name,
+    bytes,
+    modified: 0,
+    ...(archived.has(name) && { archived: { storageClass: 'GLACIER', isThawing: false } }),
+  })
   const getObject = (name: string): Buffer => {
+    if (archived.has(name)) throw new KdrError(`${name} is archived`, { code: 'object-archived' })
     const bytes = objects.get(name)
     if (bytes === undefined)
       throw new KdrError(`memory has no ${name}`, { code: 'no-such-object', exit: 'noSuchStore' })
@@ -22,15 +32,15 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
   return {
     ...options,
     objects,
+    archived,
     location: 'memory',
     async *list({ prefix = '' }) {
       for (const [name, { length }] of [...objects].sort(([a], [b]) => (a < b ? -1 : 1)))
-        if (name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1))
-          yield { name, bytes: length, modified: 0 }
+        if (name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1)) yield describe(name, length)
     },
     head: async (name) => {
       const bytes = objects.get(name)
-      return bytes === undefined ? null : { name, bytes: bytes.length, modified: 0 }
+      return bytes === undefined ? null : describe(name, bytes.length)
     },
     read: async (name, { start, end }, signal, into) => {
       signal.throwIfAborted()

@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
-import { type MergeOptions, type MergePorts, mergeArchives } from '../../src/backup/merge/merge-archives.ts'
+import { type MergeOptions, withMerger } from '../../src/backup/merge/merge-archives.ts'
 import { planMerges } from '../../src/backup/merge/plan-merges.ts'
 import { listMergeCandidates, listReplacedArchives } from '../../src/backup/merge/replaced-archives.ts'
 import { removeBackups } from '../../src/backup/prune/remove.ts'
@@ -20,7 +20,7 @@ import type { BackupStore } from '../../src/ports/backup-store.ts'
 import { FakeCluster, type FakePartition, makeBatch } from './fake-cluster.ts'
 
 const { signal } = new AbortController()
-const NO_JOURNAL = { recordIntent: () => {}, recordRemoved: () => {}, recordKept: () => {} }
+export const NO_JOURNAL = { recordIntent: () => {}, recordRemoved: () => {}, recordKept: () => {} }
 
 export const digestBatches = (batches: readonly Buffer[]): string =>
   createHash('sha256').update(Buffer.concat(batches)).digest('hex')
@@ -59,9 +59,9 @@ export class ProtectedStore {
   }
 
   /** Runs every merge that is due. Returns the new archives. */
-  async merge(change: Partial<MergeOptions> = {}, ports: Partial<MergePorts> = {}) {
+  async merge(change: Partial<MergeOptions> = {}) {
     const { store, clock, cache, encryption, keyring } = this
-    const options = { encryption, keyring, kdrVersion: '0', holder: 'a test', dropExpiredBefore: null, ...change }
+    const options = { encryption, keyring, kdrVersion: '0', holder: 'a test', ...change }
     const written = []
     for (;;) {
       const candidates = await listMergeCandidates(store, { clusterId: this.cluster.clusterId ?? '', cache }, signal)
@@ -69,11 +69,11 @@ export class ProtectedStore {
       if (plans.length === 0) return written.filter((one) => one !== null)
       for (const plan of plans)
         written.push(
-          await mergeArchives(
-            plan,
+          await withMerger(
             { compression: 'auto', ...options },
-            { store, clock, cache, report: () => {}, ...ports },
+            { store, clock, cache, report: () => {} },
             signal,
+            (merge) => merge(plan),
           ),
         )
     }

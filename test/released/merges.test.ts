@@ -1,32 +1,57 @@
-// The chains that released versions of kdr wrote can be merged, and restore the same afterwards.
+// A store of 1cfabf4, which merged long chains into full backups: a batch of 5 records a day for 6 days. The first four
+// days were merged after the fifth, without the 10 records that had expired.
 import { join } from 'node:path'
-import { expect, it, onTestFinished } from 'vitest'
+import { afterAll, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
-import { mergeArchives } from '../../src/backup/merge/merge-archives.ts'
-import { ProtectedStore } from '../helpers/protected-store.ts'
+import { findRenewalReason } from '../../src/backup/protect/renew-chain.ts'
+import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
+import { planPrune } from '../../src/backup/prune/plan.ts'
+import type { PrunePolicy } from '../../src/backup/prune/retention-rules.ts'
+import { findBackup } from '../../src/backup/read/catalog.ts'
+import { openVerifiedChain } from '../../src/backup/read/chain.ts'
+import { listStoredPartitions } from '../../src/backup/restore/stored-partitions.ts'
+import { makeBatch, makeFakePartition } from '../helpers/fake-cluster.ts'
+import { appendBatch, ProtectedStore } from '../helpers/protected-store.ts'
 import { NO_ABORT } from '../helpers/sample-archive.ts'
 import { unpackReleasedSamples } from './release-samples.ts'
 
-it.each(['246e94d', '7d68559'] as const)('merges a chain of %s into a full backup', async (commit) => {
-  const released = unpackReleasedSamples(commit)
-  onTestFinished(released.remove)
-  const world = new ProtectedStore(openDirectoryStore({ path: join(released.folder, 'backups') }))
-  const { store, clock, cache } = world
-  const members = await world.list()
-  const before = await world.restore(members.at(-1)!.name)
-  const merged = await mergeArchives(
-    { type: 'full', members },
-    {
-      compression: 'auto',
-      encryption: null,
-      keyring: null,
-      kdrVersion: '0',
-      holder: 'a test',
-      dropExpiredBefore: null,
-    },
-    { store, clock, cache, report: () => {} },
-    NO_ABORT,
-  )
-  expect(merged).toMatchObject({ type: 'full', records: members[0]!.records + members[1]!.records })
-  expect(await world.restore(merged!.name)).toEqual(before)
+const released = unpackReleasedSamples('merged-full')
+afterAll(released.remove)
+const store = openDirectoryStore({ path: join(released.folder, 'backups') })
+const [MERGED, FIFTH] = ['full_backup_20261126_000000_4', 'incremental_backup_20261127_000000']
+const NOW = Date.parse('2026-11-28T00:00:20Z')
+
+const countRecords = async (which: string) => {
+  const { name } = await findBackup(store, which, NO_ABORT)
+  return listStoredPartitions(await openVerifiedChain(store, name, null, () => {}, NO_ABORT), ['orders'])[0]?.records
+}
+
+it('restores later backups from the merged full backup, and earlier ones as before', async () => {
+  expect([await countRecords('latest'), await countRecords(FIFTH)]).toEqual([20, 25])
+})
+
+it('leaves the old chain to the retention rules, unless a restore reads it', async () => {
+  const inventory = await readStoreInventory(store, NO_ABORT)
+  const plan = (more: PrunePolicy) =>
+    planPrune(inventory, { keepFull: 1, ...more }, NOW).chains.map(
+      ({ action, backups }) => `${action} ${backups.length}`,
+    )
+  expect(plan({})).toEqual(['delete 4', 'keep 3'])
+  expect(plan({ inUse: [{ backup: FIFTH, run: 'one' }] })).toEqual(['keep 4', 'keep 3'])
+  expect(plan({ leased: ['incremental_backup_20261124_000000'] })).toEqual(['keep 4', 'keep 3'])
+})
+
+it('ends such a chain, which may have values that were erased long ago', async () => {
+  expect(findRenewalReason([await findBackup(store, MERGED, NO_ABORT)], 30, NOW)).toMatch('was merged')
+})
+
+it('continues the chain, and merges its increments with new ones', async () => {
+  const [world, orders] = [new ProtectedStore(store), makeFakePartition(makeBatch(0, 30))]
+  world.cluster.topic('orders', orders)
+  appendBatch(orders, 5)
+  world.now = NOW
+  await world.backUp()
+  world.now += 600_000
+  expect(await world.merge()).toMatchObject([{ records: 10 }])
+  expect(await countRecords('latest')).toBe(25)
 })

@@ -1,15 +1,12 @@
 // The rounds and the upkeep of kdr protect, one after the other on a simulated cluster. The process: test/long.
 import { expect, it } from 'vitest'
-import { BackupRounds } from '../../src/backup/protect/backup-rounds.ts'
+import { createProtectTasks } from '../../src/backup/protect/protector.ts'
 import {
   completeProtectSchedule,
   judgeProtection,
   type ProtectSetup,
   ProtectStatus,
 } from '../../src/backup/protect/status.ts'
-import { ProtectedStoreView } from '../../src/backup/protect/store-view.ts'
-import { StoreUpkeep } from '../../src/backup/protect/upkeep.ts'
-import { ChainVerifier } from '../../src/backup/protect/verify-chain.ts'
 import { findBackup, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import { listStoredPartitions } from '../../src/backup/restore/stored-partitions.ts'
@@ -48,9 +45,7 @@ const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<
     resumeCommand: 'kdr backup create',
     ...more,
   }
-  const [status, view] = [new ProtectStatus(clock, () => {}), new ProtectedStoreView(store)]
-  const rounds = new BackupRounds(setup, status, view)
-  const [upkeep, verifier] = [new StoreUpkeep(setup, status, view), new ChainVerifier(setup, status, view)]
+  const { status, rounds, upkeep, verifier } = createProtectTasks(setup, new ProtectStatus(clock, () => {}))
   return {
     status,
     health: () => judgeProtection(status, clock.now(), setup.schedule.maxAge).status,

@@ -1,7 +1,7 @@
 // kdr recover topic and kdr recover offsets with a difficult past: killed runs, slow, partial, damaged and merged
 // backups, timestamps out of order, and parts of the cluster that do not answer.
 import { describe, expect, it } from 'vitest'
-import { mergeArchives } from '../../src/backup/merge/merge-archives.ts'
+import { withMerger } from '../../src/backup/merge/merge-archives.ts'
 import { createCatalogCache, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { leaseStore, listLeasedArchives } from '../../src/backup/read/read-leases.ts'
 import { hasAnyRecord, readFirstRecords } from '../../src/backup/recover/compare-records.ts'
@@ -147,18 +147,17 @@ describe('the recovery of a topic', () => {
     const { clock } = shop.simulation
     expect(await listLeasedArchives(store, clock.now(), signal)).toEqual(expect.arrayContaining(increments))
     const members = (await scanBackupStore(store, signal)).backups.filter(({ name }) => increments.includes(name))
-    await mergeArchives(
-      { type: 'incremental', members },
+    await withMerger(
       {
         compression: 'none',
         encryption: null,
         keyring: null,
         kdrVersion: '0',
         holder: 'test',
-        dropExpiredBefore: null,
       },
       { store, clock, cache: createCatalogCache(), report: () => {} },
       signal,
+      (merge) => merge({ members }),
     )
     for (const name of increments) for (const end of ['manifest.json', 'tar.gz']) store.objects.delete(`${name}.${end}`)
     const result = await resumeRun((await shop.compose(topicScenario, {}, { takeOver })).deps, takeOver)

@@ -1,10 +1,11 @@
 // kdr recover topic: every record comes back once, in its order and partition, and no group skips one.
 import { crc32 } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
+import { chooseLatest } from '../../src/backup/choose/latest.ts'
+import { findOmittedTopics } from '../../src/backup/choose/omissions.ts'
 import { findBackup, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { isSavedCopy } from '../../src/backup/read/chain-ids.ts'
 import { loadManifestPair } from '../../src/backup/read/read-archive.ts'
-import { findEarlierIncarnations } from '../../src/backup/recover/earlier-incarnations.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
 import { chooseTopicSources } from '../../src/backup/recover/topic-sources.ts'
 import { runDrill } from '../../src/drill/drill.ts'
@@ -324,12 +325,14 @@ describe('a plain restore', () => {
   it('of the latest backup names the earlier topic, until that is recovered', async () => {
     const shop = await openRecreated()
     const findEarlier = async () =>
-      findEarlierIncarnations(
-        { store: shop.store, keyring: null },
-        await findBackup(shop.store, 'latest', signal),
-        (all) => all,
-        signal,
-      )
+      (
+        await findOmittedTopics(
+          { store: shop.store, keyring: null },
+          await chooseLatest(shop.store, { identify: async () => null }, signal),
+          { topics: [] },
+          signal,
+        )
+      ).lacks
     expect(await findEarlier()).toEqual([
       { what: 'an earlier topic orders', why: expect.stringMatching(/30 records.*kdr recover topic orders/) },
     ])

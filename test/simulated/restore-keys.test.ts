@@ -15,8 +15,11 @@ import {
 import type { Simulation } from './simulation.ts'
 
 const [OLD, NEW] = [await generateIdentity(), await generateIdentity()]
-const encryptFor = async (identity: string) =>
-  createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null })
+/** An older kdr continued a chain with other keys. This one does so only if it cannot tell them apart. */
+const encryptFor = async (identity: string) => ({
+  ...(await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null })),
+  recipients: ['age1same'],
+})
 
 const setUp = async () => {
   const [store, cluster] = [createMemoryStore(), await openSourceCluster()]

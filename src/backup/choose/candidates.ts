@@ -8,16 +8,18 @@ import { isInfrastructureTopic } from '../../judgement/loss/complete-loss.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { SavedDeploymentAccess } from '../../ports/platform.ts'
-import { type Instant, parseInstant, plural } from '../../units.ts'
+import { type Instant, plural } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { classifyLooseArchives } from '../legacy/loose-archives.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
+import { orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { tryKeys } from '../read/try-keys.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import { parseBackupNameTime } from './history.ts'
 
 export interface BackupDefect {
   /** `findLeftOutTopics`: the backup has only some topics. */
@@ -37,12 +39,6 @@ export interface BackupCandidate {
   readonly links: readonly string[]
   /** null if the whole chain is complete. */
   readonly defect: BackupDefect | null
-}
-
-/** The time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
-const parseBackupNameTime = (name: string): Instant => {
-  const [, year, month, day, hour, minute, second] = /_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)/.exec(name) ?? []
-  return year === undefined ? Number.NaN : parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
 }
 
 const damagedDefect = (why: string): BackupDefect => ({ kind: 'damaged', why })
@@ -86,18 +82,20 @@ export const listRebuildCandidates = async (
     defect,
   })
   const found: BackupCandidate[] = [
-    ...backups.map((manifest) => {
-      const chain = listChain(manifest, linked)
-      const links = chain.toReversed()
-      const defect = findChainDefect(links, reasons, findBrokenChainLink(chain, linked))
-      return {
-        name: manifest.name,
-        at: parseInstant(manifest.date),
-        clusterId: manifest.cluster_id,
-        links: links.map(({ name }) => name),
-        defect,
-      }
-    }),
+    ...orderBackups(backups)
+      .toReversed()
+      .map(({ backup: manifest, at }) => {
+        const chain = listChain(manifest, linked)
+        const links = chain.toReversed()
+        const defect = findChainDefect(links, reasons, findBrokenChainLink(chain, linked))
+        return {
+          name: manifest.name,
+          at,
+          clusterId: manifest.cluster_id,
+          links: links.map(({ name }) => name),
+          defect,
+        }
+      }),
     ...broken.filter(({ name }) => !byName.has(name)).map(({ name, why }) => withoutManifest(name, damagedDefect(why))),
     ...own
       .filter(({ kind }) => kind === 'whole')
@@ -115,7 +113,7 @@ export const listRebuildCandidates = async (
     ),
   ]
   const instant = ({ at }: BackupCandidate): Instant => (Number.isNaN(at) ? Number.POSITIVE_INFINITY : at)
-  return found.sort((one, other) => instant(other) - instant(one) || (one.name < other.name ? 1 : -1))
+  return found.sort((one, other) => instant(other) - instant(one) || 0)
 }
 
 /** The defective backup of the chain. Messages about a damaged archive begin with its name. */
@@ -127,6 +125,7 @@ const DEFECT_BY_ERROR_CODE: Readonly<Record<string, BackupDefect['kind']>> = {
   'archive-corrupt': 'damaged',
   'chain-broken': 'damaged',
   'format-unknown': 'damaged',
+  'object-archived': 'damaged',
 }
 
 const findLeftOutTopics = (manifest: ArchiveManifest | undefined): BackupDefect | null => {
@@ -188,6 +187,8 @@ export interface BackupSearch {
 }
 
 export interface BackupCriteria {
+  /** The id of a cluster that is not lost. If the store has backups with this id, only they count. */
+  readonly clusterId?: string | null
   /** An exact name; null for the newest. */
   readonly name: string | null
   readonly toTime: Instant | null
@@ -320,6 +321,8 @@ export const filterOwnBackups = async (
 ): Promise<readonly BackupCandidate[]> => {
   const { store, criteria, signal } = search
   const clusters = groupByCluster(listed)
+  if (clusters.some(({ id }) => id === criteria.clusterId))
+    return listed.filter(({ clusterId }) => clusterId === null || clusterId === criteria.clusterId)
   // All backups are of the cluster that answers: it was not rebuilt. This is a rehearsal on a healthy cluster.
   if (clusters.every(({ id }) => id === criteria.answering?.id)) return omitBackupsAfterLoss(search, listed)
   const ours: BackedUpCluster[] = []

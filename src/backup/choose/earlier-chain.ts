@@ -1,6 +1,5 @@
 // Finds a backup of an earlier chain for --to-time. A chain that begins after that time cannot bring back transactions,
 // state or deleted topics.
-
 import { groupBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -10,6 +9,7 @@ import { isSavedCopy } from '../read/chain-ids.ts'
 import { linkBackups } from '../read/links.ts'
 import type { ArchiveSource, RestoreOptions } from '../restore/options.ts'
 import { limitChainToTime, readCutTime } from '../restore/point-in-time.ts'
+import { listClusterHistory } from './history.ts'
 
 /** Each one costs the manifests of its chain. */
 const MAX_CHAINS_TRIED = 4
@@ -23,8 +23,8 @@ const listBackupsBefore = async (
 ) => {
   const listing = await scanBackupStore(store, signal)
   const { isUsable } = linkBackups(listing)
-  const before = listing.backups.filter(
-    (one) => one.cluster_id === cluster && parseInstant(one.date) <= time && isUsable(one.name) && !isSavedCopy(one),
+  const before = listClusterHistory(listing.backups, cluster).filter(
+    (one) => parseInstant(one.date) <= time && isUsable(one.name) && !isSavedCopy(one),
   )
   return [...groupBy(before.toReversed(), ({ chain }) => chain.id).values()].flatMap(([last]) => last?.name ?? [])
 }

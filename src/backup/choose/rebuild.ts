@@ -7,6 +7,7 @@ import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
+import { scanBackupStore } from '../read/catalog.ts'
 import {
   type BackupCandidate,
   type BackupCriteria,
@@ -18,6 +19,7 @@ import {
   inspectCandidate,
   listRebuildCandidates,
 } from './candidates.ts'
+import { findChainEndCovering } from './history.ts'
 
 interface BackupChoice {
   /** null if there is none. */
@@ -145,6 +147,18 @@ export class UnusableBackupError extends KdrError {
   }
 }
 
+/** For --to-time, begins with the chain that was going on at that time, if it is intact. */
+const skipLaterChains = async (search: BackupSearch, own: readonly BackupCandidate[]) => {
+  const { toTime } = search.criteria
+  if (toTime === null) return own
+  const listing = await scanBackupStore(search.store, search.signal)
+  const latest = listing.backups.find(({ name }) => name === own[0]?.name)
+  const end = latest && findChainEndCovering(listing, latest, toTime)
+  const covering = own.find(({ name }) => name === end?.name)
+  const isIntact = covering !== undefined && (await inspectCandidate(search, covering)).defect === null
+  return isIntact ? own.slice(own.indexOf(covering)) : own
+}
+
 const hasDefect = (candidate: BackupCandidate): candidate is DefectiveBackup => candidate.defect !== null
 
 /**
@@ -160,7 +174,10 @@ export const chooseRebuildBackup = async (
   const search = { store, criteria, opener, signal }
   const listed = await listRebuildCandidates(store, signal)
   if (criteria.name !== null) return chooseNamedBackup(search, listed, criteria.name)
-  const found = await findNewestUsableBackup(search, await filterOwnBackups(search, listed))
+  const found = await findNewestUsableBackup(
+    search,
+    await skipLaterChains(search, await filterOwnBackups(search, listed)),
+  )
   const { selected, all } = found
   const newer = selected === null ? all : all.slice(0, all.indexOf(selected))
   // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups

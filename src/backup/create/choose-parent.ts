@@ -8,6 +8,7 @@ import { forEachConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { formatDuration, minutes, parseInstant } from '../../units.ts'
+import { listParentCandidates, type ParentSearch } from '../choose/parents.ts'
 import {
   type ArchiveManifest,
   type BackupChainLink,
@@ -16,7 +17,8 @@ import {
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { maxOffset } from '../offsets.ts'
-import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
+import type { ParentBackup } from '../read/catalog.ts'
+import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
@@ -182,7 +184,7 @@ const checkParent = async (
     verdict = judgeIncrement(parent, { ...facts, uncompacted })
   }
   const [restart] = verdict.restarts
-  const mayWait = continuous && now - parseInstant(parent.backup_date) < MAX_DOUBT_MS
+  const mayWait = continuous && Math.abs(now - parseInstant(parent.backup_date)) < MAX_DOUBT_MS
   if (
     restart !== undefined &&
     mayWait &&
@@ -202,14 +204,14 @@ const checkParent = async (
  */
 const findParent = async (
   ports: CreateBackupPorts,
-  clusterId: string,
+  search: ParentSearch,
   source: BackupSourceState,
   signal: AbortSignal,
 ) => {
   const requested = new Set(source.plans.map(({ topic }) => topic))
   let best: (CheckedParent & { readonly parent: ParentBackup; readonly covered: number }) | null = null
   let why: string | null = null
-  for await (const parent of listParentCandidates(ports.store, clusterId, signal, ports.cache)) {
+  for await (const parent of listParentCandidates(ports, search, signal)) {
     if (typeof parent === 'string') {
       why ??= parent
       continue
@@ -219,7 +221,8 @@ const findParent = async (
     const { verdict, plans } = await checkParent(ports, parent, source, signal)
     if (verdict.full === null) best = { parent, verdict, plans, covered }
     else why ??= `${parent.backupManifest.name}: ${verdict.full}`
-    if (best !== null && best.covered === requested.size) break
+    // A chain of the whole cluster lacks only the topics that are newer than its last backup.
+    if (best !== null && (best.covered === requested.size || getGeneration(best.parent.backupManifest) > 0)) break
   }
   return { best, why }
 }
@@ -229,7 +232,7 @@ const findParent = async (
  * a full backup then.
  */
 export const chooseBackupType = async (
-  options: Pick<CreateBackupOptions, 'type'>,
+  options: Pick<CreateBackupOptions, 'type' | 'topics' | 'encryption'>,
   ports: CreateBackupPorts,
   source: BackupSourceState,
   signal: AbortSignal,
@@ -242,7 +245,8 @@ export const chooseBackupType = async (
   }
   if (options.type === 'full') return full(null)
   if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
-  const { best, why } = await findParent(ports, clusterId, source, signal)
+  const search = { clusterId, encryption: options.encryption, isWhole: options.topics.length === 0 }
+  const { best, why } = await findParent(ports, search, source, signal)
   if (best === null)
     return full(
       why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'),

@@ -1,7 +1,7 @@
 // Makes a backup. The order matters: first the cut, with the groups and the end offset of each partition, then the
 // records, and the manifest last. An interrupted backup leaves nothing that could pass for a backup.
 import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
-import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
+import { errorMessage, KdrError, onCode, onKdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { type DeploymentSummary, summarizeDeployment } from '../../model/rebuild.ts'
@@ -22,7 +22,8 @@ import {
   isGapBackupFault,
   type PartitionBackup,
 } from '../format/manifest.ts'
-import { filterUnlistedParts } from '../read/catalog.ts'
+import { filterUnlistedParts, scanBackupStore } from '../read/catalog.ts'
+import { buildChainId } from '../read/chain-ids.ts'
 import { classifyUnlistedArchives, rebuildManifestFile, writeRebuiltManifest } from '../read/unlisted-archives.ts'
 import {
   isShardedBackupAbandoned,
@@ -216,6 +217,20 @@ export interface BackupSupervisor {
   approvePlan(plan: BackupPlan): Promise<string>
   /** Checks the manifest before the archive becomes a backup. */
   approveManifest(manifest: ArchiveManifest): void
+  /** After `approvePlan`: the id that the cluster had before a rebuild; null if none is known. */
+  getFormerClusterId(): string | null
+}
+
+/** A new chain of the whole cluster notes its place among the others, if kdr may read them. */
+const chooseChainId = async (
+  { options, ports, signal }: BackupContext,
+  { chosen: { type, chain }, clusterId }: BackupPlan,
+  formerClusterId: string | null,
+): Promise<string> => {
+  if (type !== 'full' || options.topics.length > 0 || clusterId === null) return chain.id
+  const listing = await scanBackupStore(ports.store, signal, ports.cache).catch(onCode(null, 'store-denied'))
+  const own = listing?.backups.filter(({ cluster_id }) => cluster_id === clusterId)
+  return own === undefined ? chain.id : buildChainId(chain.id, own, formerClusterId)
 }
 
 /** Plans the backup and chooses its name. Without a supervisor, the caller holds the lock of the store. */
@@ -234,7 +249,8 @@ export const prepareBackup = async (context: BackupContext, supervisor?: BackupS
     report({ type: 'note', text: `${topic} begins again in this backup, and the other topics go on: ${why}` })
   if (passedOver !== null)
     report({ type: 'note', text: `this backup continues ${chain.parent?.name}, not a newer backup: ${passedOver}` })
-  return { name, plan, provisional: buildProvisionalManifest(name, options, startedAt, plan) }
+  const chainId = options.chainId ?? (await chooseChainId(context, plan, supervisor?.getFormerClusterId() ?? null))
+  return { name, plan, provisional: buildProvisionalManifest(name, { ...options, chainId }, startedAt, plan) }
 }
 
 /** A new cut soon repairs one that Kafka's deletions have broken. After this time, starting again costs too much. */

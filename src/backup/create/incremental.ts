@@ -3,7 +3,7 @@
 import type { Known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { formatDuration, type Instant, parseInstant } from '../../units.ts'
+import { formatDuration, type Instant, minutes, parseInstant } from '../../units.ts'
 import {
   type ArchiveManifest,
   createNextStartFinder,
@@ -91,6 +91,8 @@ const findPartitionBreak = (
   return null
 }
 
+const MAX_CLOCK_SKEW_MS = minutes(5)
+
 /** Why Kafka may have deleted tombstones that no backup has; null if it cannot have. */
 export const findTombstoneRisk = (
   parent: ArchiveManifest,
@@ -103,6 +105,8 @@ export const findTombstoneRisk = (
   if (!cleaning.known) return `kdr cannot tell whether ${topic} is compacted: ${cleaning.why}`
   const { compacted, deleteRetention } = cleaning.value
   const age = now - parseInstant(getLastReadDate(parent, before))
+  if (compacted && age < -MAX_CLOCK_SKEW_MS)
+    return `${topic} is compacted and the last backup is dated in the future: deletes may be missing`
   if (!compacted || age < (continuous === true ? getTombstoneLife(deleteRetention) : deleteRetention)) return null
   return (
     `${topic} is compacted and the last backup is ${formatDuration(age)} old: ` +

@@ -13,6 +13,8 @@ export interface ArchiveEncrypter {
   readonly recipients: readonly string[]
   /** Key entries that kdr stores in the archive without further encryption, to open it later. */
   readonly keys: readonly { readonly path: string; readonly content: Buffer }[]
+  /** Opens archives that have the same passphrase; missing without one. */
+  readonly keyring?: ArchiveKeyring
   encrypt(content: Uint8Array): Promise<Buffer>
 }
 
@@ -68,13 +70,20 @@ export const createArchiveEncrypter = async (to: {
   }
   const recipients = compact([...to.recipients, to.passphrase !== null && 'passphrase'])
   if (recipients.length === 0) throw badKeyError('encryption needs a recipient or a passphrase', 'set one of them')
-  return { recipients, keys, encrypt: async (content) => toBuffer(await encrypter.encrypt(content)) }
+  const opener = to.passphrase !== null && {
+    keyring: await createArchiveKeyring({ identities: [], passphrases: [to.passphrase] }),
+  }
+  return { recipients, keys, ...opener, encrypt: async (content) => toBuffer(await encrypter.encrypt(content)) }
 }
 
 const wrongKeyError = (
   message = 'none of the configured keys opens this backup',
   hint = `${kdr('backup', 'show', 'NAME')} names the right keys; set one with backup: { encryption: { identity: … } } or passphrase`,
 ): KdrError => new KdrError(message, { code: 'wrong-key', exit: 'wrongKey', hint })
+
+/** The same text for the same recipients; '' without encryption. */
+export const joinRecipients = (encryption: Pick<ArchiveEncrypter, 'recipients'> | null): string =>
+  encryption?.recipients.toSorted().join() ?? ''
 
 export const formatRecipients = (recipients: readonly string[]): string =>
   recipients.map((recipient) => (recipient === 'passphrase' ? 'a passphrase' : recipient)).join(', ')

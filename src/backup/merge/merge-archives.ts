@@ -2,13 +2,13 @@
 // the end offsets and the metadata of the last one. It stands in for that one, so the chain goes on meanwhile.
 //  1. Take the lock for merges, and finish or clear what a killed merge has left.
 //  2. Write the archive, read it again and verify it.
-//  3. Under the lock of the store, write its manifest file. Only from then on does it count.
+//  3. Write its manifest file. Only from then on does it count.
 // Nothing here deletes a member: see `listReplacedArchives`.
 import { omitUndefined, sumBy } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
+import { formatInstant, hours, type Instant, minutes } from '../../units.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { createCompressionPolicy } from '../format/compression.ts'
@@ -40,11 +40,6 @@ export interface MergeOptions
   extends Pick<CreateBackupOptions, 'compression' | 'encryption' | 'kdrVersion' | 'holder'> {
   /** Without a key that opens them, kdr copies the segments of encrypted archives, and cannot join small ones. */
   readonly keyring: ArchiveKeyring | null
-  /**
-   * A new full backup leaves out records that Kafka has deleted and that are older than this: now minus the days to
-   * keep. With null, every full backup has all records since the chain began.
-   */
-  readonly dropExpiredBefore: Instant | null
 }
 
 export interface MergePorts {
@@ -52,8 +47,8 @@ export interface MergePorts {
   readonly clock: Clock
   readonly cache: CatalogCache
   readonly report: BackupEventListener
-  /** Called if a merge goes on waiting for the lock of the store after an hour. */
-  readonly onStalled?: (why: string) => void
+  /** Whether backups are being added to this chain. No prune deletes it then, so a merge needs no lock of the store. */
+  readonly isLive?: (chainId: string) => boolean
 }
 
 interface MergeContext extends MergePorts {
@@ -65,26 +60,10 @@ const MERGE_LOCK_KEY = 'merges'
 /** The locks of a killed merge are free after this time, also on another machine. */
 const LEASE_MS = minutes(1)
 const STORE_LOCK_TIMEOUT_MS = hours(1)
-/** A full backup from the cluster holds the lock of the store for hours. A merged full backup is worth the wait. */
-const FULL_STORE_LOCK_TIMEOUT_MS = hours(24)
 
-const underStoreLock = <T>(
-  { store, clock, options, onStalled, signal }: MergeContext,
-  type: MergePlan['type'],
-  work: () => Promise<T>,
-): Promise<T> => {
-  const attempt = (timeout: Millis) =>
-    withStoreLock(
-      store,
-      { holder: options.holder, lease: LEASE_MS, wait: { clock, report: () => {}, timeout } },
-      signal,
-      work,
-    )
-  return attempt(STORE_LOCK_TIMEOUT_MS).catch((error: unknown) => {
-    if (type !== 'full' || !hasCode(error, 'store-locked')) throw error
-    onStalled?.(errorMessage(error))
-    return attempt(FULL_STORE_LOCK_TIMEOUT_MS - STORE_LOCK_TIMEOUT_MS)
-  })
+const underStoreLock = <T>({ store, clock, options, signal }: MergeContext, work: () => Promise<T>): Promise<T> => {
+  const wait = { clock, report: () => {}, timeout: STORE_LOCK_TIMEOUT_MS }
+  return withStoreLock(store, { holder: options.holder, lease: LEASE_MS, wait }, signal, work)
 }
 
 /** The first problem of an archive that has no manifest file yet; null if it has none. */
@@ -120,30 +99,26 @@ const finishKilledMerges = async (context: MergeContext): Promise<void> => {
     if (kind !== 'whole' || replaced.has(name)) continue
     const file = await rebuildManifestFile(store, name, signal).catch(onCode(null, 'archive-corrupt'))
     if (file === null || (await findUnlistedProblem(context, file, null)) !== null) continue
-    await underStoreLock(context, 'incremental', () => writeRebuiltManifest(store, file, signal))
+    await underStoreLock(context, () => writeRebuiltManifest(store, file, signal))
     report({ type: 'note', text: `${name} was merged when kdr was killed: kdr has verified and listed it` })
   }
 }
 
 /** Whether the store still has the members, and no other merge has done the work. */
-const isStillDue = async ({ store, cache, signal }: MergeContext, { type, members }: MergePlan): Promise<boolean> => {
+const isStillDue = async ({ store, cache, signal }: MergeContext, { members }: MergePlan): Promise<boolean> => {
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
   const [listed, replaced] = [new Set(listing.backups.map(({ name }) => name)), findReplacedNames(listing, links)]
-  const standIn = links.findStandIn(getOriginal(members.at(-1) as BackupManifest).name)
-  return (
-    members.every(({ name }) => listed.has(name) && links.isUsable(name) && !replaced.has(name)) &&
-    !(type === 'full' && standIn?.type === 'full')
-  )
+  return members.every(({ name }) => listed.has(name) && links.isUsable(name) && !replaced.has(name))
 }
 
 /** The time of the last member, and the number of backups in it: `incremental_backup_20261123_031550_6`. */
-const chooseMergedName = async ({ store, signal }: MergeContext, { type, members }: MergePlan): Promise<string> => {
+const chooseMergedName = async ({ store, signal }: MergeContext, { members }: MergePlan): Promise<string> => {
   const [first, last] = [members[0] as BackupManifest, members.at(-1) as BackupManifest]
   const time =
     /\d{8}_\d{6}(?:\d{3})?/.exec(last.name)?.[0] ?? last.date.slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '_')
   for (let count = last.chain.sequence - getFirstSequence(first) + 1; ; count += 1) {
-    const name = `${type}_backup_${time}_${count}`
+    const name = `incremental_backup_${time}_${count}`
     if ((await listStoredNames(store, `${name}.`, signal)).length === 0) return name
   }
 }
@@ -183,7 +158,6 @@ const buildProvisionalManifest = async (
       restarts: await listMergedRestarts(context, members),
       mends_parent: first.mends_parent,
     }),
-    backup_type: plan.type,
     format: 'kdr-archive/2',
     name: await chooseMergedName(context, plan),
     kdr_version: context.options.kdrVersion,
@@ -195,8 +169,8 @@ const buildProvisionalManifest = async (
 
 const buildFinalManifest = (
   provisional: ArchiveManifest,
-  { type, members }: MergePlan,
-  { partitions, earlierGaps, droppedRecords }: Awaited<ReturnType<typeof mergePartitions>>,
+  { members }: MergePlan,
+  { partitions, earlierGaps }: Awaited<ReturnType<typeof mergePartitions>>,
   now: Instant,
 ): ArchiveManifest => {
   const [first, last] = [members[0] as BackupManifest, members.at(-1) as BackupManifest]
@@ -204,8 +178,8 @@ const buildFinalManifest = (
     stands_for: getOriginal(last),
     first_sequence: getFirstSequence(first),
     at: formatInstant(now),
-    replaces: type === 'full' ? [] : members.map(({ name, manifest }) => ({ name, sha256: manifest.sha256 })),
-    dropped_records: (first.merged?.dropped_records ?? 0) + droppedRecords,
+    replaces: members.map(({ name, manifest }) => ({ name, sha256: manifest.sha256 })),
+    dropped_records: 0,
     earlier_gaps: earlierGaps.length > 0 || last.merged?.earlier_gaps === true,
   }
   return {
@@ -223,7 +197,7 @@ const buildFinalManifest = (
 /** Verifies the stored archive, then writes its manifest file. */
 const publish = async (
   context: MergeContext,
-  { type, members }: MergePlan,
+  { members }: MergePlan,
   file: { readonly name: string; readonly text: Buffer },
   keyring: ArchiveKeyring | null,
 ): Promise<void> => {
@@ -234,13 +208,14 @@ const publish = async (
       code: 'archive-unreadable',
       hint: 'the backups that kdr wanted to merge are unchanged; check the disk or the server of the store',
     })
-  await underStoreLock(context, type, async () => {
+  const { name: last, chain } = members.at(-1) as BackupManifest
+  const list = async (): Promise<void> => {
     // Prune deletes a chain from its end.
-    const last = (members.at(-1) as BackupManifest).name
     if (!(await hasObject(store, toManifestFileName(last), signal)))
       throw new KdrError(`${last} was deleted while kdr merged it`, { code: 'no-such-backup', exit: 'noSuchStore' })
     await putSmallObject(store, toManifestFileName(file.name), file.text, signal)
-  })
+  }
+  await (context.isLive?.(chain.id) === true ? list() : underStoreLock(context, list))
 }
 
 /** null: the plan has turned out to be wrong, and the next one is better. */
@@ -252,7 +227,7 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
     if (before !== undefined) requireLink(archive, before)
     members.push(archive)
   }
-  if (plan.type === 'incremental' && markLossyRestarts(members, context.cache)) return null
+  if (markLossyRestarts(members, context.cache)) return null
   const last = members.at(-1) as IndexedArchive
   const encryption = await chooseEncryption(context, last)
   const copies = encryption === 'copy'
@@ -270,7 +245,6 @@ const writeMergedArchive = async (context: MergeContext, plan: MergePlan): Promi
       members,
       writer,
       compression: copies ? null : createCompressionPolicy(options.compression),
-      dropExpiredBefore: plan.type === 'full' ? options.dropExpiredBefore : null,
       signal,
     })
     return await writer.finish(buildFinalManifest(provisional, plan, written, clock.now()), (text) =>
@@ -293,16 +267,30 @@ const recordDamage = async ({ store, clock, signal }: MergeContext, { members }:
 }
 
 /**
- * Runs one plan of `planMerges`. Returns the new archive; null if the plan is out of date. Throws `store-locked` (exit
- * 8) while another merge runs, `archive-corrupt`, `wrong-key`, the store's errors and the signal's reason. After an
- * error or a kill, the members are as they were.
+ * Runs one plan of `planMerges`. Returns the new archive; null if the plan is out of date. Throws `store-locked`,
+ * `archive-corrupt`, `wrong-key`, the store's errors and the signal's reason. After an error or a kill, the members are
+ * as they were.
  */
-export const mergeArchives = (
-  plan: MergePlan,
+const mergeArchives = async (context: MergeContext, plan: MergePlan): Promise<BackupManifest | null> => {
+  if (!(await isStillDue(context, plan))) return null
+  try {
+    const merged = await writeMergedArchive(context, plan)
+    if (merged !== null) context.cache.verified.set(merged.manifest.sha256, true)
+    return merged
+  } catch (error) {
+    if (hasCode(error, 'no-such-backup')) return null
+    await recordDamage(context, plan, error)
+    throw error
+  }
+}
+
+/** Gives `work` the function that merges. Throws `store-locked` (exit 8) while another process merges. */
+export const withMerger = <T>(
   options: MergeOptions,
   ports: MergePorts,
   signal: AbortSignal,
-): Promise<BackupManifest | null> => {
+  work: (merge: (plan: MergePlan) => Promise<BackupManifest | null>) => Promise<T>,
+): Promise<T> => {
   const context = { ...ports, options, signal }
   return withStoreLock(
     ports.store,
@@ -310,16 +298,7 @@ export const mergeArchives = (
     signal,
     async () => {
       await finishKilledMerges(context)
-      if (!(await isStillDue(context, plan))) return null
-      try {
-        const merged = await writeMergedArchive(context, plan)
-        if (merged !== null) ports.cache.verified.set(merged.manifest.sha256, true)
-        return merged
-      } catch (error) {
-        if (hasCode(error, 'no-such-backup')) return null
-        await recordDamage(context, plan, error)
-        throw error
-      }
+      return work((plan) => mergeArchives(context, plan))
     },
   )
 }

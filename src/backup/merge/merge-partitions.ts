@@ -3,7 +3,7 @@
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { type Instant, MIB } from '../../units.ts'
+import { MIB } from '../../units.ts'
 import type { CompressionPolicy } from '../format/compression.ts'
 import { buildSegmentPath } from '../format/layout.ts'
 import {
@@ -16,7 +16,6 @@ import {
   type PartitionBackup,
 } from '../format/manifest.ts'
 import { PartitionBackupRows } from '../format/packed-rows.ts'
-import { minOffset } from '../offsets.ts'
 import { isMendedBy } from '../read/links.ts'
 import type { IndexedArchive } from '../read/read-archive.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
@@ -32,8 +31,6 @@ export interface PartitionMerge {
   readonly writer: ArchiveWriter
   /** null: kdr cannot decrypt the segments, and copies each one as it is. */
   readonly compression: CompressionPolicy | null
-  /** Segments that Kafka has deleted, and whose records are all older than this, stay out; null keeps all. */
-  readonly dropExpiredBefore: Instant | null
   readonly signal: AbortSignal
 }
 
@@ -115,15 +112,6 @@ const writeSegments = async (merge: PartitionMerge, segments: readonly MemberSeg
   return written
 }
 
-/** The number of segments at the beginning that stay out. */
-const countExpired = (segments: readonly MemberSegment[], logStart: bigint, before: Instant | null): number => {
-  if (before === null) return 0
-  const first = segments.findIndex(
-    ({ segment }) => BigInt(segment.lastOffset) >= logStart || segment.maxTimestamp >= before,
-  )
-  return first < 0 ? segments.length : first
-}
-
 const mergePartition = async (
   merge: PartitionMerge,
   parts: readonly ArchivePartitionRef<IndexedArchive>[],
@@ -131,15 +119,11 @@ const mergePartition = async (
 ) => {
   const rows = parts.map(({ archive, at }) => archive.manifest.partitions[at] as PartitionBackup)
   const [first, last] = [rows[0] as PartitionBackup, rows.at(-1) as PartitionBackup]
-  const all = [...iterateSegments(parts)]
-  const nextStart = BigInt(findNextStart(last))
-  const expired = all.slice(0, countExpired(all, minOffset(BigInt(last.logStart), nextStart), merge.dropExpiredBefore))
-  const lastExpired = expired.at(-1)?.segment.lastOffset
-  const start = lastExpired === undefined ? BigInt(first.start) : BigInt(lastExpired) + 1n
-  const segments = await writeSegments(merge, all.slice(expired.length), nextStart)
+  const segments = await writeSegments(merge, [...iterateSegments(parts)], BigInt(findNextStart(last)))
   const earlierGaps = parts.slice(0, -1).flatMap(({ archive }, at) => {
     const mended = isMendedBy(archive.manifest, parts[at + 1]?.archive.manifest)
-    const counts = (gap: OffsetGap): boolean => !(mended && isPostponedGap(gap)) && BigInt(gap.to) >= start
+    const counts = (gap: OffsetGap): boolean =>
+      !(mended && isPostponedGap(gap)) && BigInt(gap.to) >= BigInt(first.start)
     return rows[at]?.gaps.filter(counts) ?? []
   })
   const totals = sumUp(segments)
@@ -147,13 +131,13 @@ const mergePartition = async (
   const row: PartitionBackup = {
     ...last,
     ...totals,
-    start: String(start),
+    start: first.start,
     largestBatch: rows.reduce((most, { largestBatch }) => Math.max(most, largestBatch), 0),
     holes: Number(span) - totals.records,
     gaps: [...earlierGaps, ...last.gaps],
     segments,
   }
-  return { row, faults: earlierGaps.filter(isGapBackupFault), dropped: sumBy(expired, (one) => one.segment.records) }
+  return { row, faults: earlierGaps.filter(isGapBackupFault) }
 }
 
 /** Writes the partitions of the last member. Throws the errors of reading the members, and those of the writer. */
@@ -164,17 +148,11 @@ export const mergePartitions = async (merge: PartitionMerge) => {
   const rows = new PartitionBackupRows()
   /** What the members before the last one lack, one line for each partition. */
   const earlierGaps: string[] = []
-  let droppedRecords = 0
   for (const { topic, partition } of manifest.partitions) {
     merge.signal.throwIfAborted()
-    const { row, faults, dropped } = await mergePartition(
-      merge,
-      byTopic.get(topic)?.get(partition) ?? [],
-      findNextStart,
-    )
+    const { row, faults } = await mergePartition(merge, byTopic.get(topic)?.get(partition) ?? [], findNextStart)
     rows.push(row)
-    droppedRecords += dropped
     if (faults.length > 0) earlierGaps.push(`${formatPartition(row)}: ${faults.map(formatOffsetGap).join('; ')}`)
   }
-  return { partitions: rows.list(), earlierGaps, droppedRecords }
+  return { partitions: rows.list(), earlierGaps }
 }

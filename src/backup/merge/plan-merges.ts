@@ -1,6 +1,6 @@
 // Chooses the archives to merge next. Pure. Recent moments stay, and older ones get fewer: each merged archive keeps
-// only the moment of its last member. A byte is written again at most once for each tier, and once for each doubling of
-// the chain, so the store grows linearly even if nothing is deleted.
+// only the moment of its last member. A byte is written again at most once for each tier, so the store grows linearly
+// even if nothing is deleted.
 import { groupBy, sumBy } from '../../collections.ts'
 import { days, GIB, hours, type Instant, type Millis, minutes, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
@@ -16,8 +16,6 @@ export interface MergeCandidate extends ArchiveOutline {
 }
 
 export interface MergePlan {
-  /** `incremental` replaces its members. `full` begins a new chain; the retention rules decide about the old one. */
-  readonly type: 'full' | 'incremental'
   /** The oldest first. Each one continues the one before. */
   readonly members: readonly BackupManifest[]
 }
@@ -36,8 +34,6 @@ const MAX_MEMBERS = 64
 const MAX_MERGE_BYTES = 64 * GIB
 /** Merging an archive of this size again would cost much, and make no restore faster. */
 const LARGE_ARCHIVE_BYTES = 4 * GIB
-/** The age of the moment that becomes a full backup, and the shortest time between two full backups. */
-const FULL_AGE_MS = days(1)
 
 const getTime = ({ backupManifest }: MergeCandidate): Instant => parseInstant(backupManifest.date)
 const sumBytes = (archives: readonly MergeCandidate[]): number => sumBy(archives, (one) => one.backupManifest.bytes)
@@ -96,40 +92,8 @@ const listRuns = (backups: readonly MergeCandidate[], children: ChildrenByName, 
   return runs.flatMap(splitAfterBestMoment).filter(({ length }) => length > 1)
 }
 
-/** The beginning of a chain that should become a full backup: its incremental backups have outgrown the full one. */
-const findOutgrownStart = (chain: readonly MergeCandidate[], now: Instant): readonly MergeCandidate[] | null => {
-  const members = chain.slice(0, chain.findLastIndex((one) => getTime(one) <= now - FULL_AGE_MS - hours(6)) + 1)
-  const [full, last] = [members[0], members.at(-1)]
-  if (full?.backupManifest.type !== 'full' || last === undefined) return null
-  const isDue = getTime(last) - getTime(full) >= FULL_AGE_MS && sumBytes(members.slice(1)) >= sumBytes([full])
-  return isDue && members.every(({ keys }) => keys === full.keys) ? members : null
-}
-
-/** The chains that still get backups, each up to its newest one. */
-const listLiveChains = (backups: readonly MergeCandidate[], children: ChildrenByName, now: Instant) => {
-  const byName = new Map<string | null, MergeCandidate>(backups.map((one) => [one.backupManifest.name, one]))
-  const byFirst = new Map<MergeCandidate | undefined, readonly MergeCandidate[]>()
-  for (const last of backups.toSorted((one, other) => getTime(one) - getTime(other))) {
-    if (children.has(last.backupManifest.name) || getTime(last) < now - FULL_AGE_MS) continue
-    const chain: MergeCandidate[] = []
-    for (let link: MergeCandidate | undefined = last; link !== undefined; link = byName.get(link.parent))
-      chain.push(link)
-    byFirst.set(chain.at(-1), chain.reverse())
-  }
-  return [...byFirst.values()]
-}
-
 /** The merges that are due, in the order to run them. No two share an archive. Plan again after the last one. */
 export const planMerges = (backups: readonly MergeCandidate[], now: Instant): readonly MergePlan[] => {
   const children = groupBy(backups, ({ parent }) => parent)
-  const runs = listRuns(backups, children, now)
-  const taken = new Set(runs.flat())
-  const fulls = listLiveChains(backups, children, now)
-    .map((chain) => findOutgrownStart(chain, now) ?? [])
-    .filter((members) => members.length > 0 && !members.some((one) => taken.has(one)))
-  const toPlan = (type: MergePlan['type']) => (members: readonly MergeCandidate[]) => ({
-    type,
-    members: members.map(({ backupManifest }) => backupManifest),
-  })
-  return [...runs.map(toPlan('incremental')), ...fulls.map(toPlan('full'))]
+  return listRuns(backups, children, now).map((run) => ({ members: run.map(({ backupManifest }) => backupManifest) }))
 }

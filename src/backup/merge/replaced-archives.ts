@@ -11,7 +11,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupRemoval } from '../prune/inventory.ts'
 import { toBackupRemoval } from '../prune/remove.ts'
 import type { BackupInUse } from '../prune/retention-rules.ts'
-import { type CatalogCache, outlineArchive, scanBackupStore } from '../read/catalog.ts'
+import { type CatalogCache, readOutline, scanBackupStore } from '../read/catalog.ts'
 import {
   type BackupListing,
   type ChainLinks,
@@ -19,7 +19,6 @@ import {
   findIncompleteLinks,
   linkBackups,
 } from '../read/links.ts'
-import { openArchive } from '../read/read-archive.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
 import { isShardedBackupAbandoned, listPendingShardedBackups } from '../shards/shard-files.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
@@ -67,11 +66,9 @@ export const listMergeCandidates = async (
   const incomplete = findIncompleteLinks(listing.backups, links)
   const candidates: MergeCandidate[] = []
   for (const backupManifest of listing.backups) {
-    const { name, cluster_id: cluster, manifest } = backupManifest
+    const { name, cluster_id: cluster } = backupManifest
     if (cluster !== clusterId || replaced.has(name) || !links.isUsable(name)) continue
-    const outline =
-      cache.outlines.get(manifest.sha256) ??
-      (await openArchive(store, name, null, signal).then((one) => outlineArchive(one, cache), ignoreUnreadable))
+    const outline = await readOutline(store, backupManifest, cache, signal).catch(ignoreUnreadable)
     const parent = links.parents.get(name)?.name ?? null
     if (outline !== null) candidates.push({ ...outline, backupManifest, parent, incompleteChain: incomplete.has(name) })
   }

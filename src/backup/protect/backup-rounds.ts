@@ -3,7 +3,7 @@
 // - while the cluster has lost its data (lost-cluster.ts)
 // - if it would be incomplete, for a minute: a broker may be restarting
 // - if it would be one more full backup in a row, for a time that grows
-import { KdrError } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
@@ -11,7 +11,10 @@ import { isLoadingReason } from '../create/loading-topics.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { openBackupChain } from '../read/chain.ts'
+import { getGeneration } from '../read/chain-ids.ts'
+import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
+import { canDecrypt } from '../read/try-keys.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
 import {
@@ -21,7 +24,7 @@ import {
   listUnrestoredTopics,
   measureCluster,
 } from './lost-cluster.ts'
-import type { ProtectSetup, ProtectStatus } from './status.ts'
+import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
 /** On an idle cluster, kdr tries so often to get a better backup than one that is no restorable moment. */
@@ -33,10 +36,10 @@ const RESTORED_GROUPS_TIMEOUT_MS = minutes(10)
 /** While the topic of the schemas is unchanged, kdr exports them only this often. */
 const SCHEMAS_MAX_AGE_MS = minutes(1)
 
-const heldBackError = (why: string): KdrError => new KdrError(why, { code: 'backup-held-back' })
+export const heldBackError = (why: string): KdrError => new KdrError(why, { code: 'backup-held-back' })
 
 /** Why a backup is incomplete, apart from topics that a restore is loading: `inconsistent` names those. */
-const listReadFailures = ({ incomplete }: ArchiveManifest): readonly string[] =>
+export const listReadFailures = ({ incomplete }: ArchiveManifest): readonly string[] =>
   incomplete.filter((reason) => !isLoadingReason(reason))
 
 type BackupSource = Pick<BackupContext, 'options' | 'ports'>
@@ -64,6 +67,9 @@ export class BackupRounds {
   readonly #view: ProtectedStoreView
   /** Of the last backup that this process wrote; before that, of the cluster that answers. */
   #clusterId: string | null = null
+  /** The cluster that was at these addresses before a rebuild. */
+  #formerClusterId: string | null = null
+  #hasKey: Promise<boolean> | null = null
   #last: LastBackup | null = null
   #reference: { readonly date: string; readonly extent: ClusterExtent } | null = null
   #pause: LossPause | null = null
@@ -89,6 +95,10 @@ export class BackupRounds {
     return this.#clusterId
   }
 
+  get formerClusterId(): string | null {
+    return this.#formerClusterId
+  }
+
   /** Ask between two rounds. */
   get seesClusterData(): boolean {
     return this.#watched
@@ -98,14 +108,32 @@ export class BackupRounds {
   async observeStore(signal: AbortSignal): Promise<void> {
     const status = this.#status
     try {
+      this.#view.store.forgetListing()
       await this.#view.refresh(signal)
       this.#clusterId ??= (await this.#setup.ports.backup.topics([], signal).catch(() => null))?.clusterId ?? null
-      status.moment = await this.#view.findMoment(this.#clusterId, status.moment, signal)
+      const moment = await this.#view
+        .findMoment(this.#clusterId, status.moment, signal)
+        .catch(onCode(null, 'archive-corrupt', 'no-such-backup'))
+      status.moment = (await this.#findRestoreObstacle()) === null ? moment : null
     } catch (error) {
       if (!signal.aborted) status.moment = null
       this.#watched = false
       throw error
     }
+  }
+
+  /** Why a restore of `latest` would not bring back the last backup, however good that is; null if it would. */
+  async #findRestoreObstacle(): Promise<string | null> {
+    const { keyring, options, ports } = this.#setup
+    if (keyring !== null && options.encryption !== null) this.#hasKey ??= canDecrypt(keyring, options.encryption)
+    if ((await this.#hasKey) === false)
+      return 'the configured identity does not open backups for the configured recipients; correct backup.encryption'
+    const latest = this.#view.findLatest(this.#clusterId)
+    return latest !== null &&
+      getGeneration(latest) === 0 &&
+      parseInstant(latest.date) > ports.clock.now() + MAX_CLOCK_SKEW_MS
+      ? `${latest.name} is dated in the future, so a restore takes it for the latest backup; move its files away`
+      : null
   }
 
   /** Exports the schemas again only if their topic has grown, or after a minute. */
@@ -118,7 +146,7 @@ export class BackupRounds {
     )
     const [key, now] = [end?.offset.known === true ? String(end.offset.value) : '', ports.clock.now()]
     const cached = this.#schemas
-    if (cached?.key === key && now - cached.at < SCHEMAS_MAX_AGE_MS) return cached.exported
+    if (cached?.key === key && !hasElapsed(ports.clock, cached.at, SCHEMAS_MAX_AGE_MS)) return cached.exported
     const exported = await ports.schemas(signal)
     this.#schemas = (exported?.missing.length ?? 0) === 0 ? { key, at: now, exported } : null
     return exported
@@ -136,17 +164,20 @@ export class BackupRounds {
     this.#watched = false
     const last = (await this.#findCurrentBackup(source, signal)) ?? (await this.#writeBackup(source, watched, signal))
     this.#watched = true
-    if (last.flaw !== null) throw heldBackError(last.flaw)
+    const flaw = last.flaw ?? (await this.#findRestoreObstacle())
+    if (flaw !== null) throw heldBackError(flaw)
     this.#incompleteSince = null
     this.#status.moment = { at: Math.max(began, last.at), backup: last.name }
   }
 
-  /** The last backup, if the store still has it and the cluster has not changed since. */
+  /** The last backup, if it is still the latest in the store and the cluster has not changed since. */
   async #findCurrentBackup(source: BackupSource, signal: AbortSignal): Promise<LastBackup | null> {
     const last = this.#last
     const { links } = this.#view
     const stored = last && links.findStandIn(last.name)
     if (!last?.fingerprint || !stored || !links.isUsable(stored.name) || this.#status.state !== 'active') return null
+    const latest = this.#view.findLatest(this.#clusterId)
+    if (latest === null || getOriginal(latest).name !== last.name || source.ports.clock.now() < last.at) return null
     const age = source.ports.clock.now() + this.#setup.schedule.every - last.at
     if (age > Math.min(last.fingerprint.maxAge, last.flaw === null ? age : FLAWED_RETRY_MS)) return null
     return (await isClusterUnchanged(source, last.fingerprint, stored.status === 'complete', signal)) ? last : null
@@ -177,6 +208,7 @@ export class BackupRounds {
           this.#holdBackIncomplete(reasons, final.chain.parent.name)
         manifest = final
       },
+      getFormerClusterId: () => this.#formerClusterId,
     }
     const onEvent = (event: BackupEvent) => event.type === 'note' && status.log('detail', event.text)
     const backup = await createBackup(options, ports, onEvent, signal, supervisor).finally(() => {
@@ -188,7 +220,9 @@ export class BackupRounds {
       status.log('warning', `${backup.name} lacks ${lack}`)
     this.#lacks = lacks
     status.report({ type: 'protect.backup', backup, took: ports.clock.now() - began })
-    return this.#noteWritten(manifest as ArchiveManifest, fingerprint)
+    const written = this.#noteWritten(manifest as ArchiveManifest, fingerprint)
+    await this.#view.refresh(signal)
+    return written
   }
 
   #noteWritten(manifest: ArchiveManifest, fingerprint: ClusterFingerprint | null): LastBackup {
@@ -223,7 +257,7 @@ export class BackupRounds {
     const hasComplete =
       parent === undefined ? this.#status.moment !== null : this.#view.findIncompleteLink(parent) === null
     this.#incompleteSince ??= now
-    if (hasComplete && now - this.#incompleteSince < INCOMPLETE_GRACE_MS)
+    if (hasComplete && !hasElapsed(this.#setup.ports.clock, this.#incompleteSince, INCOMPLETE_GRACE_MS))
       throw heldBackError(`the backup would be incomplete: ${reason}`)
   }
 
@@ -233,7 +267,7 @@ export class BackupRounds {
     const { count, at } = this.#fulls
     const backoff = count < 2 ? 0 : Math.min(MAX_FULL_BACKOFF_MS, schedule.every * 2 ** count)
     const reason = why ?? 'the store has none of this cluster'
-    if (ports.clock.now() - at < backoff)
+    if (!hasElapsed(ports.clock, at, backoff))
       throw heldBackError(`kdr waits ${formatDuration(backoff)} between full backups: ${reason}`)
     this.#fulls = { count: count + 1, at: ports.clock.now() }
     this.#status.log('info', `making a full backup: ${reason}`)
@@ -245,6 +279,7 @@ export class BackupRounds {
     const status = this.#status
     const brokers = plan.brokers.map(({ endpoint }) => endpoint)
     const last = await this.#view.findLastWhole({ id: plan.clusterId, formerId: this.#clusterId, brokers }, signal)
+    if (last !== null && last.cluster_id !== plan.clusterId) this.#formerClusterId = last.cluster_id
     const now = measureCluster(plan.clusterId, plan.chosen.plans)
     if (this.#pause?.backup.date !== last?.date) this.#pause = null
     if (last !== null) this.#pause ??= await this.#findLoss(last, now, watched, signal)
@@ -296,5 +331,7 @@ const findUnrestored = (pause: LossPause, plan: BackupPlan, cluster: ClusterExte
   if (pause.loadedAt === null) return `records are missing in ${plural(topics.length, 'topic')}, such as ${topics[0]}`
   const present = new Set(plan.groups.map(({ group }) => group))
   const group = pause.groups.find((one) => !present.has(one))
-  return group === undefined || now - pause.loadedAt > RESTORED_GROUPS_TIMEOUT_MS ? null : `group ${group} is missing`
+  return group === undefined || Math.abs(now - pause.loadedAt) > RESTORED_GROUPS_TIMEOUT_MS
+    ? null
+    : `group ${group} is missing`
 }

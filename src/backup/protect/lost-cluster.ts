@@ -20,7 +20,8 @@ type PartitionEnd = Pick<PartitionReadPlan, 'topic' | 'topicId'> & {
   readonly problem?: string | null
 }
 
-const isRestoredTopic = (topic: string): boolean => !STRIMZI_OPERATOR_TOPICS.has(topic) && !isMirrorStateTopic(topic)
+export const isRestoredTopic = (topic: string): boolean =>
+  !STRIMZI_OPERATOR_TOPICS.has(topic) && !isMirrorStateTopic(topic)
 
 /** From the partitions of a manifest, or from the plans of a backup. */
 export const measureCluster = (clusterId: string | null, partitions: Iterable<PartitionEnd>): ClusterExtent => {

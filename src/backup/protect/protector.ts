@@ -11,23 +11,36 @@ import type { BackupEvent } from '../create/options.ts'
 import { writeSavedSurvey } from '../saved-surveys.ts'
 import { PROTECT_LEASE_KEY } from '../write/store-lock.ts'
 import { BackupRounds } from './backup-rounds.ts'
+import { createCachedStore } from './cached-store.ts'
+import { ChainRenewer } from './renew-chain.ts'
 import type { ProtectSetup, ProtectStatus, ProtectTask } from './status.ts'
 import { ProtectedStoreView } from './store-view.ts'
 import { StoreUpkeep } from './upkeep.ts'
 import { ChainVerifier } from './verify-chain.ts'
 
-/** After a kill, a kdr protect on another machine waits this long. */
-const PROTECT_LEASE_MS = seconds(12)
+/** After a kill, a kdr protect on another machine waits for two rounds, within these limits. */
+const MIN_LEASE_MS = seconds(12)
+const MAX_LEASE_MS = seconds(20)
 const STANDBY_POLL_MS = seconds(1)
 /** The files of the backups from the cluster. A merge cleans up after killed ones itself. */
 const OWN_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{9}\./
 
-interface ProtectorContext {
-  readonly setup: ProtectSetup
-  readonly status: ProtectStatus
-  readonly view: ProtectedStoreView
-  readonly rounds: BackupRounds
+/** The tasks of one process, which share what it knows of the store. */
+export const createProtectTasks = (given: ProtectSetup, status: ProtectStatus) => {
+  const store = createCachedStore(given.ports.store, given.ports.clock)
+  const setup = { ...given, ports: { ...given.ports, store } }
+  const view = new ProtectedStoreView(store, setup.options.encryption)
+  return {
+    setup,
+    status,
+    rounds: new BackupRounds(setup, status, view),
+    verifier: new ChainVerifier(setup, status, view),
+    renewer: new ChainRenewer(setup, status, view),
+    upkeep: new StoreUpkeep(setup, status, view),
+  }
 }
+
+type ProtectorContext = ReturnType<typeof createProtectTasks>
 
 /**
  * A signal that lives for months would keep everything that was ever derived from it. So each piece of work gets its
@@ -83,12 +96,11 @@ const waitForLease = async (
   signal: AbortSignal,
 ) => {
   const { store, clock } = ports
+  const length = Math.min(MAX_LEASE_MS, Math.max(MIN_LEASE_MS, 2 * schedule.every))
   let observedAt = Number.NEGATIVE_INFINITY
   const tryLease = async (): Promise<StoreLease | null> => {
     try {
-      return await withOwnSignal(signal, (own) =>
-        store.lease(PROTECT_LEASE_KEY, options.holder, PROTECT_LEASE_MS, own.signal),
-      )
+      return await withOwnSignal(signal, (own) => store.lease(PROTECT_LEASE_KEY, options.holder, length, own.signal))
     } catch (error) {
       if (signal.aborted || hasCode(error, 'store-unfit')) throw error
       if (!hasCode(error, 'store-locked')) {
@@ -117,11 +129,9 @@ const protectUnderLease = async (
   lease: StoreLease,
   stop: AbortController,
 ): Promise<void> => {
-  const { setup, status, view, rounds } = context
+  const { setup, status, rounds, verifier, renewer, upkeep } = context
   const { ports, options, schedule } = setup
   const { signal } = stop
-  const upkeep = new StoreUpkeep(setup, status, view)
-  const verifier = new ChainVerifier(setup, status, view)
   let [isTidy, hasPlanned] = [false, false]
   const checkStore = async (own: AbortSignal): Promise<void> => {
     await lease.check().catch((error: unknown) => {
@@ -130,8 +140,12 @@ const protectUnderLease = async (
       throw error
     })
     const report = (event: BackupEvent) => event.type === 'note' && status.log('info', event.text)
-    if (!isTidy) await cleanUpKilledBackups({ options, ports, report, signal: own }, OWN_FILE_PATTERN)
-    isTidy = true
+    // The files of a running full backup look like those of a killed one.
+    if (!isTidy && !renewer.isRunning) {
+      ports.store.forgetListing()
+      await cleanUpKilledBackups({ options, ports, report, signal: own }, OWN_FILE_PATTERN)
+      isTidy = true
+    }
     await rounds.observeStore(own)
   }
   const runRound = async (): Promise<void> => {
@@ -151,19 +165,21 @@ const protectUnderLease = async (
       () => hasPlanned,
     )
   const upkeepInterval = Math.min(minutes(1), 6 * schedule.every)
+  // Each pass of these takes a lock, which costs more requests than the work.
+  const batchInterval = Math.min(minutes(5), 30 * schedule.every)
   await Promise.allSettled([
     repeatEvery(ports.clock, schedule.every, runRound, signal),
     lane('survey', schedule.survey, async (own) => writeSavedSurvey(ports.store, await setup.takeSurvey(own), own)),
     lane('verify', upkeepInterval, (own) => verifier.verify(rounds.clusterId, own)),
-    lane('merge', upkeepInterval, (own) => upkeep.merge(rounds.clusterId, own)),
-    lane('delete', upkeepInterval, (own) => upkeep.remove(own)),
+    lane('renew', upkeepInterval, (own) => renewer.renew(rounds, own)),
+    lane('merge', batchInterval, (own) => upkeep.merge(rounds.clusterId, own)),
+    lane('delete', batchInterval, (own) => upkeep.remove(own)),
   ])
 }
 
 /** Resolves once the signal is aborted and nothing is being written. Throws `store-unfit`. */
 export const runProtector = async (setup: ProtectSetup, status: ProtectStatus, signal: AbortSignal): Promise<void> => {
-  const view = new ProtectedStoreView(setup.ports.store)
-  const context = { setup, status, view, rounds: new BackupRounds(setup, status, view) }
+  const context = createProtectTasks(setup, status)
   try {
     for (;;) {
       const lease = await waitForLease(context, signal)

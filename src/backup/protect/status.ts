@@ -28,6 +28,10 @@ export const completeProtectSchedule = (
   return { every, survey, verify, maxAge: given.maxAge ?? Math.max(seconds(30), 3 * every) }
 }
 
+/** Also true if the clock was set back by that much: nothing may wait for a date that was wrong. */
+export const hasElapsed = (clock: Pick<Clock, 'now'>, since: Instant, interval: Millis): boolean =>
+  Math.abs(clock.now() - since) >= interval
+
 /** What the grant to delete brings with it. */
 export interface ProtectDeletions {
   /** null: no retention rule, so every chain stays. */
@@ -61,7 +65,7 @@ export interface RestorableMoment {
   readonly backup: string
 }
 
-export const PROTECT_TASKS = ['store', 'backup', 'survey', 'verify', 'merge', 'delete'] as const
+export const PROTECT_TASKS = ['store', 'backup', 'survey', 'verify', 'renew', 'merge', 'delete'] as const
 export type ProtectTask = (typeof PROTECT_TASKS)[number] | `bookmarks of ${string}`
 
 export interface PairProtection {
@@ -113,7 +117,7 @@ export class ProtectStatus {
   setProblem(task: ProtectTask, text: string): void {
     const now = this.#clock.now()
     const before = this.problems.get(task)
-    const isDue = before === undefined || now - before.logged >= PROBLEM_LOG_INTERVAL_MS
+    const isDue = before === undefined || hasElapsed(this.#clock, before.logged, PROBLEM_LOG_INTERVAL_MS)
     this.problems.set(task, { text, since: before?.since ?? now, logged: isDue ? now : before.logged })
     if (isDue || text !== before.text) this.log(isDue ? 'warning' : 'detail', `${task}: ${text}`)
   }
@@ -134,7 +138,7 @@ export interface ProtectHealth {
 }
 
 /** The clocks of two machines may differ by this much. A later moment has no known age. */
-const MAX_CLOCK_SKEW_MS = seconds(5)
+export const MAX_CLOCK_SKEW_MS = seconds(5)
 
 const describeObstacle = ({ problems, runningFull, state, inconsistent }: ProtectStatus): string => {
   const problem = problems.get('store') ?? problems.get('backup')

@@ -1,9 +1,12 @@
 // What kdr protect knows of its store: which backups a restore brings back whole. It lists the store before each
 // backup, and opens the manifest of an archive only once.
+import { onCode } from '../../errors.ts'
 import { createSerialQueue } from '../../ports/async.ts'
-import type { BackupStore } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { chooseLatestBackup, listClusterHistory, listRestorableBackups } from '../choose/history.ts'
+import { findKeyChange } from '../choose/parents.ts'
+import type { ArchiveEncrypter } from '../format/encryption.ts'
+import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { createCatalogCache, type StoreListing, scanBackupStore } from '../read/catalog.ts'
 import {
   type ChainLinks,
@@ -12,9 +15,11 @@ import {
   getOriginal,
   type IncompleteLinks,
   linkBackups,
+  listChain,
 } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
+import type { CachedStore } from './cached-store.ts'
 import type { RestorableMoment } from './status.ts'
 
 interface BackupTraits {
@@ -36,29 +41,30 @@ const MAX_MANIFESTS_OPENED = 20
 export class ProtectedStoreView {
   readonly cache = createCatalogCache()
   links: ChainLinks = linkBackups({ backups: [], damaged: [] })
-  /** The store has several chains, or an archive without its manifest file. */
-  mayHaveExpired = false
+  listing: StoreListing = { backups: [], damaged: [], loose: [] }
   /** The backups whose chain can be read, oldest first. */
   #backups: readonly BackupManifest[] = []
-  readonly #store: BackupStore
+  readonly store: CachedStore
+  readonly #encryption: ArchiveEncrypter | null
   readonly #traits = new Map<string, BackupTraits>()
   #firstIncomplete: IncompleteLinks = new Map()
   /** A listing that began earlier must not replace a later one. */
   readonly #inTurn = createSerialQueue()
 
-  constructor(store: BackupStore) {
-    this.#store = store
+  constructor(store: CachedStore, encryption: ArchiveEncrypter | null) {
+    this.#encryption = encryption
+    this.store = store
   }
 
   /** Throws the store's errors. */
   refresh(signal: AbortSignal): Promise<void> {
-    return this.#inTurn(async () => this.#index(await scanBackupStore(this.#store, signal, this.cache)))
+    return this.#inTurn(async () => this.#index(await scanBackupStore(this.store, signal, this.cache)))
   }
 
   #index(listing: StoreListing): void {
     this.links = linkBackups(listing)
     this.#backups = listing.backups.filter(({ name }) => this.links.isUsable(name))
-    this.mayHaveExpired = listing.loose.length > 0 || listing.backups.filter(({ type }) => type === 'full').length > 1
+    this.listing = listing
     this.#firstIncomplete = findIncompleteLinks(this.#backups, this.links)
     const present = new Set(this.#backups.map(({ name }) => name))
     for (const name of this.#traits.keys()) if (!present.has(name)) this.#traits.delete(name)
@@ -74,7 +80,7 @@ export class ProtectedStoreView {
   }
 
   async #readTraits(name: string, signal: AbortSignal): Promise<BackupTraits> {
-    const traits = this.#traits.get(name) ?? toTraits((await openArchive(this.#store, name, null, signal)).manifest)
+    const traits = this.#traits.get(name) ?? toTraits((await openArchive(this.store, name, null, signal)).manifest)
     this.#traits.set(name, traits)
     return traits
   }
@@ -92,8 +98,8 @@ export class ProtectedStoreView {
     let opened = 0
     for (const backup of candidates.toReversed()) {
       if (!this.#traits.has(backup.name) && ++opened > MAX_MANIFESTS_OPENED) break
-      const traits = await this.#readTraits(backup.name, signal)
-      if (!traits.partial && accept(traits)) return this.links.findStandIn(getOriginal(backup).name) ?? backup
+      const traits = await this.#readTraits(backup.name, signal).catch(onCode(null, 'archive-corrupt'))
+      if (traits?.partial === false && accept(traits)) return this.links.findStandIn(getOriginal(backup).name) ?? backup
     }
     return null
   }
@@ -104,15 +110,18 @@ export class ProtectedStoreView {
     known: RestorableMoment | null,
     signal: AbortSignal,
   ): Promise<RestorableMoment | null> {
-    const whole = this.#backups.filter(
-      (one) => getBackupStatus(one) === 'complete' && !this.#firstIncomplete.has(one.name),
-    )
-    const kept = whole.some((one) => getOriginal(one).name === known?.backup) ? known : null
-    const newer = whole.filter(
-      (one) => clusterId !== null && one.cluster_id === clusterId && parseInstant(one.date) > (kept?.at ?? 0),
-    )
-    const found = await this.#findNewest(newer, ({ consistent }) => consistent, signal)
-    return found === null ? kept : { at: parseInstant(found.date), backup: getOriginal(found).name }
+    if (clusterId === null) return null
+    const restorable = listRestorableBackups(this.listing, clusterId, this.links)
+    const found = await this.#findNewest(restorable, ({ consistent }) => consistent, signal)
+    if (found === null || (await findKeyChange(this, listChain(found, this.links), this.#encryption, signal)) !== null)
+      return null
+    const backup = getOriginal(found).name
+    return backup === known?.backup ? known : { at: parseInstant(found.date), backup }
+  }
+
+  /** What a restore of `latest` into this cluster takes. */
+  findLatest(clusterId: string | null): BackupManifest | null {
+    return chooseLatestBackup(this.listing, listClusterHistory(this.listing.backups, clusterId)).backup
   }
 
   /** The last backup of every topic of this cluster; else that of the cluster that had its place before a rebuild. */

@@ -1,39 +1,54 @@
 // Keeps the store of kdr protect small: merges archives, and with the grant deletes replaced archives, old chains and
 // old surveys. Archives are deleted under the lock of the store, by a plan that is made again under that lock.
 import { sumBy } from '../../collections.ts'
-import { hasCode, KdrError } from '../../errors.ts'
-import { days, formatBytes, hours, type Instant, type Millis, minutes, plural } from '../../units.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
+import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupEvent } from '../create/options.ts'
-import { mergeArchives } from '../merge/merge-archives.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { withMerger } from '../merge/merge-archives.ts'
 import { planMerges } from '../merge/plan-merges.ts'
 import { listMergeCandidates, listReplacedArchives } from '../merge/replaced-archives.ts'
-import { type BackupRemoval, readStoreInventory } from '../prune/inventory.ts'
-import { planPrune } from '../prune/plan.ts'
-import { listBackupRemovals, removeBackups } from '../prune/remove.ts'
-import { listLeasedArchives } from '../read/read-leases.ts'
+import type { BackupRemoval } from '../prune/inventory.ts'
+import { describeOverdueChain } from '../prune/overdue.ts'
+import { planStorePrune } from '../prune/plan-store.ts'
+import { listBackupRemovals, removeBackups, removeReplacedArchives } from '../prune/remove.ts'
 import { listThinnedSurveyFiles } from '../saved-surveys.ts'
 import { listStoredNames, removeIfPermitted } from '../small-objects.ts'
 import { withStoreLock } from '../write/store-lock.ts'
-import type { ProtectDeletions, ProtectSetup, ProtectStatus } from './status.ts'
+import { hasElapsed, type ProtectDeletions, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
 /** After a kill during a deletion, a kdr on another machine waits this long for the lock. */
 const DELETION_LEASE_MS = minutes(1)
-const PRUNE_INTERVAL_MS = hours(1)
+/** A plan reads every manifest. kdr makes one when a chain begins or comes of age, and else this often. */
+const PRUNE_INTERVAL_MS = hours(6)
 const SURVEY_PRUNE_INTERVAL_MS = minutes(15)
 /** A full backup by another kdr holds the lock for a while. After this time, kdr protect reports that. */
 const LOCK_WARNING_MS = hours(1)
-/** Object Lock keeps an archive for days. */
+/** Object Lock keeps an archive for days, and credentials may never be allowed to delete. */
 const RETRY_KEPT_MS = hours(6)
 
 /** The batch is in the journal as a whole. */
 const BATCH_JOURNAL = { recordIntent: () => {}, recordRemoved: () => {}, recordKept: () => {} }
 
+/** Changes when a chain begins, or becomes older than the days to keep. */
+const summarizeChainAges = (backups: readonly BackupManifest[], keepDays = 0): string => {
+  const ends = new Map(backups.map(({ chain, date }) => [chain.id, parseInstant(date)]))
+  const limit = Math.max(...ends.values()) - days(Math.max(1, keepDays))
+  return Array.from(ends, ([id, end]) => `${id} ${end < limit}`).join()
+}
+
 export class StoreUpkeep {
   readonly #setup: ProtectSetup
   readonly #status: ProtectStatus
   readonly #view: ProtectedStoreView
-  readonly #due = { chains: 0, surveys: 0 }
+  #surveysPrunedAt = 0
+  #pruned = { at: 0, chains: '' }
+  #deniedAt = 0
+  /** The chains that the log has named as overdue. */
+  #overdue: readonly string[] = []
+  /** Chains whose passphrase kdr no longer has. They stay as they are. */
+  readonly #unmergeable = new Set<string | undefined>()
   #lockedSince: Instant | null = null
   /** Archives that the store has refused to delete, and when. */
   readonly #kept = new Map<string, Instant>()
@@ -51,28 +66,32 @@ export class StoreUpkeep {
       ports: { store, clock },
       options,
       keyring,
-      deletions,
     } = this.#setup
     const [status, { cache }] = [this.#status, this.#view]
     const report = (event: BackupEvent) => event.type === 'note' && status.log('info', event.text)
-    const onStalled = (why: string) => status.setProblem('merge', why)
-    const keepDays = deletions?.policy?.keepDays
-    const dropExpiredBefore = keepDays === undefined ? null : clock.now() - days(keepDays)
+    const isLive = (chainId?: string) => this.#view.findLatest(clusterId)?.chain.id === chainId
+    const plans = planMerges(await listMergeCandidates(store, { clusterId, cache }, signal), clock.now()).filter(
+      ({ members }) => !this.#unmergeable.has(members[0]?.chain.id),
+    )
+    if (plans.length === 0) return
     const errors: unknown[] = []
-    for (const plan of planMerges(await listMergeCandidates(store, { clusterId, cache }, signal), clock.now())) {
-      const merged = await mergeArchives(
-        plan,
-        { ...options, keyring, dropExpiredBefore },
-        { store, clock, cache, report, onStalled },
-        signal,
-      ).catch((error: unknown) => void errors.push(error))
-      signal.throwIfAborted()
-      if (hasCode(errors.at(-1), 'store-locked')) break
-      if (merged === null || merged === undefined) continue
-      status.counts.merges += 1
-      const text = `merged ${plural(plan.members.length, 'archive')} into ${merged.name}, ${formatBytes(merged.bytes)}`
-      status.log(plan.type === 'full' ? 'info' : 'detail', text)
-    }
+    await withMerger({ ...options, keyring }, { store, clock, cache, report, isLive }, signal, async (merge) => {
+      for (const plan of plans) {
+        const merged = await merge(plan).catch((error: unknown) => {
+          const chainId = plan.members[0]?.chain.id
+          if (signal.aborted || hasCode(error, 'store-locked')) throw error
+          if (hasCode(error, 'wrong-key') && !isLive(chainId)) this.#unmergeable.add(chainId)
+          else errors.push(error)
+          return null
+        })
+        if (merged === null) continue
+        status.counts.merges += 1
+        status.log(
+          'detail',
+          `merged ${plural(plan.members.length, 'archive')} into ${merged.name}, ${formatBytes(merged.bytes)}`,
+        )
+      }
+    })
     if (errors.length > 0) throw errors[0]
   }
 
@@ -82,13 +101,11 @@ export class StoreUpkeep {
       deletions,
       ports: { clock },
     } = this.#setup
-    if (deletions === null) return
-    await this.#whenDue('surveys', SURVEY_PRUNE_INTERVAL_MS, () => this.#removeSurveys(deletions, signal))
+    if (deletions === null || !hasElapsed(clock, this.#deniedAt, RETRY_KEPT_MS)) return
+    await this.#removeSurveys(deletions, signal)
     try {
       await this.#removeArchives(deletions, 'merged', () => this.#listReplaced(deletions, signal), signal)
-      await this.#whenDue('chains', PRUNE_INTERVAL_MS, () =>
-        this.#removeArchives(deletions, 'old', () => this.#listExpired(deletions, signal), signal),
-      )
+      await this.#removeOldChains(deletions, signal)
       this.#lockedSince = null
     } catch (error) {
       if (!hasCode(error, 'store-locked')) throw error
@@ -97,26 +114,34 @@ export class StoreUpkeep {
     }
   }
 
-  async #whenDue(what: 'chains' | 'surveys', interval: Millis, work: () => Promise<void>): Promise<void> {
-    const now = this.#setup.ports.clock.now()
-    if (now < this.#due[what]) return
-    await work()
-    this.#due[what] = now + interval
-  }
-
   #listReplaced({ listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
     const { store, clock } = this.#setup.ports
     return listReplacedArchives(store, { now: clock.now(), inUse: listInUse(), cache: this.#view.cache }, signal)
   }
 
-  /** What kdr backup prune would delete. Its plan reads every manifest, and never deletes the only chain. */
-  async #listExpired({ policy, listInUse }: ProtectDeletions, signal: AbortSignal): Promise<readonly BackupRemoval[]> {
-    const { store, clock } = this.#setup.ports
-    await this.#view.refresh(signal)
-    if (policy === null || !this.#view.mayHaveExpired) return []
-    const inventory = await readStoreInventory(store, signal)
-    const leased = await listLeasedArchives(store, clock.now(), signal)
-    return listBackupRemovals(planPrune(inventory, { ...policy, inUse: listInUse(), leased }, clock.now()))
+  /** Deletes what kdr backup prune would, and names what stays beyond the rule. */
+  async #removeOldChains(deletions: ProtectDeletions, signal: AbortSignal): Promise<void> {
+    const [{ store, clock }, { policy, listInUse }, view] = [this.#setup.ports, deletions, this.#view]
+    if (policy === null) return
+    await view.refresh(signal)
+    const chains = summarizeChainAges(view.listing.backups, policy.keepDays)
+    if (chains === this.#pruned.chains && !hasElapsed(clock, this.#pruned.at, PRUNE_INTERVAL_MS)) return
+    const listExpired = async (): Promise<readonly BackupRemoval[]> => {
+      const rules = { ...policy, forgetsAhead: true, inUse: listInUse() } as const
+      const plan = await planStorePrune(store, rules, { now: clock.now(), cache: view.cache }, signal)
+      for (const chain of plan.overdue.filter(({ name }) => !this.#overdue.includes(name)))
+        this.#status.log('warning', describeOverdueChain(chain, store.location, policy))
+      this.#overdue = plan.overdue.map(({ name }) => name)
+      return listBackupRemovals(plan)
+    }
+    const { backups, damaged, loose } = view.listing
+    // The only chain always stays.
+    if (
+      backups.filter(({ type }) => type === 'full').length > 1 ||
+      damaged.length + loose.length + view.links.broken.size > 0
+    )
+      await this.#removeArchives(deletions, 'old', listExpired, signal)
+    this.#pruned = { at: clock.now(), chains }
   }
 
   async #removeArchives(
@@ -129,7 +154,7 @@ export class StoreUpkeep {
       ports: { store, clock },
       options,
     } = this.#setup
-    for (const [name, at] of this.#kept) if (clock.now() - at > RETRY_KEPT_MS) this.#kept.delete(name)
+    for (const [name, at] of this.#kept) if (hasElapsed(clock, at, RETRY_KEPT_MS)) this.#kept.delete(name)
     // An archive that stays keeps its parent. Children come first in the list.
     const listRemovable = async (): Promise<readonly BackupRemoval[]> => {
       const staying = new Set<string | null>(this.#kept.keys())
@@ -139,24 +164,34 @@ export class StoreUpkeep {
     await withStoreLock(store, { holder: options.holder, lease: DELETION_LEASE_MS }, signal, async () => {
       const removals = await listRemovable()
       if (removals.length === 0) return
-      let refusal = null as string | null
       await deletions.journal(
         plural(removals.length, `${kind} archive`),
         removals.flatMap(({ objects }) => objects),
         async () => {
-          const { removed, locked } = await removeBackups(store, removals, BATCH_JOURNAL, signal)
+          const removing =
+            kind === 'merged'
+              ? removeReplacedArchives(store, removals, signal)
+              : removeBackups(store, removals, BATCH_JOURNAL, signal)
+          const { removed, locked } = await removing.catch((error: unknown) => {
+            if (!hasCode(error, 'store-denied', 'object-locked')) throw error
+            if (hasCode(error, 'store-denied')) this.#deniedAt = clock.now()
+            return { removed: [], locked: removals.map(({ name }) => ({ name, why: errorMessage(error) })) }
+          })
           for (const { name } of locked) this.#kept.set(name, clock.now())
-          refusal = locked[0]?.why ?? null
+          if (locked[0] !== undefined)
+            this.#status.log(
+              'info',
+              `the store keeps ${plural(locked.length, `${kind} archive`)} for now: ${locked[0].why}`,
+            )
           this.#status.counts.deletedObjects += sumBy(removed, ({ objects }) => objects.length)
           const text =
             `deleted ${plural(removed.length, `${kind} archive`)}, ` +
             `${formatBytes(sumBy(removed, ({ bytes }) => bytes))}`
-          this.#status.log(kind === 'old' ? 'info' : 'detail', text)
+          if (removed.length > 0) this.#status.log(kind === 'old' ? 'info' : 'detail', text)
           const gone = new Set(removed)
           return removals.flatMap((one) => (gone.has(one) ? [] : one.objects))
         },
       )
-      if (refusal !== null) throw new KdrError(refusal, { code: 'object-locked', exit: 'refused' })
     })
   }
 
@@ -166,7 +201,9 @@ export class StoreUpkeep {
       cluster,
       schedule,
     } = this.#setup
+    if (!hasElapsed(clock, this.#surveysPrunedAt, SURVEY_PRUNE_INTERVAL_MS)) return
     const files = await listThinnedSurveyFiles(store, { cluster, now: clock.now(), every: schedule.survey }, signal)
+    this.#surveysPrunedAt = clock.now()
     if (files.length === 0) return
     await deletions.journal(plural(files.length, 'old survey'), files, async () => {
       await removeIfPermitted(store, files, signal)

@@ -1,7 +1,7 @@
 // Keeps the newest chain verified: kdr protect reads each new archive once, and every archive again after a while. The
 // result in the store has the time of the oldest reading, so it claims no more than kdr has seen, and outlasts a
 // restart.
-import { hasCode, KdrError, onCode } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { formatArchiveProblem } from '../format/errors.ts'
@@ -10,7 +10,7 @@ import { listChain } from '../read/links.ts'
 import { hasObject, removeIfPermitted } from '../small-objects.ts'
 import { listVerifications, recordVerification, toVerificationFileName } from '../verify/results.ts'
 import { verifyArchiveFiles } from '../verify/verify-file.ts'
-import type { ProtectSetup, ProtectStatus } from './status.ts'
+import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
 const RESULT_SCHEMA = 'kdr/backup-verification/1'
@@ -40,7 +40,9 @@ export class ChainVerifier {
     await this.#recallReadings(chain, signal)
     for (const archive of chain) {
       const now = ports.clock.now()
-      if (now - (this.#readAt.get(archive.manifest.sha256) ?? Number.NEGATIVE_INFINITY) < schedule.verify) continue
+      const readAt = this.#readAt.get(archive.manifest.sha256) ?? Number.NEGATIVE_INFINITY
+      if (!hasElapsed(ports.clock, readAt, schedule.verify)) continue
+      if (Number.isFinite(readAt)) this.#view.store.forgetContents()
       if (!(await this.#readArchive(archive, signal))) return
       this.#readAt.set(archive.manifest.sha256, now)
     }
@@ -49,14 +51,16 @@ export class ChainVerifier {
 
   /** A merge has verified its archive, and an intact result in the store counts for its whole chain. */
   async #recallReadings(chain: readonly BackupManifest[], signal: AbortSignal): Promise<void> {
-    const records = await listVerifications(this.#setup.ports.store, signal)
+    const { store, clock } = this.#setup.ports
+    const records = await listVerifications(store, signal)
     const readAt = new Map<string, Instant>()
     let later = Number.NEGATIVE_INFINITY
     for (const { name, manifest, merged } of chain.toReversed()) {
       for (const { backup, at, outcome } of records)
         if (backup === name && outcome !== 'corrupt') later = Math.max(later, at)
       const mergedAt = merged === undefined ? later : parseInstant(merged.at)
-      readAt.set(manifest.sha256, Math.max(later, mergedAt, this.#readAt.get(manifest.sha256) ?? later))
+      const times = [later, mergedAt, this.#readAt.get(manifest.sha256) ?? later]
+      readAt.set(manifest.sha256, Math.max(...times.filter((at) => at <= clock.now() + MAX_CLOCK_SKEW_MS)))
     }
     this.#readAt = readAt
   }
@@ -67,12 +71,12 @@ export class ChainVerifier {
       ports: { store, clock },
       keyring,
     } = this.#setup
-    const read = (keys: typeof keyring) => verifyArchiveFiles(store, name, keys, () => {}, signal)
-    const problems = await read(keyring)
-      .catch((error: unknown) => (hasCode(error, 'wrong-key') ? read(null) : Promise.reject(error)))
-      .catch(onCode(null, 'no-such-backup', 'no-such-object'))
+    const problems = await verifyArchiveFiles(store, name, keyring, () => {}, signal).catch(
+      onCode(null, 'no-such-backup', 'no-such-object'),
+    )
     const [problem] = problems ?? []
     if (problems === null || problem === undefined) return problems !== null
+    this.#view.store.forgetListing()
     if (!(await hasObject(store, toManifestFileName(name), signal))) return false
     this.#status.verifiedAt = null
     const result = { schema: RESULT_SCHEMA, name, level: 'file', outcome: 'corrupt', links: [name], problems } as const

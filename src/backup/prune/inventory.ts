@@ -5,8 +5,9 @@
 import { omitUndefined, pushToGroup, unique } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { type Instant, MIB, parseInstant } from '../../units.ts'
+import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { type Instant, MIB } from '../../units.ts'
+import { mapFormerClusters } from '../choose/history.ts'
 import { formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
 import {
   type ArchiveManifest,
@@ -18,6 +19,7 @@ import {
 } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { type CatalogCache, scanBackupStore } from '../read/catalog.ts'
+import { orderBackups } from '../read/chain-ids.ts'
 import { type ChainLinks, isMendedBy, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
@@ -153,6 +155,8 @@ interface UnreadableBackup {
   readonly why: string
   /** The id of its chain, if the archive still has it. */
   readonly chain: string | null
+  /** Its manifest file and its parts. */
+  readonly files?: readonly StoredObject[]
 }
 
 export interface BackupRemoval {
@@ -203,15 +207,20 @@ const inspectBackup = async (
       broken: null,
     }
   } catch (error) {
-    if (!hasCode(error, 'no-such-object', 'no-such-backup') && !isUnreadableArchive(error)) throw error
+    if (!hasCode(error, 'no-such-object', 'no-such-backup', 'object-archived') && !isUnreadableArchive(error))
+      throw error
     return broken(errorMessage(error))
   }
 }
 
 /** The chain of a backup with an unreadable manifest file, from the manifest at the end of its archive. */
-const readChainId = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string | null> => {
-  for (const part of await listStoredObjects(store, `${name}.`, signal)) {
-    if (!part.name.endsWith('.tar.gz')) continue
+const readChainId = async (
+  store: BackupStoreReader,
+  files: readonly StoredObject[],
+  signal: AbortSignal,
+): Promise<string | null> => {
+  for (const part of files) {
+    if (!part.name.endsWith('.tar.gz') || part.archived !== undefined) continue
     const ending = await readFinalManifestOfPart(store, part, signal)
     if (typeof ending === 'object') return ending.manifest.chain.id
   }
@@ -232,7 +241,7 @@ export const readStoreInventory = async (
   const going = new Set(replaced.flatMap(({ name, objects }) => [name, ...objects]))
   const backups = listing.backups.filter(({ name }) => !going.has(name))
   const loose = listing.loose.filter(({ name }) => !going.has(name))
-  const corrupt = new Map(damaged.flatMap(({ name, why, verified }) => (verified ? [[name, why]] : [])))
+  const corrupt = new Map(damaged.map(({ name, why }) => [name, why]))
   const largest = backups.reduce((most, { manifest }) => Math.max(most, manifest.bytes), 1)
   const concurrency = Math.max(1, Math.min(16, Math.floor(MAX_MANIFEST_MEMORY_BYTES / largest)))
   const named = new Set(listing.backups.map(({ name }) => name))
@@ -243,11 +252,10 @@ export const readStoreInventory = async (
       const backup = await inspectBackup(store, backupManifest, signal)
       return { ...backup, broken: backup.broken ?? corrupt.get(backupManifest.name) ?? null }
     }),
-    unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => ({
-      name,
-      why,
-      chain: await readChainId(store, name, signal),
-    })),
+    unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => {
+      const files = await listStoredObjects(store, `${name}.`, signal)
+      return { name, why, chain: await readChainId(store, files, signal), files }
+    }),
     loose: await classifyUnlistedArchives(store, loose, signal),
     sharded: await listPendingShardedBackups(store, signal),
   }
@@ -318,9 +326,9 @@ const NO_COVERAGE: CoverageByTopic = new Map()
 const addToChain = (
   { backupManifest, topics, restarted = [], recipients, broken }: InventoriedBackup,
   parent: ResolvedChainLink | null,
+  at: Instant,
 ): ResolvedChainLink => {
   const chain = parent?.chain ?? createChain(backupManifest)
-  const at = parseInstant(backupManifest.date)
   chain.backups.push(backupManifest)
   chain.newest = Math.max(chain.newest, at)
   if (broken !== null) chain.broken ??= `${backupManifest.name}: ${broken}`
@@ -344,8 +352,10 @@ export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   const links = new Map<string, ResolvedChainLink>()
   const orphans: BackupManifest[] = []
   const bySequence = backups.toSorted((a, b) => a.backupManifest.chain.sequence - b.backupManifest.chain.sequence)
+  const timed = orderBackups(backups.map(({ backupManifest }) => backupManifest))
+  const times = new Map(timed.map(({ backup, at }) => [backup, at]))
   const linked = linkBackups({
-    backups: backups.map(({ backupManifest }) => backupManifest),
+    backups: [...times.keys()],
     damaged: backups.flatMap(({ backupManifest: { name }, broken }) =>
       broken === null ? [] : [{ name, why: broken }],
     ),
@@ -354,12 +364,14 @@ export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
     const { backupManifest } = backup
     const parent = findParentLink(backupManifest, linked, links)
     if (parent === null && backupManifest.chain.parent !== null) orphans.push(backupManifest)
-    else links.set(backupManifest.name, addToChain(backup, parent))
+    else links.set(backupManifest.name, addToChain(backup, parent, times.get(backupManifest) ?? 0))
   }
   const chains = unique([...links.values()].map(({ chain }) => chain))
   for (const { copies } of chains) for (const points of copies.values()) points.sort((one, other) => other.at - one.at)
   return {
     chains: chains.sort((one, other) => one.newest - other.newest || (one.full.name < other.full.name ? -1 : 1)),
     orphans,
+    /** The ids that rebuilt clusters had before. */
+    formerClusters: mapFormerClusters([...times.keys()]),
   }
 }

@@ -1,15 +1,17 @@
 // Plans which chains kdr may delete from a store, always a whole chain. The rules count copies for each cluster and
-// topic: a chain of other topics is not a copy. kdr never deletes an unreadable backup or an earlier backup of its
-// chain. Of the archives without a manifest file, it deletes only unfinished ones that no other backup continues.
-import { groupBy, sumBy } from '../../collections.ts'
+// topic: a chain of other topics is not a copy. Only --forget-chain deletes an unreadable backup or its chain.
+// Of the archives without a manifest file, kdr deletes by itself only unfinished ones that no other backup continues.
+import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { days, formatInstant, type Instant } from '../../units.ts'
+import { PART_SUFFIX_PATTERN } from '../format/layout.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
 import { isShardedBackupAbandoned } from '../shards/shard-files.ts'
 import { type BackupRemoval, groupIntoChains, type StoredChain, type StoreInventory } from './inventory.ts'
+import { listOverdueChains, type OverdueChain, selectForgottenChains } from './overdue.ts'
 import {
   applyRetentionRules,
   type BackupInUse,
@@ -105,6 +107,8 @@ export interface PrunePlan {
   /** Backups that are unreadable or continue a missing backup. kdr keeps them, independent of the rules. */
   readonly broken: readonly { readonly name: string; readonly bytes: number | null; readonly why: string }[]
   readonly forgotten: readonly ForgottenTopic[]
+  /** What stays although the retention rule has no need of it. */
+  readonly overdue: readonly OverdueChain[]
   /** Notes for the operator before the approval, one line each. */
   readonly notes: readonly string[]
 }
@@ -200,6 +204,50 @@ const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): reado
   ]
 }
 
+/** The intact chains of the clusters that have replaced this one. */
+const listSuccessorChains = (
+  id: string | null,
+  chains: readonly StoredChain[],
+  formerClusters: ReadonlyMap<string | null, string>,
+): readonly StoredChain[] =>
+  [...formerClusters].flatMap(([next, former]) =>
+    former === id
+      ? [
+          ...chains.filter(({ full, broken }) => full.cluster_id === next && broken === null),
+          ...listSuccessorChains(next, chains, formerClusters),
+        ]
+      : [],
+  )
+
+/** The plan that also deletes this chain, with its unreadable files. */
+const forgetChain = (plan: PrunePlan, chain: OverdueChain, inventory: StoreInventory): PrunePlan => {
+  const names = new Set(chain.backups)
+  const isNamed = ({ name }: { readonly name: string }): boolean => names.has(name.replace(PART_SUFFIX_PATTERN, ''))
+  const toDeletion = (name: string, items: readonly { readonly bytes: number }[]) =>
+    ({
+      name,
+      bytes: sumBy(items, ({ bytes }) => bytes),
+      action: 'delete',
+      why: `named by --forget-chain (${chain.why})`,
+    }) as const
+  const backups = inventory.backups.map(({ backupManifest }) => backupManifest).filter(isNamed)
+  return {
+    ...plan,
+    chains: compact([
+      backups.length > 0 && { ...toDeletion(chain.name, backups), backups },
+      ...plan.chains.filter((one) => !isNamed(one)),
+    ]),
+    loose: [
+      ...plan.loose.map((one) => (isNamed(one) ? { ...one, ...toDeletion(one.name, [one]) } : one)),
+      ...inventory.unreadable
+        .filter(isNamed)
+        .map(({ name, files = [] }) => ({ ...toDeletion(name, files), objects: files.map((file) => file.name) })),
+    ],
+    broken: plan.broken.filter((one) => !isNamed(one)),
+    overdue: plan.overdue.filter((one) => one !== chain),
+  }
+}
+
 const validatePolicy = ({ keepDays, keepFull }: PrunePolicy): void => {
   const wrong = [keepDays, keepFull].some((count) => count !== undefined && !(count >= 0 && Number.isFinite(count)))
   if (wrong || (keepDays === undefined && keepFull === undefined))
@@ -213,18 +261,19 @@ const validatePolicy = ({ keepDays, keepFull }: PrunePolicy): void => {
 export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: Instant): PrunePlan => {
   validatePolicy(policy)
   const { forget = [], inUse = [] } = policy
-  const { chains, orphans } = groupIntoChains(inventory.backups)
+  const { chains, orphans, formerClusters } = groupIntoChains(inventory.backups)
   const trusted = chains.filter((chain) => findUntrustedReason(chain, now) === null)
   const clusters = [...groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({
     id,
     own,
     topics: indexTopicCopies(own),
+    successors: listSuccessorChains(id, trusted, formerClusters),
   }))
   // Otherwise a typing error would stay unnoticed.
   const unmatched = forget.filter(
     (glob) => !clusters.some(({ topics }) => [...topics.copies.keys()].some((key) => topics.matches(key, [glob]))),
   )
-  if (unmatched.length > 0) {
+  if (unmatched.length > 0 && policy.forgetsAhead !== true) {
     const hint = 'remove the flag if the last copy of the topic is already deleted'
     throw usageError(
       `--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`,
@@ -232,19 +281,27 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
       'no-such-topic',
     )
   }
-  const kept = new Map(clusters.flatMap(({ own, topics }) => [...applyRetentionRules(own, topics, policy, now)]))
+  const applyRules = (rules: PrunePolicy): KeepReasons =>
+    new Map(
+      clusters.flatMap(({ own, topics, successors }) => [...applyRetentionRules(own, topics, rules, now, successors)]),
+    )
+  const kept = applyRules(policy)
   const needed = findUnrestorableByChain(inventory, orphans)
   const leased = new Set(policy.leased)
+  const read = new Set<string>()
   for (const chain of chains) {
-    const why =
-      findUntrustedReason(chain, now) ??
-      findUnreadableReason(chain, needed) ??
-      findInUseReason(chain, inventory, inUse) ??
-      findLeaseReason(chain, leased)
+    const reader = findInUseReason(chain, inventory, inUse) ?? findLeaseReason(chain, leased)
+    const why = findUntrustedReason(chain, now) ?? findUnreadableReason(chain, needed) ?? reader
     if (why !== null) kept.set(chain, why)
+    if (reader !== null) read.add(chain.full.name)
   }
+  const byRule = applyRules({ ...policy, forget: ['*'] })
+  const overdue = listOverdueChains({ inventory, chains, orphans, kept, byRule }, policy, now).filter(
+    ({ name }) => !read.has(name),
+  )
   const children = new Map(inventory.backups.map(({ backupManifest: { name, chain } }) => [chain.parent?.name, name]))
-  return {
+  const plan: PrunePlan = {
+    overdue,
     replaced: inventory.replaced ?? [],
     chains: chains.map((chain): ChainPrunePlan => {
       const why = kept.get(chain)
@@ -279,4 +336,8 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
       ...buildKeyNotes(own, kept),
     ]),
   }
+  return unique(selectForgottenChains(overdue, policy.forgetChains ?? [])).reduce(
+    (rest, chain) => forgetChain(rest, chain, inventory),
+    plan,
+  )
 }

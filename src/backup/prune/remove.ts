@@ -1,7 +1,7 @@
 // Deletes the backups of a plan: the last backup of a chain first, and for each backup the manifest file first. So
 // every backup that the list still shows can be restored, even after an interruption. The journal gets every deletion
 // before it happens.
-import { errorMessage, hasCode } from '../../errors.ts'
+import { errorMessage, hasCode, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { BackupManifest } from '../format/manifest.ts'
@@ -67,7 +67,10 @@ const restoreManifestFile = async (
  */
 const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemoval): Promise<string | null> => {
   const { signal } = new AbortController()
-  const content = objects.length > parts ? await readSmallObject(store, objects[0] ?? '', signal) : null
+  const content =
+    objects.length > parts
+      ? await readSmallObject(store, objects[0] ?? '', signal).catch(onCode(null, 'object-archived'))
+      : null
   try {
     await store.remove(objects, signal)
     return null
@@ -108,4 +111,24 @@ export const removeBackups = async (
     }
   }
   return { removed, locked, stopped: false }
+}
+
+/**
+ * The same with two requests, for archives that a merged one has replaced. Under Object Lock they become hidden
+ * versions. Throws the store's errors; a later call deletes what is left.
+ */
+export const removeReplacedArchives = async (
+  store: BackupStore,
+  removals: readonly BackupRemoval[],
+  signal: AbortSignal,
+): Promise<PruneResult> => {
+  const manifestFiles = removals.flatMap(({ objects, parts }) => objects.slice(0, -parts))
+  const how = { hide: true, atOnce: true } as const
+  await store.remove(manifestFiles, signal, how)
+  await store.remove(
+    removals.flatMap(({ objects, parts }) => objects.slice(-parts)),
+    signal,
+    how,
+  )
+  return { removed: removals, locked: [], stopped: false }
 }

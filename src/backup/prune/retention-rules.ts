@@ -2,6 +2,7 @@
 // partition: a copy with gaps does not replace a complete one, or one that has the missing offsets.
 import { compact, pushToGroup } from '../../collections.ts'
 import { days, type Instant, plural } from '../../units.ts'
+import { getGeneration } from '../read/chain-ids.ts'
 import { topicGlobToRegExp } from '../topic-selection.ts'
 import {
   CLUSTER_METADATA_KEY,
@@ -67,6 +68,10 @@ export interface PrunePolicy {
   readonly keepFull?: number
   /** Topics that need no copy. Otherwise a topic that was deleted long ago would keep its last chain forever. */
   readonly forget?: readonly string[]
+  /** A pattern in `forget` may match no topic yet. */
+  readonly forgetsAhead?: true
+  /** Names from `PrunePlan.overdue`: kdr deletes these chains after all. */
+  readonly forgetChains?: readonly string[]
   readonly inUse?: readonly BackupInUse[]
   /** The archives that a kdr on any machine reads: see `listLeasedArchives`. */
   readonly leased?: readonly string[]
@@ -152,17 +157,29 @@ const keep = ({ topics }: ReturnType<typeof createRule>, chain: StoredChain | un
  * The days count from the newest backup, or from now if its date is in the future. So backups do not expire when new
  * ones stop or a clock is wrong.
  */
-const filterRecentChains = (chains: readonly StoredChain[], keepDays: number, now: Instant): readonly StoredChain[] => {
-  const newest = chains.reduce((latest, chain) => (chain.copies.size > 0 ? Math.max(latest, chain.newest) : latest), 0)
+const filterRecentChains = (
+  chains: readonly StoredChain[],
+  successors: readonly StoredChain[],
+  keepDays: number,
+  now: Instant,
+): readonly StoredChain[] => {
+  const newest = [...chains, ...successors].reduce(
+    (latest, chain) => (chain.copies.size > 0 ? Math.max(latest, chain.newest) : latest),
+    0,
+  )
   return chains.filter((chain) => chain.newest >= Math.min(now, newest) - days(keepDays))
 }
 
-/** Why kdr keeps each chain; it may delete the others. The chains must be of one cluster, with plausible dates. */
+/**
+ * Why kdr keeps each chain; it may delete the others. The chains must be of one cluster, with plausible dates.
+ * `successors`: the intact chains of the clusters that have replaced it.
+ */
 export const applyRetentionRules = (
   chains: readonly StoredChain[],
   topics: TopicCopies,
   policy: PrunePolicy,
   now: Instant,
+  successors: readonly StoredChain[],
 ): KeepReasons => {
   const { keepDays, keepFull = 0, forget = [] } = policy
   const offsets = createRule('the last copy of some offsets')
@@ -170,7 +187,7 @@ export const applyRetentionRules = (
   const last = createRule('the last copy')
   const newest = createRule(keepFull === 1 ? 'the newest' : `one of the newest ${keepFull}`)
   for (const [key, copies] of topics.copies) {
-    if (topics.matches(key, forget)) continue
+    if (key === CLUSTER_METADATA_KEY ? successors.length > 0 : topics.matches(key, forget)) continue
     const name = topics.nameOf(key)
     const keepComplete = (what: string, isComplete: (point: RestorePoint) => boolean) =>
       keep(whole, findNewestChain(copies, key, isComplete), what)
@@ -185,10 +202,14 @@ export const applyRetentionRules = (
     for (const chain of copies.slice(0, keepFull)) keep(newest, chain, name)
   }
   const kept: KeepReasons = new Map()
+  // The old chain is the newer one until this one has its first increment.
+  const [next] = chains.toSorted((one, other) => getGeneration(other.full) - getGeneration(one.full))
+  if (next !== undefined && getGeneration(next.full) > 0 && successors.length === 0)
+    kept.set(next, 'the next backup continues it')
   for (const rule of [offsets, whole, last, newest])
     for (const [chain, names] of rule.topics) kept.set(chain, `${rule.label}${formatTopicSuffix(names)}`)
   if (keepDays !== undefined)
-    for (const chain of filterRecentChains(chains, keepDays, now))
+    for (const chain of filterRecentChains(chains, successors, keepDays, now))
       kept.set(chain, `within ${plural(keepDays, 'day')} of the newest`)
   return kept
 }

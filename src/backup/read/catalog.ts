@@ -1,50 +1,36 @@
-// Lists the backups of a store, and finds one: by its name or that of one of its files, the latest that can be
-// restored, or the parent for an incremental backup. Only archives with a manifest file count. Fast for thousands of
-// backups: kdr lists the store once and reads the manifest files in parallel.
-import { groupBy } from '../../collections.ts'
-import { errorMessage, hasCode, KdrError, onCode, onKdrError } from '../../errors.ts'
+// Lists the backups of a store, and finds one by its name or that of one of its files. Only archives with a manifest
+// file count. Fast for thousands of backups: kdr lists the store once and reads the manifest files in parallel.
+import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import { parseInstant } from '../../units.ts'
+import { chooseLatestBackup } from '../choose/history.ts'
 import {
   MAX_MANIFEST_FILE_BYTES,
   parseBackupManifest,
   parseManifestFileName,
   toManifestFileName,
 } from '../format/backup-manifest.ts'
-import { BACKUP_NAME_PATTERN, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
-import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { joinRecipients } from '../format/encryption.ts'
+import { BACKUP_NAME_PATTERN, IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
+import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { listStoredNames, listStoredObjects, readWholeObject } from '../small-objects.ts'
 import { findCorruptBackups, listVerifications } from '../verify/results.ts'
-import { isSavedCopy } from './chain-ids.ts'
+import { orderBackups } from './chain-ids.ts'
 import {
   type BackupDamage,
   type BackupListing,
-  type ChainLinks,
   findArchiveOrStandIn,
-  findBrokenChainLink,
-  findIncompleteLinks,
   findMergedInto,
-  getOriginal,
   linkBackups,
   listChain,
 } from './links.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
 
-// Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with
-// a missing or damaged backup, which would fail only at a restore.
-
 export interface ParentBackup {
   readonly backupManifest: BackupManifest
   readonly manifest: ArchiveManifest
 }
-
-/**
- * The most chains that kdr checks. In older ones, retention has usually deleted the records after their end, and kdr
- * may have to read each chain completely.
- */
-const MAX_CHAINS_CHECKED = 8
 
 /** What a plan of merges needs from the manifest in an archive. */
 export interface ArchiveOutline {
@@ -54,6 +40,8 @@ export interface ArchiveOutline {
   readonly inconsistent: boolean
   /** Its recipients. Archives with other ones cannot be merged with it. */
   readonly keys: string
+  /** The SHA-256 of the identity that its passphrase opens; missing without a passphrase. */
+  readonly identity?: string | undefined
 }
 
 /** What a process that runs for long remembers of one store. Objects never change, so it reads each one once. */
@@ -64,6 +52,8 @@ export interface CatalogCache {
   readonly outlines: Map<string, ArchiveOutline>
   /** Whether a merged archive was intact when this process read it. */
   readonly verified: Map<string, boolean>
+  /** Whether the present passphrase opens an identity, by its SHA-256. */
+  readonly identities: Map<string, boolean>
   /** The outline that was made last. Most archives have the same topics, and share them. */
   lastOutline: ArchiveOutline | null
 }
@@ -72,6 +62,7 @@ export const createCatalogCache = (): CatalogCache => ({
   manifestFiles: new Map(),
   outlines: new Map(),
   verified: new Map(),
+  identities: new Map(),
   lastOutline: null,
 })
 
@@ -85,16 +76,30 @@ export const outlineArchive = ({ backupManifest, manifest }: ParentBackup, cache
     topics: isSame ? before : new Set(manifest.topics),
     restartsTopics: manifest.restarts?.some(({ same_log }) => same_log !== true) === true,
     inconsistent: manifest.inconsistent !== undefined,
-    keys: manifest.encryption?.recipients.toSorted().join() ?? '',
+    keys: joinRecipients(manifest.encryption),
+    identity: manifest.encryption?.recipients.includes('passphrase')
+      ? manifest.entries.find(({ path }) => path === IDENTITY_ENTRY_PATH)?.sha256
+      : undefined,
   }
   cache.lastOutline = outline
   cache.outlines.set(backupManifest.manifest.sha256, outline)
   return outline
 }
 
-const forgetDeleted = (cache: CatalogCache, sizes: ReadonlyMap<string, number>): void => {
+/** Opens each archive once for each cache. Throws the errors of `openArchive`. */
+export const readOutline = async (
+  store: BackupStoreReader,
+  { name, manifest }: BackupManifest,
+  cache: CatalogCache,
+  signal: AbortSignal,
+): Promise<ArchiveOutline> =>
+  cache.outlines.get(manifest.sha256) ?? outlineArchive(await openArchive(store, name, null, signal), cache)
+
+type ObjectsByName = ReadonlyMap<string, StoredObject>
+
+const forgetDeleted = (cache: CatalogCache, stored: ObjectsByName): void => {
   for (const [file, { content }] of cache.manifestFiles) {
-    if (sizes.has(file)) continue
+    if (stored.has(file)) continue
     cache.manifestFiles.delete(file)
     cache.outlines.delete(content.manifest.sha256)
     cache.verified.delete(content.manifest.sha256)
@@ -104,12 +109,16 @@ const forgetDeleted = (cache: CatalogCache, sizes: ReadonlyMap<string, number>):
 /** Many in parallel, because each request mostly waits for the network. */
 export const STORE_READ_CONCURRENCY = 32
 
+const describeArchived = ({ storageClass, isThawing }: NonNullable<StoredObject['archived']>): string =>
+  `is in the storage class ${storageClass}, and cannot be read until ${isThawing ? 'its thaw ends' : 'you thaw it'}`
+
 /** Reads a manifest file. null if it was deleted meanwhile; a text with the reason if it is invalid. */
 const readManifestFile = async (
   store: BackupStoreReader,
   object: StoredObject,
   signal: AbortSignal,
 ): Promise<BackupManifest | string | null> => {
+  if (object.archived !== undefined) return `its manifest file ${describeArchived(object.archived)}`
   if (object.bytes > MAX_MANIFEST_FILE_BYTES) return `it is too large for a backup manifest: ${object.bytes} bytes`
   try {
     const backupManifest = parseBackupManifest(String(await readWholeObject(store, object, signal)), object.name)
@@ -123,42 +132,44 @@ const readManifestFile = async (
   }
 }
 
-/** The first part that is missing or has another size; null if all are right. */
-const findPartMismatch = ({ parts }: BackupManifest, sizes: ReadonlyMap<string, number>): string | null => {
+/** The first part that is missing, archived or of another size; null if all are right. */
+const findPartMismatch = ({ parts }: BackupManifest, stored: ObjectsByName): string | null => {
   for (const { name, bytes } of parts) {
-    const size = sizes.get(name)
+    const { bytes: size, archived } = stored.get(name) ?? {}
+    if (archived !== undefined) return `its part ${name} ${describeArchived(archived)}`
     if (size === undefined) return `its part ${name} is missing`
     if (size !== bytes) return `its part ${name} has ${size} bytes, not ${bytes}`
   }
   return null
 }
 
-const compareByDate = (one: BackupManifest, other: BackupManifest): number =>
-  parseInstant(one.date) - parseInstant(other.date) ||
-  one.chain.sequence - other.chain.sequence ||
-  (one.name < other.name ? -1 : 1)
-
-/** The archives without a manifest file. An archive with an invalid one is not among them. */
+/** The readable archives without a manifest file. An archive with an invalid one is not among them. */
 export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly StoredObject[] => {
   const names = new Set(objects.map(({ name }) => name))
   return objects.filter(
-    ({ name }) => name.endsWith('.tar.gz') && !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))),
+    ({ name, archived }) =>
+      archived === undefined &&
+      name.endsWith('.tar.gz') &&
+      !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))),
   )
 }
 
 const readManifestFiles = async (
   store: BackupStoreReader,
   objects: readonly StoredObject[],
-  sizes: ReadonlyMap<string, number>,
+  stored: ObjectsByName,
   { manifestFiles }: CatalogCache,
   signal: AbortSignal,
 ) => {
   const found = new Map<StoredObject, BackupManifest | string | null>()
   for (const object of objects) {
     const cached = manifestFiles.get(object.name)
-    const isSame = cached?.object.bytes === object.bytes && cached.object.modified === object.modified
+    const isSame =
+      object.archived === undefined &&
+      cached?.object.bytes === object.bytes &&
+      cached.object.modified === object.modified
     // A missing part is no damage if its backup was deleted during the listing: then this file is gone, too.
-    found.set(object, isSame && findPartMismatch(cached.content, sizes) === null ? cached.content : null)
+    found.set(object, isSame && findPartMismatch(cached.content, stored) === null ? cached.content : null)
   }
   const unread = objects.filter((object) => found.get(object) === null)
   await forEachConcurrently(unread, STORE_READ_CONCURRENCY, async (object) => {
@@ -176,17 +187,17 @@ export const scanBackupStore = async (
   cache = createCatalogCache(),
 ): Promise<StoreListing> => {
   const objects = await listStoredObjects(store, '', signal)
-  const sizes = new Map(objects.map(({ name, bytes }) => [name, bytes]))
-  forgetDeleted(cache, sizes)
+  const stored = new Map(objects.map((object) => [object.name, object]))
+  forgetDeleted(cache, stored)
   const manifestObjects = objects.filter(({ name }) => BACKUP_NAME_PATTERN.test(parseManifestFileName(name) ?? ''))
   const corrupt = findCorruptBackups(await listVerifications(store, signal))
   const backups: BackupManifest[] = []
   const damaged: BackupDamage[] = []
-  for (const [object, found] of await readManifestFiles(store, manifestObjects, sizes, cache, signal)) {
+  for (const [object, found] of await readManifestFiles(store, manifestObjects, stored, cache, signal)) {
     const name = parseManifestFileName(object.name) ?? ''
     if (typeof found === 'string') damaged.push({ name, why: found })
     if (found === null || typeof found === 'string') continue
-    const why = findPartMismatch(found, sizes)
+    const why = findPartMismatch(found, stored)
     backups.push(found)
     if (why !== null) damaged.push({ name, why })
     else if (corrupt.has(name))
@@ -194,66 +205,7 @@ export const scanBackupStore = async (
     else if (cache.verified.get(found.manifest.sha256) === false)
       damaged.push({ name, why: 'kdr has read it again after its merge, and has found damage', verified: true })
   }
-  return { backups: backups.sort(compareByDate), damaged, loose: filterUnlistedParts(objects) }
-}
-
-/**
- * Moves a complete chain before a newer one that lacks something, if it began after that lack. kdr protect keeps the
- * flawed chain the newest, also while a full backup runs that should replace it.
- */
-const preferCompleteChains = (
-  chains: readonly (readonly BackupManifest[])[],
-  links: ChainLinks,
-): ReadonlySet<readonly BackupManifest[]> => {
-  const incomplete = findIncompleteLinks(chains.length > 1 ? chains.flat() : [], links)
-  const findLack = (chain: readonly BackupManifest[]) => incomplete.get(chain.at(-1)?.name ?? '')
-  const listReplacements = (lack: BackupManifest) => {
-    // A merged archive has the date of its last member.
-    const since = parseInstant(((lack.merged && links.parents.get(lack.name)) ?? lack).date)
-    return chains.filter((one) => findLack(one) === undefined && parseInstant((one[0] as BackupManifest).date) > since)
-  }
-  return new Set(
-    chains.flatMap((chain) => {
-      const lack = findLack(chain)
-      return lack === undefined ? [chain] : [...listReplacements(lack), chain]
-    }),
-  )
-}
-
-/**
- * The last backup of each chain of this cluster, or a text that says why an incremental backup cannot continue the
- * chain.
- */
-export async function* listParentCandidates(
-  store: BackupStoreReader,
-  clusterId: string,
-  signal: AbortSignal,
-  cache = createCatalogCache(),
-): AsyncGenerator<ParentBackup | string> {
-  const listing = await scanBackupStore(store, signal, cache)
-  const links = linkBackups(listing)
-  const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} is damaged: ${why}`]))
-  const own = listing.backups.filter(
-    (backupManifest) => backupManifest.cluster_id === clusterId && !isSavedCopy(backupManifest),
-  )
-  const chains = [...groupBy(own.toReversed(), (one) => one.chain.id).values()]
-    .slice(0, MAX_CHAINS_CHECKED)
-    .map(([last]) => listChain(links.findStandIn(getOriginal(last as BackupManifest).name) as BackupManifest, links))
-  for (const chain of preferCompleteChains(chains, links)) {
-    const backupManifest = chain.at(-1) as BackupManifest
-    yield findBrokenChainLink(chain, links) ??
-      chain.map(({ name }) => damage.get(name)).find((why) => why !== undefined) ??
-      (await openArchive(store, backupManifest.name, null, signal).then(
-        ({ manifest }) => {
-          outlineArchive({ backupManifest, manifest }, cache)
-          return { backupManifest, manifest }
-        },
-        onKdrError(
-          signal,
-          (error) => `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`,
-        ),
-      ))
-  }
+  return { backups: orderBackups(backups).map(({ backup }) => backup), damaged, loose: filterUnlistedParts(objects) }
 }
 
 /** The listing, if the store has merged archives; else null, as also where kdr may not list it. */
@@ -291,33 +243,24 @@ const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => 
   return backups.length === 0 ? 'the store is empty' : 'every chain has a missing backup'
 }
 
-/**
- * The newest backup with a complete chain and all its parts. It may be incomplete: then it has gaps, but an older
- * backup would lack all later records. Damage that a verification has found does not make it an older one: the command
- * must say so, and a repaired archive must be found again.
- */
-const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): Promise<BackupManifest> => {
-  const { backups, damaged } = await scanBackupStore(store, signal)
-  const listed = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
-  const usable = backups.filter(({ name }) => listed.isUsable(name))
-  const found = usable.findLast((one) => !isSavedCopy(one)) ?? usable.at(-1)
-  const best = found && linkBackups({ backups, damaged }).findStandIn(getOriginal(found).name)
-  if (found !== undefined) return best !== undefined && listed.isUsable(best.name) ? best : found
-  const why = describeNoUsableBackup({ backups, damaged })
-  throw noSuchBackupError(`${store.location} has no usable backup: ${why}`, store.location)
+/** `chooseLatestBackup` for a command that needs one. Throws `no-such-backup` (exit 23). */
+export const requireLatestBackup = (location: string, listing: BackupListing, among = listing.backups) => {
+  const { backup, passedOver } = chooseLatestBackup(listing, among)
+  if (backup !== null) return { backup, passedOver }
+  throw noSuchBackupError(`${location} has no usable backup: ${describeNoUsableBackup(listing)}`, location)
 }
 
 /**
- * `which` is a name, the name of an archive or of its manifest file, or `latest`, never a path: the command must first
- * separate the folder, which is the store. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), and the
- * store's errors.
+ * `which` is a name, the name of an archive or of its manifest file, or `latest` of any cluster. It is never a path: the
+ * command must first separate the folder, which is the store.
+ * Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), and the store's errors.
  */
 export const findBackup = async (
   store: BackupStoreReader,
   which: string,
   signal: AbortSignal,
 ): Promise<BackupManifest> => {
-  if (which === 'latest') return findLatestBackup(store, signal)
+  if (which === 'latest') return requireLatestBackup(store.location, await scanBackupStore(store, signal)).backup
   const name = stripFileSuffix(which)
   const object = await headManifestFile(store, name, signal)
   if (object === 'nothing') throw noSuchBackupError(`there is no backup ${name} in ${store.location}`, store.location)
@@ -368,16 +311,4 @@ export const describeKnownDamage = async (
       ? 'this cluster has no undamaged backup'
       : `the newest backup without known damage is ${other.name}`
   return `${nameCommand('backup verify')} has found damage in ${damaged.name}; ${instead}`
-}
-
-/**
- * The complete backups of one cluster whose chain is intact, oldest first. Backups that do not name their cluster count
- * for none.
- */
-export const listRestorableBackups = (listing: BackupListing, clusterId: string): readonly BackupManifest[] => {
-  const { isUsable } = linkBackups(listing)
-  return listing.backups.filter(
-    (one) =>
-      one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && isUsable(one.name) && !isSavedCopy(one),
-  )
 }

@@ -130,8 +130,8 @@ export const findArchiveOrStandIn = (
   backups.find(({ merged }) => merged?.replaces.at(-1)?.name === name)
 
 /**
- * The chain for a restore of `last`. A merged full backup may lack expired records. A backup that is older than that
- * merge keeps its old chain while the store has it, so that it restores the same records as before.
+ * The chain for a restore of `last`. An older kdr merged chains into full backups, which may lack expired records. A
+ * backup from before such a merge keeps its old chain while the store has it, and restores the same records as before.
  */
 export const chooseChainToRestore = (last: BackupManifest, listing: BackupListing): readonly BackupManifest[] => {
   const isExact = (one: BackupManifest): boolean =>

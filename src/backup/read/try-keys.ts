@@ -1,7 +1,7 @@
 // Tries the configured keys on archives. Checksums do not need a key, and the keys may have changed within a chain.
-import { hasCode, KdrError } from '../../errors.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import { formatRecipients } from '../format/encryption.ts'
+import { type ArchiveEncrypter, type ArchiveKeyring, formatRecipients } from '../format/encryption.ts'
 import type { ManifestEntry } from '../format/manifest.ts'
 import type { BackupArchive } from './read-archive.ts'
 
@@ -31,4 +31,11 @@ const tryArchiveKeys = async ({ manifest, entry: read }: BackupArchive, signal: 
 /** Throws `wrong-key` (exit 22) with the name of the archive, `archive-corrupt`, and the store's errors. */
 export const tryKeys = async (archives: readonly BackupArchive[], signal: AbortSignal): Promise<void> => {
   await mapConcurrently(archives, PARALLEL_ARCHIVES, (archive) => tryArchiveKeys(archive, signal))
+}
+
+/** Whether the keyring opens what the encrypter writes. */
+export const canDecrypt = async (keyring: ArchiveKeyring, encrypter: ArchiveEncrypter): Promise<boolean> => {
+  const sample = await encrypter.encrypt(Buffer.from('kdr'))
+  const decrypting = keyring.unlock(encrypter.keys[0]?.content ?? null).then((keys) => keys.decrypt(sample))
+  return (await decrypting.catch(onCode(null, 'wrong-key'))) !== null
 }

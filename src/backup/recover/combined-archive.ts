@@ -17,8 +17,9 @@ import {
 } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import type { RestoreArchive } from '../restore/options.ts'
-import { readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
+import type { DeletedRecords, RestoreArchive } from '../restore/options.ts'
+import { applyLogStarts } from '../restore/retained.ts'
+import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
 import {
   buildCombinedArchive,
   buildCombinedMetadata,
@@ -42,6 +43,7 @@ import type { TopicPart, TopicSources } from './topic-sources.ts'
 export interface CombineRequest {
   readonly topic: string
   readonly toTime: Instant | null
+  readonly retainedOnly?: true | undefined
   readonly sources: TopicSources
   /** The saved copy of the live topic; null: there is none, and its records are left out. */
   readonly saved: string | null
@@ -54,6 +56,8 @@ export interface CombineRequest {
 export interface CombineSummary {
   /** The records of the original topic. */
   readonly restored: number
+  /** Those that Kafka had deleted before; null if there are none. */
+  readonly deleted: DeletedRecords | null
   readonly appended: number
   /** The records of the saved copy that do not come back. */
   readonly removed: number
@@ -318,7 +322,9 @@ export const combineTopic = async (
     if (name !== null && !topics.has(name)) topics.set(name, await openStoredTopic(opened, name, topic, signal))
     return topics.get(name ?? '') ?? null
   }
-  const [base, continuation] = [await open(sources.base), await open(sources.continuation)]
+  const [whole, continuation] = [await open(sources.base), await open(sources.continuation)]
+  const { archives, deleted } = await applyLogStarts(whole?.chain ?? [], new Set([topic]), request, signal)
+  const base = whole && { ...whole, partitions: listStoredPartitions(archives, [topic]) }
   const [original, saved] = [await open(sources.original), await open({ backup: null })]
   const described = await (original ?? continuation ?? base)?.archive.metadata(signal)
   const shape = (original === null ? request.live : described?.topics.find(({ name }) => name === topic)) as TopicBackup
@@ -368,6 +374,7 @@ export const combineTopic = async (
     archive: buildCombinedArchive(request, (base ?? continuation)?.archive.manifest ?? null, metadata, combined),
     summary: {
       restored,
+      deleted: deleted ?? null,
       appended,
       removed,
       groups: placed.map(({ placed: { group }, repeats }) => ({ group, repeats })),

@@ -2,6 +2,7 @@
 // different ids are incarnations. Each one lasts for a period, so kdr bisects the backups and opens only a few of them.
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { listClusterHistory } from '../choose/history.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type BackupManifest, GAP_REASON_DELETED } from '../format/manifest.ts'
 import { scanBackupStore } from '../read/catalog.ts'
@@ -45,14 +46,14 @@ export const openStoredTopic = async (
 const parseNameDate = (name: string): string =>
   name.replace(/^.*?_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d).*$/, '$1-$2-$3T$4:$5:$6.999Z')
 
-/** The backups of one cluster that a restore can follow, oldest first, and why it cannot follow the others. */
+/** The backups of a cluster and its former ids that a restore can follow, oldest first, and why not the others. */
 export const listUsableBackups = async (store: BackupStoreReader, clusterId: string | null, signal: AbortSignal) => {
   const listing = await scanBackupStore(store, signal)
   const unusable = new Map([
     ...listing.damaged.map(({ name, why }) => [name, why] as const),
     ...linkBackups(listing).broken,
   ])
-  const own = listing.backups.filter((backup) => backup.cluster_id === clusterId)
+  const own = listClusterHistory(listing.backups, clusterId)
   const backups = own.filter(({ name }) => !unusable.has(name))
   const usableMoments = new Set(backups.map((backup) => getOriginal(backup).name))
   const listed = new Set(listing.backups.map(({ name }) => name))

@@ -7,8 +7,8 @@ import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
+import { findClusterBackup } from '../choose/latest.ts'
 import { listGroupsWithOffsets } from '../format/manifest.ts'
-import { findBackup } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { readCutTime } from '../restore/point-in-time.ts'
@@ -123,7 +123,7 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
   // Of two at the same time the backup comes first: it has the metadata of the offsets.
   const all = [
     ...backups
-      .filter((backup) => !isSavedCopy(backup))
+      .filter((backup) => !isSavedCopy(backup) && backup.cluster_id === search.clusterId)
       .map(({ name, date }): SnapshotName => ({ kind: 'backup', name, at: parseInstant(date) })),
     ...(await listSavedSurveys(opened.store, signal)).map(
       ({ name, takenAt }): SnapshotName => ({ kind: 'survey', name, at: takenAt }),
@@ -209,7 +209,7 @@ const readNamedSnapshot = async (
   signal: AbortSignal,
 ): Promise<OffsetChoice> => {
   const survey = parseSurveyName(given.replace(/\.json\.gz$/, ''))
-  const backup = survey === null ? await findBackup(opened.store, given, signal) : null
+  const backup = survey === null ? await findClusterBackup(opened.store, given, search.clusterId, signal) : null
   const named: SnapshotName =
     backup === null
       ? { kind: 'survey', name: survey?.name ?? given, at: survey?.takenAt ?? 0 }

@@ -3,9 +3,9 @@
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
+import { findClusterBackup } from '../choose/latest.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { findBackup } from '../read/catalog.ts'
-import { isSavedCopy } from '../read/chain-ids.ts'
+import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { readCutTime } from '../restore/point-in-time.ts'
 import { type FirstRecord, hasAnyRecord, readFirstRecords } from './compare-records.ts'
@@ -113,7 +113,10 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     if (isSavedCopy(last) || (toTime !== null && at >= toTime)) return null
     const isReadable = (other: BackupManifest) => !unusable.some(({ name }) => name === other.name)
     const next = backups.find(
-      (other) => parseInstant(other.date) > at && other.chain.id === last.chain.id && isReadable(other),
+      (other) =>
+        parseInstant(other.date) > at &&
+        (other.chain.id === last.chain.id || getGeneration(other) > 0) &&
+        isReadable(other),
     )
     return Math.min(next === undefined ? now : parseInstant(next.date), toTime ?? now)
   }
@@ -187,7 +190,7 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
           '; ',
         ),
         hint:
-          `to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}; ` +
+          `to undo bad writes or a purge: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}; ` +
           `to finish a recovery: ${kdr('runs', 'resume')}`,
       }
 
@@ -324,7 +327,8 @@ export const chooseTopicSources = async (
   const found = await openSearch(opened, search, signal)
   const { topic, toTime, backup } = search
   const nothingFound = () => explainNoOldTopic(search, opened.store.location, found.listDamage(0))
-  if (backup !== null) return chooseNamedSources(found, search, await findBackup(opened.store, backup, signal))
+  if (backup !== null)
+    return chooseNamedSources(found, search, await findClusterBackup(opened.store, backup, search.clusterId, signal))
   if (toTime !== null) return (await chooseSourcesAtTime(found, search, toTime)) ?? nothingFound()
   const { parts, notes } = await collectIncident(found, topic)
   const at = parts.findLastIndex(({ interrupted }) => !interrupted)

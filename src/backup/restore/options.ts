@@ -30,8 +30,12 @@ export interface RestoreOptions {
   readonly acceptLossy: boolean
   /** Whether to restore the committed offsets of consumer groups. */
   readonly groups: boolean
-  /** Earlier topics of the same names that the store has and the latest backup lacks; missing: there are none. */
+  /** What `latest` lacks and may be part of the disaster. It makes the restore incomplete; missing: nothing. */
   readonly earlierTopics?: readonly NotRestoredItem[]
+  /** What else only other backups of the store have; missing: nothing. */
+  readonly otherBackups?: readonly NotRestoredItem[]
+  /** Leaves out the records that Kafka had deleted by the restored moment. */
+  readonly retainedOnly?: true | undefined
   /** The number of workers that load the records together; missing for one. */
   readonly shards?: number
   /** Pods in the cluster load all records, and the coordinating kdr loads none; missing: there are no pods. */
@@ -74,6 +78,18 @@ export interface RewoundTopics {
   readonly topics: readonly string[]
   /** They have transactions or state, and all groups come from there, too. Else they were deleted since. */
   readonly stateful: boolean
+  /** Their records from before `toTime` that only later archives have. */
+  readonly skippedRecords: number
+  /** The store had later moments, which a merge has joined. */
+  readonly isMerged: boolean
+}
+
+export interface DeletedRecords {
+  readonly topics: readonly string[]
+  readonly records: number
+  readonly bytes: number
+  /** False: a log began within a segment with holes, which kdr has not read. */
+  readonly isExact: boolean
 }
 
 export interface RestoreChain {
@@ -84,6 +100,8 @@ export interface RestoreChain {
   readonly rewound?: readonly RewoundTopics[]
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
   readonly unrewound?: readonly string[]
+  /** What Kafka had deleted by the restored moment. With `retainedOnly`, `archives` no longer has it. */
+  readonly deleted?: DeletedRecords
 }
 
 /**

@@ -3,19 +3,27 @@
 // time of its input, and compaction removes the versions of that time. These topics, and then the groups, come from the
 // last backup before that time. A topic that was deleted or recreated after that time comes from its last backup.
 import * as v from 'valibot'
-import { groupBy, unique } from '../../collections.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { corruptArchiveError } from '../format/errors.ts'
 import { parseStrictJson, rfc3339TimeSchema } from '../format/json.ts'
 import { CUT_ENTRY_PATH } from '../format/layout.ts'
 import type { ArchiveReference, PartitionBackup } from '../format/manifest.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { tryKeys } from '../read/try-keys.ts'
 import { createTopicMatcher, isChangelogTopic, isRepartitionTopic, selectTopicsToRestore } from '../topic-selection.ts'
-import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
+import { countRecordsUpTo } from './batch-feed.ts'
+import type { RestoreArchive, RestoreChain, RestoreOptions, RewoundTopics } from './options.ts'
 import { pinTopics, type TopicPins } from './pin-topics.ts'
-import { indexArchivePartitions, iterateSegments } from './stored-partitions.ts'
+import { applyLogStarts } from './retained.ts'
+import {
+  indexArchivePartitions,
+  iterateSegments,
+  listStoredPartitions,
+  readStoredSegment,
+} from './stored-partitions.ts'
 
 type Archives = RestoreChain['archives']
 
@@ -149,6 +157,31 @@ const findTopicsToRewind = async (
   return { at, topics: [...(hasChanged ? application.written : []), ...compacted] }
 }
 
+/** The records up to that time that come after the first archive, as far as the first backup past that time. */
+const countSkippedRecords = async (
+  [moment, ...later]: Archives,
+  topics: readonly string[],
+  time: Instant,
+  signal: AbortSignal,
+): Promise<number> => {
+  const findRow = createPartitionFinder(moment?.manifest.partitions ?? [])
+  const past = later.findIndex(({ manifest }) => parseInstant(manifest.backup_date) > time)
+  let count = 0
+  for (const stored of listStoredPartitions(past < 0 ? later : later.slice(0, past + 1), topics)) {
+    const row = findRow(stored)
+    const from = BigInt(row?.topicId === stored.topicId ? row.end : 0)
+    const countIn = (bytes: Buffer): number =>
+      sumBy(walkBatches(bytes), (batch) => (batch.baseOffset < from ? 0 : countRecordsUpTo(batch.bytes, time)))
+    for (const one of stored.segments) {
+      const { baseOffset, lastOffset, minTimestamp, maxTimestamp, records } = one.segment
+      if (BigInt(lastOffset) < from || minTimestamp > time) continue
+      const isWhole = BigInt(baseOffset) >= from && maxTimestamp <= time
+      count += isWhole ? records : await withBorrowedBuffer(readStoredSegment(one, signal), countIn)
+    }
+  }
+  return count
+}
+
 /** `earlier`: the chain of `options.earlier`. The records of the result are still to be filtered by `toTime`. */
 export const limitChainToTime = async (
   chain: RestoreChain,
@@ -175,11 +208,20 @@ export const limitChainToTime = async (
   const pins = new Map([...replaced, ...stateful.map((topic) => [topic, rewind.at] as const)])
   const unrewound = rewinds || rewind.topics.length === 0 ? {} : { unrewound: rewind.topics }
   if (pins.size === 0) return { ...chain, ...unrewound }
-  const rewound = [...groupBy(pins, ([topic, at]) => `${at} ${stateful.includes(topic)}`).values()].map((same) => {
-    const [topic, at] = same[0] as [string, number]
+  const rewound: RewoundTopics[] = []
+  for (const same of groupBy(pins, ([topic, at]) => `${at} ${stateful.includes(topic)}`).values()) {
+    const [[topic, at], names] = [same[0] as [string, number], same.map(([one]) => one)]
     const { name, backup_date: date } = (archives[at] as RestoreArchive).manifest
-    return { name, date, topics: same.map(([one]) => one), stateful: stateful.includes(topic) }
-  })
+    const hasState = stateful.includes(topic)
+    rewound.push({
+      name,
+      date,
+      topics: names,
+      stateful: hasState,
+      skippedRecords: hasState ? await countSkippedRecords(archives.slice(at), names, toTime, signal) : 0,
+      isMerged: archives[at + 1]?.manifest.merged !== undefined,
+    })
+  }
   const pinned = await pinTopics(
     { archives, chainStart: earlier.length, pins, groupsAt: rewinds ? rewind.at : null },
     signal,
@@ -189,12 +231,10 @@ export const limitChainToTime = async (
 
 type ArchiveReferences = readonly ArchiveReference[]
 
-/** The archives from which a restore with these options loads records. */
-const listLoadedArchives = async (archives: Archives, options: RestoreOptions, signal: AbortSignal) => {
-  const metadata = await (archives.at(-1) as RestoreArchive).metadata(signal)
-  const { topics } = selectTopicsToRestore(options.what === 'metadata' ? [] : metadata.topics, options)
+/** The archives that have records of these topics. */
+const listLoadedArchives = (archives: Archives, topics: ReadonlySet<string>): Archives => {
   const loaded = new Set<RestoreArchive>()
-  for (const rows of indexArchivePartitions(archives, new Set(topics.map(({ source }) => source.name))).values())
+  for (const rows of indexArchivePartitions(archives, topics).values())
     for (const parts of rows.values()) for (const { archive } of iterateSegments(parts)) loaded.add(archive)
   return [...loaded]
 }
@@ -212,7 +252,12 @@ export const openRestoreChain = async (
   const split = chosen.findIndex(({ name }) => name === options.earlier) + 1
   const earlier = options.earlier === undefined ? [] : (await open(options.earlier, chosen.slice(0, split))).archives
   const chain = await limitChainToTime(await open(options.name, chosen.slice(split)), earlier, options, signal)
-  if (chain.archives.some(({ manifest }) => manifest.encryption !== null))
-    await tryKeys(await listLoadedArchives(chain.archives, options, signal), signal)
-  return chain
+  const last = chain.archives.at(-1)
+  if (last === undefined || chain.lossy !== null) return chain
+  const { topics } = selectTopicsToRestore((await last.metadata(signal)).topics, options)
+  const loaded = new Set(options.what === 'metadata' ? [] : topics.map(({ source }) => source.name))
+  const retained = await applyLogStarts(chain.archives, loaded, options, signal)
+  if (retained.archives.some(({ manifest }) => manifest.encryption !== null))
+    await tryKeys(listLoadedArchives(retained.archives, loaded), signal)
+  return { ...chain, ...retained }
 }

@@ -129,7 +129,7 @@ export const mergeVerifyFindings = (
 // Keeps the result of each verification beside the backups, so that kdr readiness finds it from any machine. The name
 // says when and how it ended, so that nothing has to be read. Listings of backups ignore the folder.
 
-const VERIFIED_FOLDER = 'verified/'
+export const VERIFIED_FOLDER = 'verified/'
 const RECORD_NAME_PATTERN =
   /^verified\/(.+)\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(intact|incomplete|corrupt)\.json$/
 

@@ -36,6 +36,7 @@ interface DataRecoveryFlags extends CommonOptions {
   readonly group?: string
   readonly backup?: string
   readonly toTime?: Instant
+  readonly retainedOnly?: boolean
 }
 
 const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
@@ -45,7 +46,7 @@ export const buildDataOptions = (
   invocation: Invocation<DataRecoveryFlags>,
   { id, subject }: Scenario,
 ): DataRecoveryOptions => {
-  const { group, backup, toTime = null } = invocation.options
+  const { group, backup, toTime = null, retainedOnly } = invocation.options
   const name = subject === 'group' ? group : invocation.args[1]
   const usage = subject === 'group' ? kdr('recover', id, '--group', 'billing') : kdr('recover', id, 'orders')
   if (name === undefined || name === '') throw usageError(`the name of the ${subject} is missing`, usage)
@@ -59,7 +60,13 @@ export const buildDataOptions = (
       'a time without a zone is local; Z means UTC',
     )
   const { where } = chooseBackupStore(invocation, backup)
-  return { store: where, name, backup: backup === undefined ? null : toBackupName(backup), toTime }
+  return {
+    store: where,
+    name,
+    backup: backup === undefined ? null : toBackupName(backup),
+    toTime,
+    ...(retainedOnly && { retainedOnly }),
+  }
 }
 
 /** Opens the store at the first call. `where` is the store as the run's options name it. */

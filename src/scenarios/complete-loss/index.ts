@@ -85,6 +85,7 @@ export const completeLossScenario: Scenario = {
     gone: 'nodes whose disks are lost for good, by id, name or data directory',
     backup: 'the backup to restore: its name, its path, or latest (default: the newest complete backup)',
     toTime: 'restore only records up to this time, as 2026-11-23T03:15:00Z',
+    retainedOnly: 'leave out the records that retention or DeleteRecords had already removed from Kafka',
     deployment: 'file or folder to build the cluster from (repeatable; default: deployment in the configuration)',
   },
   usages: [

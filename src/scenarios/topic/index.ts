@@ -15,6 +15,7 @@ export const topicScenario: Scenario = {
   flags: {
     backup: 'the backup of the old topic (default: its last one); kdr saves the present topic in the same store',
     toTime: 'remove the records after this time, as 2026-11-23T03:15:00Z',
+    retainedOnly: 'leave out the records that retention or DeleteRecords had already removed from Kafka',
   },
   subject: 'topic',
   usages: [

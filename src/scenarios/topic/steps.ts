@@ -1,6 +1,5 @@
 // Recovers one topic. kdr saves what the topic has now, and joins the old records and the saved ones into one backup in
 // memory. From then on, these are the steps of a restore.
-
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
@@ -40,7 +39,7 @@ export const buildTopicSteps = ({
       topics: [data.name],
     }
     const open: RestoreContext['open'] = async (world, signal) => {
-      const request = { toTime: data.toTime, saved: records.value().saved?.name ?? null }
+      const request = { ...data, saved: records.value().saved?.name ?? null }
       return { archives: [(await combine(world, incident.value(), request, signal)).archive], lossy: null }
     }
     const chosen = chooseBackupChain(options, open)

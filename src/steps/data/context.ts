@@ -14,6 +14,8 @@ export interface DataRecoveryOptions {
   /** The backup that the operator has named; null: kdr chooses. */
   readonly backup: string | null
   readonly toTime: Instant | null
+  /** Leaves out the records of the old topic that Kafka had deleted. */
+  readonly retainedOnly?: true
 }
 
 /** For a page that is printed without a topic or a group. */

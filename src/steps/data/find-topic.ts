@@ -19,6 +19,7 @@ import {
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
 import { chooseTopicSources, type TopicPart, type TopicSources } from '../../backup/recover/topic-sources.ts'
+import { describeDeletedRecords } from '../../backup/restore/retained.ts'
 import { listSavedSurveys, readSavedSurvey } from '../../backup/saved-surveys.ts'
 import { findLastSurveyBeforeLoss } from '../../backup/survey-history.ts'
 import { compact, sumBy, unique } from '../../collections.ts'
@@ -316,10 +317,10 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
   return async (
     world: Pick<ReadWorld, 'reportProgress'>,
     { topic, sources, live, laterOffsets }: TopicIncident,
-    { toTime, saved }: Pick<CombineRequest, 'toTime' | 'saved'>,
+    { toTime, retainedOnly, saved }: Pick<CombineRequest, 'toTime' | 'retainedOnly' | 'saved'>,
     signal: AbortSignal,
   ): Promise<CombinedTopic> => {
-    const request = { topic, toTime, sources, saved, live: live?.shape ?? null, laterOffsets }
+    const request = { topic, toTime, retainedOnly, sources, saved, live: live?.shape ?? null, laterOffsets }
     const key = JSON.stringify(encodeJournalValue(request))
     const progress = (done: number, total: number) =>
       world.reportProgress({
@@ -347,7 +348,7 @@ const listApplicationWarnings = (
   ])
 
 export const combineTopicRecords = (
-  { toTime }: DataRecoveryOptions,
+  { toTime, retainedOnly }: DataRecoveryOptions,
   incident: Decision<TopicIncident>,
   { openStore, combine }: { readonly openStore: RecoveryStoreOpener; readonly combine: TopicCombiner },
 ): Decision<CombinedRecords> =>
@@ -360,16 +361,17 @@ export const combineTopicRecords = (
       const found = incident.value()
       const signal = world.clock.deadline(hours(24))
       const saved = found.live === null ? null : await findSavedCopy(await openStore(), found, signal)
-      const { summary } = await combine(world, found, { toTime, saved: saved?.name ?? null }, signal)
+      const { summary } = await combine(world, found, { toTime, retainedOnly, saved: saved?.name ?? null }, signal)
       return {
         target: { ...summary, warnings: [...summary.warnings, ...listApplicationWarnings(found, summary)], saved },
       }
     },
-    summary: ({ restored, appended, removed, saved, warnings }) =>
+    summary: ({ restored, appended, removed, deleted, saved, warnings }) =>
       compact([
         `${plural(restored, 'record')} to restore`,
         appended > 0 && `${appended} to append`,
         removed > 0 && `${removed} to remove`,
+        deleted && describeDeletedRecords(deleted, { retainedOnly }),
         saved === null && countOffsets(incident.value().live?.extents ?? []) > 0 && 'the saved copy is not counted yet',
         ...warnings.map((warning) => `WARNING: ${warning}`),
       ]).join('; '),

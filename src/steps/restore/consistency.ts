@@ -3,12 +3,14 @@ import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { findTransactionalTopics, hasConsistentCut } from '../../backup/restore/point-in-time.ts'
 import { isChangelogTopic } from '../../backup/topic-selection.ts'
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 
 interface RestoreConsistency {
   /** Each of them makes the restore incomplete. */
   readonly inconsistent: readonly string[]
+  /** The records from before --to-time that stay out because a merge has joined the backups of that time. */
+  readonly mergedAway: number
   /** These applications, and warnings. */
   readonly notRestored: readonly NotRestoredItem[]
 }
@@ -17,8 +19,10 @@ const NO_EARLIER_BACKUP_REASON =
   'it has transactions or state, and kdr has no backup of it from before --to-time: ' +
   'filtered by timestamps, it may be in a state that the cluster never had'
 
-const describeRewind = ({ name, date, topics, stateful }: RewoundTopics): NotRestoredItem => ({
-  what: `records of ${joinTruncated(topics)} after ${date}`,
+const describeRewind = ({ name, date, topics, stateful, skippedRecords }: RewoundTopics): NotRestoredItem => ({
+  what:
+    `records of ${joinTruncated(topics)} after ${date}` +
+    (skippedRecords === 0 ? '' : ` (${skippedRecords} of them before --to-time)`),
   why: stateful
     ? `timestamps cannot cut transactions or state, so these topics and all groups come from ${name}, before --to-time`
     : `these topics were deleted since: kdr restores them from their last backup, ${name}`,
@@ -58,6 +62,7 @@ export const judgeRestoreConsistency = async (
   const changelogs = [...restored].filter(isChangelogTopic)
   return {
     inconsistent: applications.map(({ what }) => what),
+    mergedAway: sumBy(rewound, ({ isMerged, skippedRecords }) => (isMerged ? skippedRecords : 0)),
     notRestored: compact([
       ...applications.map(({ what, why }) => ({ what: `a consistent state of ${what}`, why })),
       ...rewound.map(describeRewind),

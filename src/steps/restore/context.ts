@@ -1,6 +1,5 @@
 // What the steps of a restore share: its options and decisions, the archives (each process opens them once), and each
 // partition's progress in a survey.
-
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import {
   type ArchiveSource,
@@ -57,7 +56,7 @@ export interface RestoreContext {
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
   return (options) => (world, signal, chosen) => {
-    const key = JSON.stringify([options.name, options.earlier, options.toTime, options.topics])
+    const key = JSON.stringify([options.name, options.earlier, options.toTime, options.topics, options.retainedOnly])
     const before = opened.get(key)
     if (before !== undefined) return before
     const since = world.clock.monotonic()

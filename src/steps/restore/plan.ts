@@ -14,6 +14,7 @@ import { type BrokerFreeSpace, computeLogDirFreeBytes } from '../../backup/resto
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
+import { describeDeletedRecords } from '../../backup/restore/retained.ts'
 import {
   computePreservedBaseOffset,
   findRestartsInChain,
@@ -371,6 +372,7 @@ export const resolveRestorePlan = async (
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
   const backedUpTopics = metadata.topics.map(({ name }) => name)
   const consistency = await judgeRestoreConsistency(chain, planned.plan, signal)
+  const { earlierTopics = [], otherBackups = [] } = options
   const notes = compact([
     ...consistency.notRestored.map(({ what, why }) => `not restored: ${what}: ${why}`),
     ...listTopicOperatorWarnings(now, backedUpTopics),
@@ -386,7 +388,10 @@ export const resolveRestorePlan = async (
       target.isPending() &&
       'not tried yet: what the cluster refuses may change this plan',
     ...inherited.describe(planned.plan.topics),
-    ...(options.earlierTopics ?? []).slice(0, 3).map(({ why }) => why),
+    ...earlierTopics.slice(0, 3).map(({ why }) => why),
+    earlierTopics.length > 3 && `also not restored: ${joinTruncated(earlierTopics.slice(3).map(({ what }) => what))}`,
+    ...otherBackups.map(({ what, why }) => `not restored: ${what}: ${why}`),
+    chain.deleted && describeDeletedRecords(chain.deleted, options),
     restoresData({ options }) && describeZstdFallback([...stored.values()]),
   ])
   return { target: { ...planned.plan, notRestored: [...notRestored, ...planned.plan.notRestored], notes } }

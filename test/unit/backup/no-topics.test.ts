@@ -1,9 +1,9 @@
 // A backup that has read nothing is not good news.
 import { expect, it } from 'vitest'
 import { listRebuildCandidates } from '../../../src/backup/choose/candidates.ts'
+import { listRestorableBackups } from '../../../src/backup/choose/history.ts'
 import { createBackup } from '../../../src/backup/create/create-backup.ts'
 import { buildMetadataEntries } from '../../../src/backup/format/layout.ts'
-import { listRestorableBackups } from '../../../src/backup/read/catalog.ts'
 import { selectTopicsToBackUp } from '../../../src/backup/topic-selection.ts'
 import { checkBackupChain, readChainLinks } from '../../../src/backup/verify/check-chain.ts'
 import { mergeVerifyFindings, SINGLE_VERIFY_SHARD } from '../../../src/backup/verify/results.ts'

@@ -2,6 +2,7 @@
 // before the loss.
 import { existsSync, statSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
+import { findClusterBackup } from '../../../backup/choose/latest.ts'
 import { decodeSavedSurvey, parseSurveyName, readSavedSurvey } from '../../../backup/saved-surveys.ts'
 import { KdrError, onKdrError } from '../../../errors.ts'
 import type { AssessBaseline } from '../../../judgement/loss/partition.ts'
@@ -23,7 +24,13 @@ import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatUtcTime } from '../../output/text.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
-import { chooseBackupStore, findBackupStore, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
+import {
+  chooseBackupStore,
+  findBackupStore,
+  resolveBackupName,
+  toBackupName,
+  withStore,
+} from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalFileReader, withWorld } from '../../wiring/world.ts'
@@ -93,7 +100,14 @@ const readNamedBaseline = async (
       const name = basename(given).replace(/\.json\.gz$/, '')
       if (parseSurveyName(name) !== null)
         return { kind: 'survey', name, survey: await readSavedSurvey(store, name, signal) }
-      return readBackupBaseline(store, await resolveBackupName(store, given, signal), now.cluster, signal)
+      return readBackupBaseline(
+        store,
+        toBackupName(given) === 'latest'
+          ? (await findClusterBackup(store, 'latest', now.clusterId, signal)).name
+          : await resolveBackupName(store, given, signal),
+        now.cluster,
+        signal,
+      )
     },
   )
 }

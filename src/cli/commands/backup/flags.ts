@@ -1,7 +1,7 @@
 // Flags that several backup commands share.
 import { InvalidArgumentError } from 'commander'
 import { KIB } from '../../../units.ts'
-import { createIntegerParser } from '../../flags.ts'
+import { collectRepeated, createIntegerParser } from '../../flags.ts'
 import { parseWorkersFlag } from '../../jobs/job-spec.ts'
 
 /** Decimal units, as for disks; binary units with an `i`. */
@@ -59,5 +59,11 @@ export const KEEP_FLAGS = {
   '--keep-full <n>': {
     help: 'keep the newest N backup chains of every topic (else backup.keep.full)',
     parse: createIntegerParser(1, 10_000),
+  },
+  '--forget-topic <glob>': {
+    help:
+      'also delete the last copy of matching topics, as tmp-*; orders@former: ' +
+      'only of a deleted topic that was recreated under the same name (repeatable)',
+    parse: collectRepeated,
   },
 } as const

@@ -1,6 +1,5 @@
 // kdr backup show NAME: prints the contents of a backup, the offsets of its groups, and which records Kafka would
 // delete right after a restore.
-
 import { formatBackupGap, listBackupGaps } from '../../../backup/format/gaps.ts'
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import {
@@ -16,11 +15,14 @@ import {
 import { openIfLegacyArchive } from '../../../backup/legacy/loose-archives.ts'
 import { compareByPartition } from '../../../backup/offsets.ts'
 import { describeKnownDamage } from '../../../backup/read/catalog.ts'
+import { openBackupChain } from '../../../backup/read/chain.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
+import { listStoredPartitions } from '../../../backup/restore/stored-partitions.ts'
 import { readChainLinks } from '../../../backup/verify/check-chain.ts'
 import { compact, groupBy, omitUndefined, sumBy } from '../../../collections.ts'
-import { type ExitName, KdrError, usageError } from '../../../errors.ts'
+import { type ExitName, KdrError, onKdrError, usageError } from '../../../errors.ts'
 import { type DeploymentSummary, summarizeDeployment } from '../../../model/rebuild.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { days, formatBytes, type Instant, plural } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
@@ -33,7 +35,8 @@ import {
   printLines,
   wrapText,
 } from '../../output/text.ts'
-import { chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
+import { chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import { resolveBackupToRead } from '../../wiring/latest-backup.ts'
 import { BACKUP_ARGUMENT } from './flags.ts'
 import { formatBackupStatus, formatDeploymentLacks, formatDeploymentObjects, formatRecordTimestamp } from './output.ts'
 
@@ -69,6 +72,8 @@ interface GroupOffsetRow extends Pick<ArchivedGroupOffset, 'topic' | 'partition'
 }
 
 interface BackupDetailsView {
+  /** The records that a restore of an incremental backup brings back; null for a full one, or a broken chain. */
+  readonly restores: number | null
   readonly manifest: ArchiveManifest
   readonly backupManifest: BackupManifest
   readonly where: string
@@ -134,6 +139,9 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
         `by kdr ${manifest.kdr_version}`,
     ],
     ['chain', formatChain(links)],
+    ...(view.restores === null
+      ? []
+      : [['restores', `${formatThousands(view.restores)} records with its chain; below: this archive alone`] as const]),
     [
       'holds',
       `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${records}, ` +
@@ -216,6 +224,7 @@ const toBackupDetailsJson = ({
   expires,
   offsets,
   deployment,
+  restores,
 }: BackupDetailsView): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
@@ -233,6 +242,7 @@ const toBackupDetailsJson = ({
   links,
   bytes: backupManifest.bytes,
   records: backupManifest.records,
+  chainRecords: manifest.chain.parent === null ? backupManifest.records : restores,
   parts: backupManifest.parts,
   encryption: manifest.encryption,
   topics: sumByTopic(manifest.partitions).map((row) => ({
@@ -263,6 +273,15 @@ const listGroupOffsets = (metadata: BackupMetadata, name: string | undefined): r
   )
 }
 
+const countChainRecords = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<number | null> => {
+  const chain = await openBackupChain(store, name, null, signal).catch(onKdrError(signal, () => null))
+  return chain && sumBy(listStoredPartitions(chain, chain.at(-1)?.manifest.topics ?? []), ({ records }) => records)
+}
+
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const {
     args,
@@ -274,7 +293,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { signal } = interruption
   const chosen = chooseBackupStore(invocation, given)
   return withStore(chosen, async (store): Promise<ExitName> => {
-    const name = await resolveBackupName(store, given, signal)
+    const name = await resolveBackupToRead(invocation, store, 'show')
     const legacy = await openIfLegacyArchive(store, name, signal)
     const archive = legacy?.archive ?? (await openArchive(store, name, await loadDecryptionKeys(chosen), signal))
     const chain = legacy === null ? await readChainLinks(store, name, signal) : [{ name, problem: null }]
@@ -295,6 +314,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       backupManifest,
       where: store.location,
       links,
+      restores: chain.length > 1 && broken.length === 0 ? await countChainRecords(store, name, signal) : null,
       status: damage === null ? status : 'corrupt',
       incomplete: compact([...archive.manifest.incomplete, ...broken, damage]),
       lossy: legacy?.lossy ?? null,

@@ -1,6 +1,8 @@
 // What kdr diagnose says about a cluster of a pair: what the mirror does, and, if the active cluster is down, the
 // failover beside the recoveries, each with its time and its loss. The operator chooses.
-import { listRestorableBackups, scanBackupStore } from '../../../backup/read/catalog.ts'
+
+import { listRestorableBackups } from '../../../backup/choose/history.ts'
+import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { kdr } from '../../../model/kdr-command.ts'

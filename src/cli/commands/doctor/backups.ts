@@ -85,6 +85,7 @@ const checkNewestBackup = async (
     toTime: null,
     endpoints: await listOwnBrokerAddresses(world, signal),
     // The cluster is not lost: its own backups count, so no other cluster has to be told apart.
+    clusterId: clusterId.known ? clusterId.value : null,
     answering: null,
     now: world.ports.clock.now(),
     command: (name) => kdr('backup', 'verify', name),
@@ -134,8 +135,8 @@ export const checkRebuildInputs = async (
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return hasCode(error, 'backup-not-usable', 'several-clusters')
-      ? [BACKUP.fail(errorMessage(error), error.hint), ...deployment]
-      : deployment
+    return hasCode(error, 'no-store', 'bad-store', 'no-such-store', 'store-unreachable')
+      ? deployment
+      : [BACKUP.fail(errorMessage(error), error.hint), ...deployment]
   }
 }

@@ -132,7 +132,10 @@ const createFolderOnce = ({ env }: ProtectInvocation, where: string, status: Pro
 
 const findRetentionRule = ({ options }: ProtectInvocation, { settings: { keep } }: ChosenStore): PrunePolicy | null => {
   const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined } = options
-  return keepDays === undefined && keepFull === undefined ? null : omitUndefined({ keepDays, keepFull })
+  const { forgetTopic: forget } = options
+  if (keepDays !== undefined || keepFull !== undefined) return omitUndefined({ keepDays, keepFull, forget })
+  if (forget === undefined) return null
+  throw usageError('--forget-topic needs a retention rule', 'add --keep-days 30, --keep-full 4 or both')
 }
 
 const logStart = (status: ProtectStatus, { cluster, deletions, schedule, ports }: ProtectSetup): void => {
@@ -150,7 +153,7 @@ const logStart = (status: ProtectStatus, { cluster, deletions, schedule, ports }
     )
 }
 
-const STORE_ONLY_OPTIONS = ['every', 'keepDays', 'keepFull', 'allow', 'confirm'] as const
+const STORE_ONLY_OPTIONS = ['every', 'keepDays', 'keepFull', 'forgetTopic', 'allow', 'confirm'] as const
 
 /** Opens each pair when its first round needs it: a standby that is away must not keep backups from starting. */
 const protectPairs = async (

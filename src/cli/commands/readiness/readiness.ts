@@ -2,6 +2,7 @@
 // JSON, or metrics for Prometheus. The checks judge one survey, the platform's precautions, settings, certificates,
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
+import { listRestorableBackups } from '../../../backup/choose/history.ts'
 import { findMergedInto } from '../../../backup/read/links.ts'
 import { listVerifications } from '../../../backup/verify/results.ts'
 import { PROTECT_NAME_PATTERN } from '../../../backup/write/store-lock.ts'
@@ -86,7 +87,7 @@ const readFromStore = <T>(
 const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Promise<Known<BackupFacts>> =>
   readFromStore(invocation, async (store, signal) => {
     if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
-    const { scanBackupStore, listRestorableBackups } = await import('../../../backup/read/catalog.ts')
+    const { scanBackupStore } = await import('../../../backup/read/catalog.ts')
     const [listing, checks] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
     const last = listRestorableBackups(listing, clusterId.value).at(-1)
     const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))

@@ -1,3 +1,4 @@
+// Tells the chooser of backups (backup/choose) what a command knows of its cluster.
 import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
 import { explainReadFailure } from '../../../backup/choose/rebuild.ts'
 import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'

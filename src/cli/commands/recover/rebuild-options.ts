@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
 import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../../backup/choose/candidates.ts'
+import { withRebuildOmissions } from '../../../backup/choose/omissions.ts'
 import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../../backup/choose/rebuild.ts'
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
@@ -42,6 +43,7 @@ import { buildBackupCriteria } from './choose-backup.ts'
 interface RebuildFlags extends CommonOptions {
   readonly backup?: string
   readonly toTime?: Instant
+  readonly retainedOnly?: boolean
   readonly deployment?: readonly string[]
   readonly gone?: readonly (number | string)[]
 }
@@ -125,7 +127,7 @@ const NO_BACKUP: PinnedBackup = { backup: null }
 
 /** Throws the errors of `chooseRebuildBackup`. If everything is lost, prints the list of backups first. */
 const pinBackup = async (invocation: RebuildInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
-  const { backup: given, toTime = null } = invocation.options
+  const { backup: given, toTime = null, retainedOnly } = invocation.options
   // Without a store there is no backup, which is an error only if the operator asked for one.
   const chosen = given === undefined ? findBackupStore(invocation) : chooseBackupStore(invocation, given)
   if (chosen === null) return NO_BACKUP
@@ -135,11 +137,16 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
       given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
     const criteria = await buildBackupCriteria(invocation, world, chosen, { name, toTime, lost })
     try {
-      const { selected, all } = await chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal)
+      const keyring = await loadDecryptionKeys(chosen)
+      const { selected, all } = await chooseRebuildBackup(store, criteria, keyring, signal)
       printCandidates(invocation, all, selected, criteria)
-      return selected === null
-        ? NO_BACKUP
-        : { backup: buildFullRestoreOptions(chosen.where, selected, criteria.toTime), backupOf: selected.clusterId }
+      if (selected === null) return NO_BACKUP
+      const options = {
+        ...buildFullRestoreOptions(chosen.where, selected, criteria.toTime),
+        ...(retainedOnly && { retainedOnly }),
+      }
+      const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options
+      return { backup, backupOf: selected.clusterId }
     } catch (error) {
       if (error instanceof UnusableBackupError && lost) printCandidates(invocation, error.all, null, criteria)
       throw error

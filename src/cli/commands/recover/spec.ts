@@ -42,6 +42,7 @@ const SCENARIO_FLAGS = {
   '--group <name>': defineScenarioFlag('group'),
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
+  '--retained-only': defineScenarioFlag('retainedOnly'),
   '--deployment <path>': { ...defineScenarioFlag('deployment'), parse: collectRepeated },
 } as const
 

@@ -3,17 +3,14 @@ import * as age from 'age-encryption'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../../src/backup/format/encryption.ts'
 import type { ArchiveManifest, BackupChainLink } from '../../../../src/backup/format/manifest.ts'
-import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
-import { planPrune } from '../../../../src/backup/prune/plan.ts'
 import { createCatalogCache, findStandInName, scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { findChainRoute, openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { createReadLease } from '../../../../src/backup/read/read-leases.ts'
 import { toShardedPlanName } from '../../../../src/backup/shards/shard-files.ts'
 import { recordVerification } from '../../../../src/backup/verify/results.ts'
-import { KdrError } from '../../../../src/errors.ts'
 import { hasSameArchives } from '../../../../src/steps/restore/context.ts'
-import { days, hours, minutes, seconds } from '../../../../src/units.ts'
+import { hours, minutes, seconds } from '../../../../src/units.ts'
 import { type FakePartition, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { appendBatch, digestBatches, ProtectedStore } from '../../../helpers/protected-store.ts'
@@ -192,79 +189,6 @@ describe('replaced archives', () => {
       true,
       false,
     ])
-  })
-})
-
-describe('a merged full backup', () => {
-  const listLinks = async (name: string) =>
-    (await openBackupChain(store, name, null, NO_ABORT)).map(({ manifest }) => manifest.name)
-
-  it('carries the chain on, and leaves the old one to the retention rules', async () => {
-    const names = await backUp(5, days(1))
-    const [full] = await world.merge()
-    expect(full).toMatchObject({ type: 'full', records: 20, merged: { stands_for: { name: names[3] } } })
-    expect(await listLinks(names[4]!)).toEqual([full!.name, names[4]])
-    world.now += minutes(2)
-    expect(await world.deleteReplaced()).toEqual([])
-    const inventory = await readStoreInventory(store, NO_ABORT)
-    const plan = (inUse = [] as { backup: string; run: string }[]) =>
-      planPrune(inventory, { keepFull: 1, inUse }, world.now).chains.map(({ action, backups }) => [
-        action,
-        backups.length,
-      ])
-    expect(plan()).toEqual([
-      ['delete', 4],
-      ['keep', 2],
-    ])
-    expect(plan([{ backup: names[4]!, run: 'one' }])).toEqual([
-      ['keep', 4],
-      ['keep', 2],
-    ])
-    const { chains } = planPrune(inventory, { keepFull: 1, leased: [names[1]!] }, world.now)
-    expect(chains.map(({ action }) => action)).toEqual(['keep', 'keep'])
-  })
-
-  it('reports after an hour that it waits for the lock of the store', async () => {
-    await backUp(5, days(1))
-    const [began, stalls] = [world.now, [] as number[]]
-    world.clock.monotonic = () => world.now
-    world.clock.sleep = async () => {
-      world.now += minutes(10)
-    }
-    const locked = new KdrError('locked', { code: 'store-locked' })
-    world.store = {
-      ...store,
-      lease: (key, ...rest) =>
-        key === 'backups' && stalls.length === 0 ? Promise.reject(locked) : store.lease(key, ...rest),
-    }
-    const merged = await world.merge({}, { onStalled: () => stalls.push(world.now - began) })
-    expect([merged[0]?.type, stalls]).toEqual(['full', [hours(1)]])
-  })
-
-  it('leaves out old records that Kafka has deleted, but only for later backups', async () => {
-    const began = world.now
-    const names = await backUp(3, days(1))
-    orders.logStart = 15n
-    names.push(...(await backUp(2, days(1))))
-    const before = await world.restore(names[4]!)
-    expect(await world.merge({ dropExpiredBefore: began + hours(36) })).toMatchObject([
-      { merged: { dropped_records: 10 } },
-    ])
-    expect(await world.restore(names[4]!)).toEqual(before)
-    world.now += seconds(10)
-    const [next] = await backUp(1)
-    expect((await world.restore(next!)).records).toEqual({ 'orders-0': digestBatches(orders.batches.slice(2)) })
-  })
-
-  it('is written only when the chain has doubled, so a store without deletions grows linearly', async () => {
-    let fulls = 0
-    for (let day = 0; day < 12; day += 1) {
-      appendBatch(orders, 20_000)
-      await backUp(1, hours(23))
-      for (const { type, records } of await world.merge()) if (type === 'full') fulls += records
-    }
-    expect(fulls).toBeGreaterThan(0)
-    expect(fulls).toBeLessThanOrEqual(2 * Number(orders.highWatermark))
   })
 })
 

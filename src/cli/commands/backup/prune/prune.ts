@@ -1,3 +1,7 @@
+// kdr backup prune: deletes whole chains that the retention rule no longer keeps, and unfinished archives. It first
+// prints the plan with its reasons, as text or as JSON (docs/json.md). Then the operator approves it by typing the
+// store's name, or with --allow delete --confirm.
+import { describeOverdueChain } from '../../../../backup/prune/overdue.ts'
 import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts'
 import { planStorePrune } from '../../../../backup/prune/plan-store.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
@@ -26,10 +30,8 @@ export const spec = defineCommand({
   flags: {
     ...STORE_FLAG,
     ...KEEP_FLAGS,
-    '--forget-topic <glob>': {
-      help:
-        'also delete the last copy of matching topics, as tmp-*; orders@former: ' +
-        'only of a deleted topic that was recreated under the same name (repeatable)',
+    '--forget-chain <name>': {
+      help: 'also delete this chain, which stays beyond the rule as a last copy or because it is unreadable (repeatable)',
       parse: collectRepeated,
     },
     '-n, --dry-run': 'show the plan; delete nothing',
@@ -174,6 +176,7 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
       going,
       last: copies === going,
     })),
+    overdue: plan.overdue.map(({ name, bytes, why }) => ({ name, bytes, why })),
     notes: plan.notes,
     deleted: pruned?.removed.map(({ name }) => name) ?? [],
     locked: pruned?.locked ?? [],
@@ -186,7 +189,7 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
 const parsePrunePolicy = ({ options }: PruneInvocation, { settings: { keep } }: ChosenStore): PrunePolicy => {
   const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined, forgetTopic = [] } = options
   if (keepDays !== undefined || keepFull !== undefined)
-    return omitUndefined({ keepDays, keepFull, forget: forgetTopic })
+    return omitUndefined({ keepDays, keepFull, forget: forgetTopic, forgetChains: options.forgetChain })
   throw usageError(
     'no retention rule given',
     'add --keep-days 30, --keep-full 4 or both, or set backup: { keep: { days: 30, full: 4 } } in the configuration',
@@ -291,7 +294,8 @@ export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
       signal: interruption.signal,
     }
     const plan = await makePrunePlan(task)
-    if (terminal.format === 'text') printLines(terminal, formatPrunePlan(plan, terminal.columns))
+    const notes = [...plan.notes, ...plan.overdue.map((one) => describeOverdueChain(one, store.location, policy))]
+    if (terminal.format === 'text') printLines(terminal, formatPrunePlan({ ...plan, notes }, terminal.columns))
     const hasDeletions = listBackupRemovals(plan).length > 0
     if (hasDeletions && !options.dryRun) return approveAndPrune(invocation, task, plan)
     terminal.err(hasDeletions ? 'Dry run: nothing was deleted.' : 'Nothing to delete.')

@@ -5,15 +5,16 @@
 // a run id or --take-over. kdr does not touch the lock of any other run.
 import { isDeepStrictEqual } from 'node:util'
 import { withEarlierChain } from '../../../../backup/choose/earlier-chain.ts'
+import { chooseLatest, type LatestBackup } from '../../../../backup/choose/latest.ts'
+import { withOmissions } from '../../../../backup/choose/omissions.ts'
 import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../../../backup/read/catalog.ts'
-import { findEarlierIncarnations } from '../../../../backup/recover/earlier-incarnations.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../../../backup/restore/options.ts'
-import { listRestoreTargetNames } from '../../../../backup/topic-selection.ts'
 import type { EventSink } from '../../../../engine/events.ts'
 import type { RunResult } from '../../../../engine/interaction.ts'
 import { decodeJournalValue } from '../../../../engine/journal-values.ts'
-import { type ExitName, onCode, onKdrError, usageError } from '../../../../errors.ts'
+import { type ExitName, onCode, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../../../report/history.ts'
@@ -49,6 +50,7 @@ import {
   toBackupName,
   withStore,
 } from '../../../wiring/backup-store.ts'
+import { identifyCluster } from '../../../wiring/latest-backup.ts'
 import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
 import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
@@ -68,6 +70,7 @@ export const spec = defineCommand({
     '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
     '--topic-prefix <prefix>': 'put this before the name of every restored topic',
     '--to-time <time>': { help: 'go back to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
+    '--retained-only': 'leave out the records that retention or DeleteRecords had already removed from Kafka',
     '--existing <policy>': {
       help: 'what to do with topics that already hold records; recreate deletes them first',
       choices: ['refuse', 'recreate'],
@@ -124,6 +127,12 @@ type RestoreInvocation = InvocationOf<typeof spec>
  */
 type InterruptedRestore = { readonly resume: RunSummary } | { readonly takeOver: string } | null
 
+/** The notes on other backups change with every merge. */
+const isSameRestore = (journalled: unknown, options: RestoreOptions): boolean => {
+  const notes = { earlierTopics: null, otherBackups: null }
+  return isDeepStrictEqual({ ...(journalled as object), ...notes }, { ...options, ...notes })
+}
+
 const findRunSummary = (store: RunStore, run: string): RunSummary | null => {
   try {
     return readRunSummary(store, run)
@@ -154,7 +163,7 @@ export const findKilledRestore = async (
   if (
     past.folded === null ||
     past.folded.scenario !== RESTORE_RUNBOOK_ID ||
-    !isDeepStrictEqual(decodeJournalValue(past.folded.options), options)
+    !isSameRestore(decodeJournalValue(past.folded.options), options)
   )
     return null
   return { resume: past }
@@ -176,7 +185,7 @@ export const findDetachedRestore = async (
   const isSame = ({ copyOf, folded }: RunSummary): boolean =>
     copyOf === null &&
     folded?.identity === target.identity &&
-    isDeepStrictEqual(decodeJournalValue(folded.options), options)
+    isSameRestore(decodeJournalValue(folded.options), options)
   const same = listRunsOf(store, RESTORE_RUNBOOK_ID).find(isSame)
   return same !== undefined && isResumable(same) && (await hasPods(same.run)) ? same : null
 }
@@ -361,23 +370,20 @@ const resolveExistingBackup = async (store: BackupStoreReader, given: string, si
   return (await isLegacyArchive(store, name, signal)) ? name : (await findBackup(store, name, signal)).name
 }
 
-/** `latest` has only the newest topic of each name. A backup that kdr cannot read here fails in the run. */
-const withEarlierTopics = async (
+/** Adds what only the store can tell: the earlier chain for --to-time, and what `latest` lacks. */
+const completeFromStore = (
   chosen: ChosenStore,
   options: RestoreOptions,
+  latest: LatestBackup | null,
   signal: AbortSignal,
-): Promise<RestoreOptions> => {
-  const select = (topics: readonly string[]) => listRestoreTargetNames(topics, { ...options, topicPrefix: null })
-  const earlierTopics = await withStore(chosen, async (store) =>
-    findEarlierIncarnations(
-      { store, keyring: await loadDecryptionKeys(chosen) },
-      await findBackup(store, options.name, signal),
-      select,
-      signal,
-    ),
-  ).catch(onKdrError(signal, () => []))
-  return earlierTopics.length === 0 ? options : { ...options, earlierTopics }
-}
+): Promise<RestoreOptions> =>
+  withStore(chosen, async (store) => {
+    const source = await createArchiveSource(chosen, store, { whole: false, dryRun: true })
+    const pinned = await withEarlierChain(store, source, options, signal)
+    return latest === null
+      ? pinned
+      : withOmissions({ store, keyring: await loadDecryptionKeys(chosen) }, latest, pinned, signal)
+  })
 
 export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const { args, interruption, options } = invocation
@@ -398,9 +404,18 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const isCoordinator = !isWorker && (shard === undefined || shard.shard === 1)
   // Replaces `latest` by the exact name, so that a resumed run restores the same backup. Another shard takes the one
   // that is being restored.
-  const name = await withStore(chosen, async (store) =>
-    isCoordinator || given !== 'latest' ? resolveExistingBackup(store, given, interruption.signal) : given,
-  )
+  const takesLatest = toBackupName(given) === 'latest'
+  const request = {
+    identify: () => identifyCluster(invocation, (backup) => kdr('backup', 'restore', backup, parseRestoreScope(what))),
+    toTime: options.toTime ?? null,
+  }
+  const latest =
+    takesLatest && isCoordinator
+      ? await withStore(chosen, (store) => chooseLatest(store, request, interruption.signal))
+      : null
+  const name = takesLatest
+    ? (latest?.backup.name ?? 'latest')
+    : await withStore(chosen, (store) => resolveExistingBackup(store, given, interruption.signal))
   const damage = await withStore(chosen, (store) => describeKnownDamage(store, name, interruption.signal))
   if (damage !== null) printWrapped(invocation.terminal, `note: ${damage}`)
   const restore: RestoreOptions = {
@@ -416,20 +431,12 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
     bytesPerSecond: options.rate ?? null,
     acceptLossy: options.lossy === true,
     groups: options.groups !== false,
+    ...(options.retainedOnly === true && { retainedOnly: true }),
     ...(shard === undefined || shard.of === 1 ? {} : { shards: shard.of }),
     ...(pods === null ? {} : { pods }),
   }
   if (isCoordinator || shard === undefined) {
-    const { toTime } = restore
-    const pinned =
-      toTime === null
-        ? restore
-        : await withStore(chosen, async (store) => {
-            const source = await createArchiveSource(chosen, store, { whole: false, dryRun: true })
-            return withEarlierChain(store, source, restore, interruption.signal)
-          })
-    const takesLatest = toBackupName(given) === 'latest' && restore.what !== 'metadata' && toTime === null
-    const checked = takesLatest ? await withEarlierTopics(chosen, pinned, interruption.signal) : pinned
+    const checked = await completeFromStore(chosen, restore, latest, interruption.signal)
     return startRestore(invocation, chosen, checked, options.dryRun === true)
   }
   return (await import('./shard.ts')).runRestoreShard(

@@ -34,6 +34,7 @@ const LOAD_OPTION_FLAGS = {
   topics: '--topic',
   topicPrefix: '--topic-prefix',
   toTime: '--to-time',
+  retainedOnly: '--retained-only',
   offsets: '--offsets',
 } as const
 

@@ -1,6 +1,5 @@
 // kdr backup verify NAME: reads the whole chain that a restore would need and names every problem. A backup is intact
 // only if kdr has read and checked every byte. The exit code tells incomplete from corrupt.
-
 import { openIfLegacyArchive } from '../../../../backup/legacy/loose-archives.ts'
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
 import { createReadLease } from '../../../../backup/read/read-leases.ts'
@@ -33,13 +32,8 @@ import {
   throttleProgress,
 } from '../../../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../../../output/text.ts'
-import {
-  type ChosenStore,
-  chooseBackupStore,
-  loadDecryptionKeys,
-  resolveBackupName,
-  withStore,
-} from '../../../wiring/backup-store.ts'
+import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../../wiring/backup-store.ts'
+import { resolveBackupToRead } from '../../../wiring/latest-backup.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { BACKUP_ARGUMENT, WORKERS_FLAG } from '../flags.ts'
 import { type BackupVerificationJson, printBackupVerification } from './output.ts'
@@ -161,7 +155,7 @@ const chooseBackupToVerify = async (
   worker: VerifyWorker | null,
 ): Promise<string> => {
   const { signal } = invocation.interruption
-  const choose = (): Promise<string> => resolveBackupName(store, invocation.args[0] ?? '', signal)
+  const choose = (): Promise<string> => resolveBackupToRead(invocation, store, 'verify')
   if (worker === null) return choose()
   return agreeOnBackupToVerify(store, worker, choose, (await openLocalState(invocation.env)).clock.now(), signal)
 }

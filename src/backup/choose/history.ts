@@ -1,0 +1,117 @@
+// The choice among the backups of a listing, for restores, recoveries, verifications, readiness and kdr protect. Pure.
+// It goes by cluster, by the former ids of that cluster, and by the order in which the backups were made.
+import { groupBy, unique } from '../../collections.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { findFormerClusterId, getGeneration, isSavedCopy } from '../read/chain-ids.ts'
+import {
+  type BackupDamage,
+  type BackupListing,
+  findIncompleteLinks,
+  getOriginal,
+  linkBackups,
+  listChain,
+} from '../read/links.ts'
+import { PROTECT_NAME_PATTERN } from '../write/store-lock.ts'
+
+/** The time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
+export const parseBackupNameTime = (name: string): Instant => {
+  const [, year, month, day, hour, minute, second] = /_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)/.exec(name) ?? []
+  return year === undefined ? Number.NaN : parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
+}
+
+/**
+ * The id of each rebuilt cluster, with the one that it had before. A cluster that went on making backups was copied,
+ * not replaced.
+ */
+export const mapFormerClusters = (backups: readonly BackupManifest[]): ReadonlyMap<string | null, string> => {
+  const formers = new Map<string | null, string>()
+  for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
+    const former = findFormerClusterId(own)
+    const end = backups.findLastIndex(({ cluster_id }) => cluster_id === former)
+    if (former !== null && end < backups.indexOf(own[0] as BackupManifest)) formers.set(id, former)
+  }
+  return formers
+}
+
+/** The backups of a cluster, also those from before its rebuilds. Oldest first. */
+export const listClusterHistory = (
+  backups: readonly BackupManifest[],
+  clusterId: string | null,
+): readonly BackupManifest[] => {
+  const [formers, ids] = [mapFormerClusters(backups), new Set([clusterId])]
+  // The loop also visits what it adds.
+  for (const id of ids) ids.add(formers.get(id) ?? id)
+  return backups.filter(({ cluster_id }) => ids.has(cluster_id))
+}
+
+/** The clusters of which the store has topics, without those that a rebuilt one has replaced. */
+export const listPresentClusters = (backups: readonly BackupManifest[]): readonly (string | null)[] => {
+  const filled = backups.filter((one) => one.topics > 0 && !isSavedCopy(one))
+  const replaced = new Set<string | null>(mapFormerClusters(filled).values())
+  return unique(filled.map(({ cluster_id }) => cluster_id)).filter((id) => !replaced.has(id))
+}
+
+/** The backups of one cluster whose whole chain is complete and can be read now. Oldest first. */
+export const listRestorableBackups = (
+  listing: BackupListing,
+  clusterId: string | null,
+  links = linkBackups(listing),
+): readonly BackupManifest[] => {
+  const incomplete = findIncompleteLinks(listing.backups, links)
+  const isRestorable = (one: BackupManifest): boolean =>
+    getBackupStatus(one) === 'complete' && !incomplete.has(one.name) && links.isUsable(one.name) && !isSavedCopy(one)
+  return listing.backups.filter((one) => one.cluster_id === clusterId && isRestorable(one))
+}
+
+export interface LatestChoice {
+  /** null: no backup can be read. */
+  readonly backup: BackupManifest | null
+  /** The later backups that cannot be read, the newest first. */
+  readonly passedOver: readonly BackupDamage[]
+}
+
+/**
+ * The newest of `among` that has its whole chain and all its parts. It may be incomplete: then it has gaps, but an older
+ * backup would lack all later records. Damage that a verification has found does not make it an older one: the command
+ * must say so, and a repaired archive must be found again.
+ */
+export const chooseLatestBackup = ({ backups, damaged }: BackupListing, among = backups): LatestChoice => {
+  const listed = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
+  const usable = among.filter(({ name }) => listed.isUsable(name))
+  const found = usable.findLast((one) => !isSavedCopy(one)) ?? usable.at(-1)
+  const original = found && getOriginal(found).name
+  const best = linkBackups({ backups, damaged }).findStandIn(original ?? '')
+  const reasons = new Map([...listed.broken, ...damaged.map(({ name, why }) => [name, why] as const)])
+  const later = among
+    .slice(found === undefined ? 0 : among.indexOf(found))
+    .filter((one) => !isSavedCopy(one) && getOriginal(one).name !== original)
+  // An unreadable manifest file does not tell its cluster.
+  const [named, since] = [new Set(backups.map(({ name }) => name)), found === undefined ? 0 : parseInstant(found.date)]
+  const unknown = damaged.filter(({ name }) => !named.has(name) && parseBackupNameTime(name) > since)
+  return {
+    backup: (best !== undefined && listed.isUsable(best.name) ? best : found) ?? null,
+    passedOver: [...later, ...unknown].map(({ name }) => ({ name, why: reasons.get(name) ?? '' })).reverse(),
+  }
+}
+
+/**
+ * The end of the chain that was going on at this time, if the chain of `latest` began later. That one lacks what Kafka
+ * had deleted or compacted by its start.
+ */
+export const findChainEndCovering = (
+  listing: BackupListing,
+  latest: BackupManifest,
+  time: Instant,
+): BackupManifest | undefined => {
+  const links = linkBackups(listing)
+  const hasBegun = (last: BackupManifest) => parseInstant((listChain(last, links)[0] as BackupManifest).date) <= time
+  if (hasBegun(latest)) return undefined
+  const usable = listClusterHistory(listing.backups, latest.cluster_id).filter(({ name }) => links.isUsable(name))
+  return (
+    Array.from(groupBy(usable.toReversed(), ({ chain }) => chain.id).values(), ([last]) => last as BackupManifest)
+      // Without a generation, a chain may have only some topics.
+      .filter((last) => getGeneration(last) > 0 || PROTECT_NAME_PATTERN.test(last.name))
+      .find((last) => parseInstant(last.date) >= time && hasBegun(last))
+  )
+}

@@ -1,0 +1,93 @@
+// What `latest` means for a command: the newest readable backup of the right cluster, and what kdr passed over for it.
+import { compact, unique } from '../../collections.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Instant, parseInstant, plural } from '../../units.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { findBackup, requireLatestBackup, scanBackupStore } from '../read/catalog.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
+import type { BackupListing } from '../read/links.ts'
+import type { NotRestoredItem } from '../restore/options.ts'
+import { type BackupCriteria, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
+import { findChainEndCovering, type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
+
+export interface TargetCluster extends Pick<BackupCriteria, 'endpoints' | 'command'> {
+  readonly id: string | null
+}
+
+interface LatestRequest {
+  /** Called only for a store with several clusters. null: the command is about none, and takes the newest backup. */
+  identify(): Promise<TargetCluster | null>
+  readonly toTime?: Instant | null
+}
+
+export interface LatestBackup extends LatestChoice {
+  readonly backup: BackupManifest
+  readonly listing: BackupListing
+  /** The number of other clusters in the store. */
+  readonly otherClusters: number
+}
+
+/** The target's own id; else that of the only cluster, or of the one that had its addresses. undefined: any. */
+const chooseCluster = async (
+  store: BackupStoreReader,
+  { backups }: BackupListing,
+  { identify }: LatestRequest,
+  signal: AbortSignal,
+): Promise<string | null | undefined> => {
+  const ids = unique(backups.filter((one) => one.topics > 0 && !isSavedCopy(one)).map(({ cluster_id }) => cluster_id))
+  const target = ids.length > 1 ? await identify() : null
+  if (target !== null && ids.includes(target.id)) return target.id
+  const present = listPresentClusters(backups)
+  if (present.length <= 1) return present[0]
+  if (target === null) return undefined
+  const criteria = { ...target, name: null, toTime: null, answering: null, now: 0 }
+  const listed = (await listRebuildCandidates(store, signal)).filter(({ clusterId }) => present.includes(clusterId))
+  return (await filterOwnBackups({ store, criteria, opener: null, signal }, listed))[0]?.clusterId
+}
+
+/** Throws `no-such-backup` (exit 23), `several-clusters` (exit 2), and the store's errors. */
+export const chooseLatest = async (
+  store: BackupStoreReader,
+  request: LatestRequest,
+  signal: AbortSignal,
+): Promise<LatestBackup> => {
+  const listing = await scanBackupStore(store, signal)
+  const id = await chooseCluster(store, listing, request, signal)
+  const among = id === undefined ? listing.backups : listClusterHistory(listing.backups, id)
+  const { backup, passedOver } = requireLatestBackup(store.location, listing, among)
+  const { toTime = null } = request
+  return {
+    backup: (toTime === null ? undefined : findChainEndCovering(listing, backup, toTime)) ?? backup,
+    passedOver: toTime !== null && parseInstant(backup.date) >= toTime ? [] : passedOver,
+    listing,
+    otherClusters: listPresentClusters(listing.backups).filter((other) => other !== (id ?? backup.cluster_id)).length,
+  }
+}
+
+/** `findBackup` for a command on the cluster with this id. */
+export const findClusterBackup = async (
+  store: BackupStoreReader,
+  which: string,
+  id: string | null,
+  signal: AbortSignal,
+): Promise<BackupManifest> => {
+  if (which !== 'latest') return findBackup(store, which, signal)
+  const target = { id, endpoints: [], command: (name: string) => name }
+  return (await chooseLatest(store, { identify: async () => target }, signal)).backup
+}
+
+export const describePassedOver = ({ backup, passedOver }: LatestBackup): readonly NotRestoredItem[] =>
+  passedOver.slice(0, 1).map(({ name, why }) => ({
+    what: `the records after ${backup.date}`,
+    why:
+      `kdr takes ${backup.name}, because it cannot read ${plural(passedOver.length, 'later backup')}; ` +
+      `${name}: ${why}`,
+  }))
+
+export const describeOtherClusters = ({ backup, otherClusters }: LatestBackup): readonly NotRestoredItem[] =>
+  compact([
+    otherClusters > 0 && {
+      what: `the backups of ${plural(otherClusters, 'other cluster')}`,
+      why: `the store has several clusters, and ${backup.name} is the latest backup of cluster ${backup.cluster_id}`,
+    },
+  ])

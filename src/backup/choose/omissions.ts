@@ -1,0 +1,252 @@
+// Finds what a store has of a cluster and its latest backup lacks. Backups go on during a disaster, so a topic that went
+// shortly before that backup may be part of it, and makes a restore incomplete. kdr only names the rest.
+import { compact, groupBy, omitUndefined, sumBy } from '../../collections.ts'
+import { KdrError, onCode } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
+import { type BackupManifest, GAP_REASON_DELETED } from '../format/manifest.ts'
+import { findReplacedNames } from '../merge/replaced-archives.ts'
+import { isRestoredTopic } from '../protect/lost-cluster.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { orderBackups } from '../read/chain-ids.ts'
+import { type BackupListing, linkBackups } from '../read/links.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import { hasAnyRecord, readFirstRecords } from '../recover/compare-records.ts'
+import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
+import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
+import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
+import { listClusterHistory } from './history.ts'
+import { describeOtherClusters, describePassedOver, type LatestBackup } from './latest.ts'
+
+/** Long enough to reach the backup before, also with one a night. */
+const DISASTER_WINDOW_MS = hours(36)
+/** For further topics, kdr does not read records to see whether they were restored. */
+const MAX_RESTORE_CHECKS = 20
+const PARALLEL_CHAINS = 4
+
+/** A topic of one id, with the sums of its offsets. */
+interface TopicExtent {
+  readonly topic: string
+  readonly start: number
+  readonly end: number
+}
+
+/** By name and id. */
+type TopicExtents = ReadonlyMap<string, TopicExtent>
+
+/** A topic in one chain. */
+interface TopicLife extends TopicExtent {
+  readonly key: string
+  readonly last: BackupManifest
+  readonly at: Instant
+}
+
+/** null: the manifest cannot be read. */
+const readTopics = async (store: BackupStoreReader, { name, type }: BackupManifest, signal: AbortSignal) => {
+  const pair = await loadManifestPair(store, name, signal).catch(
+    onCode(
+      null,
+      'archive-corrupt',
+      'format-unknown',
+      'no-such-backup',
+      'no-such-object',
+      'object-archived',
+      'store-denied',
+    ),
+  )
+  if (pair === null) return null
+  const [extents, halfRead] = [new Map<string, TopicExtent>(), new Set<string>()]
+  for (const { topic, topicId, start, end, gaps } of pair.manifest.partitions) {
+    const key = `${topic} ${topicId}`
+    const sum = extents.get(key) ?? { start: 0, end: 0 }
+    extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
+    if (type === 'full' && gaps.some(({ why }) => why.startsWith(GAP_REASON_DELETED))) halfRead.add(key)
+  }
+  for (const key of halfRead) extents.delete(key)
+  return { extents, leftOut: new Set(pair.manifest.left_out.map(({ topic }) => topic)) }
+}
+
+/**
+ * Bisects a chain. An id never returns. So if two backups have the same topics, and those between them have as many,
+ * these have the same ones, too.
+ */
+const listTopicLives = async (
+  store: BackupStoreReader,
+  chain: ReturnType<typeof orderBackups>,
+  signal: AbortSignal,
+): Promise<readonly TopicLife[]> => {
+  const lives = new Map<string, TopicLife & { readonly index: number }>()
+  const read = async (index: number): Promise<TopicExtents | undefined> => {
+    const { backup: last, at } = chain[index] as (typeof chain)[number]
+    const extents = (await readTopics(store, last, signal))?.extents
+    for (const [key, extent] of extents ?? []) {
+      const seen = { ...extent, key, last, at, index }
+      const known = lives.get(key) ?? seen
+      lives.set(key, { ...(known.index > index ? known : seen), start: Math.min(known.start, seen.start) })
+    }
+    return extents
+  }
+  const bisect = async (from: number, to: number, first?: TopicExtents, last?: TopicExtents): Promise<void> => {
+    const isSame =
+      chain.slice(from, to + 1).every(({ backup }) => backup.topics === first?.size) &&
+      [...(first?.keys() ?? [])].every((key) => last?.has(key))
+    if (isSame || to - from < 2) return
+    const middle = Math.floor((from + to) / 2)
+    const between = await read(middle)
+    await bisect(from, middle, first, between)
+    await bisect(middle, to, between, last)
+  }
+  const first = await read(0)
+  if (chain.length > 1) await bisect(0, chain.length - 1, first, await read(chain.length - 1))
+  return [...lives.values()]
+}
+
+/** The topics up to `latest`, once for each chain, the newest first. */
+const readHistory = async (
+  store: BackupStoreReader,
+  listing: BackupListing,
+  latest: BackupManifest,
+  signal: AbortSignal,
+) => {
+  const skipped = new Set([
+    ...findReplacedNames(listing, linkBackups(listing)),
+    ...listing.damaged.map(({ name }) => name),
+  ])
+  const all = orderBackups(listClusterHistory(listing.backups, latest.cluster_id))
+  const history = all.slice(0, all.findIndex(({ backup }) => backup.name === latest.name) + 1)
+  const chains = groupBy(
+    history.filter(({ backup }) => !skipped.has(backup.name)),
+    ({ backup }) => backup.chain.id,
+  )
+  const lives =
+    history.length < 2
+      ? []
+      : await mapConcurrently([...chains.values()], PARALLEL_CHAINS, (chain) => listTopicLives(store, chain, signal))
+  return { lives: lives.flat().sort((one, other) => other.at - one.at), end: history.at(-1)?.at ?? 0 }
+}
+
+/** The records of the incarnation before the latest one; 0 if the latest one was restored from an earlier one. */
+const countLackingRecords = async (
+  opened: OpenedStore,
+  topic: string,
+  latest: BackupManifest,
+  earlier: readonly TopicLife[],
+  signal: AbortSignal,
+): Promise<number | null> => {
+  try {
+    const firsts = await readFirstRecords(await openStoredTopic(opened, latest.name, topic, signal), signal)
+    let count = 0
+    for (const { last } of earlier.slice(0, MAX_RESTORE_CHECKS)) {
+      const stored = await openStoredTopic(opened, last.name, topic, signal)
+      if (await hasAnyRecord(stored, firsts, signal)) return 0
+      count ||= sumBy(stored.partitions, ({ records }) => records)
+    }
+    return count
+  } catch (error) {
+    signal.throwIfAborted()
+    if (error instanceof KdrError) return null
+    throw error
+  }
+}
+
+const describeRecreated = ({ topic, last }: TopicLife, count: number | null): NotRestoredItem => ({
+  what: `an earlier topic ${topic}`,
+  why: [
+    `${topic} was deleted and created again after ${formatInstant(parseInstant(last.date))}`,
+    `${last.name} has the old one${count === null ? '' : `, with ${count} records`}`,
+    `${kdr('recover', 'topic', topic)} brings back both`,
+  ].join('; '),
+})
+
+const describeDeleted = ({ topic, last }: TopicLife): NotRestoredItem => ({
+  what: `topic ${topic}`,
+  why:
+    `${topic} was deleted after ${last.date}; ` +
+    `to bring it back: ${kdr('backup', 'restore', last.name, 'all', '--topic', topic)}`,
+})
+
+/** One item for many topics. */
+const summarize = (lives: readonly TopicLife[], what: (topics: string) => string): NotRestoredItem | undefined =>
+  lives[0] && {
+    what: what(
+      joinTruncated(
+        lives.map(({ topic }) => topic),
+        10,
+      ),
+    ),
+    why: `only in earlier backups, such as ${lives[0].last.name}`,
+  }
+
+/** `selection`: the topics that the restore is asked for. Throws the store's errors. */
+export const findOmittedTopics = async (
+  opened: OpenedStore,
+  { backup: latest, listing }: Pick<LatestBackup, 'backup' | 'listing'>,
+  selection: Pick<RestoreOptions, 'topics'>,
+  signal: AbortSignal,
+) => {
+  const { lives, end } = await readHistory(opened.store, listing, latest, signal)
+  const now = lives.length === 0 ? null : await readTopics(opened.store, latest, signal)
+  const lacks: NotRestoredItem[] = []
+  if (now === null) return { lacks, notes: [] }
+  const present = new Map(Array.from(now.extents, ([key, extent]) => [extent.topic, { ...extent, key }]))
+  const matches = createTopicMatcher(selection)
+  const wanted = lives.filter(({ topic }) => matches(topic) && isRestoredTopic(topic) && isSelectedForBackup(topic, []))
+  const [old, leftOut, expired]: [TopicLife[], TopicLife[], TopicLife[]] = [[], [], []]
+  for (const [topic, same] of groupBy(wanted, (life) => life.topic)) {
+    const current = present.get(topic)
+    const own = same.find(({ key, last }) => key === current?.key && last.chain.id === latest.chain.id)
+    expired.push(...same.filter(({ key, start }) => key === own?.key && start < own.start).slice(0, 1))
+    // A restore into a rebuilt cluster gives every topic a new id.
+    const wasRestored = (life: TopicLife) =>
+      life.last.cluster_id !== latest.cluster_id && (current?.end ?? 0) >= life.end
+    const earlier = same.filter((life) => life.key !== current?.key && life.end > life.start && !wasRestored(life))
+    const [gone] = earlier
+    if (gone === undefined) continue
+    if (now.leftOut.has(topic)) leftOut.push(gone)
+    else if (end - gone.at > DISASTER_WINDOW_MS) old.push(gone)
+    else if (current === undefined) lacks.push(describeDeleted(gone))
+    else {
+      const count =
+        lacks.length < MAX_RESTORE_CHECKS ? await countLackingRecords(opened, topic, latest, earlier, signal) : null
+      if (count !== 0) lacks.push(describeRecreated(gone, count))
+    }
+  }
+  const notes = compact([
+    summarize(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
+    summarize(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),
+    summarize(expired, (topics) => `records of ${topics} that Kafka had deleted before this chain began`),
+  ])
+  return { lacks, notes }
+}
+
+/** The options of a restore of `latest`, with all that the store has and the restore lacks. */
+export const withOmissions = async (
+  opened: OpenedStore,
+  latest: LatestBackup,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RestoreOptions> => {
+  const restoresPresent = options.what !== 'metadata' && options.toTime === null
+  const topics = restoresPresent ? await findOmittedTopics(opened, latest, options, signal) : { lacks: [], notes: [] }
+  const [earlierTopics, otherBackups] = [
+    [...describePassedOver(latest), ...topics.lacks],
+    [...describeOtherClusters(latest), ...topics.notes],
+  ].map((items) => (items.length === 0 ? undefined : items))
+  return { ...options, ...omitUndefined({ earlierTopics, otherBackups }) }
+}
+
+/** The same for the backup that `chooseRebuildBackup` has taken. Its table names what it has passed over. */
+export const withRebuildOmissions = async (
+  opened: OpenedStore,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<RestoreOptions> => {
+  const listing = await scanBackupStore(opened.store, signal)
+  const backup = listing.backups.find(({ name }) => name === options.name)
+  return backup === undefined
+    ? options
+    : withOmissions(opened, { backup, listing, passedOver: [], otherClusters: 0 }, options, signal)
+}

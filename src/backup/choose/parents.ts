@@ -1,0 +1,138 @@
+// Finds the backups that an incremental one could continue: the last of each chain, the best first. Skips chains that
+// would fail only at a restore: with a backup that is missing, damaged, archived, or encrypted for other keys.
+import { compact, groupBy, unique } from '../../collections.ts'
+import { errorMessage, hasCode, onCode, onKdrError } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { parseInstant } from '../../units.ts'
+import { type ArchiveEncrypter, formatRecipients, joinRecipients } from '../format/encryption.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import {
+  type CatalogCache,
+  createCatalogCache,
+  outlineArchive,
+  type ParentBackup,
+  readOutline,
+  scanBackupStore,
+} from '../read/catalog.ts'
+import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
+import {
+  type ChainLinks,
+  findBrokenChainLink,
+  findIncompleteLinks,
+  getOriginal,
+  linkBackups,
+  listChain,
+} from '../read/links.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { tryKeys } from '../read/try-keys.ts'
+
+const describeKeys = (keys: string): string =>
+  keys === '' ? 'not encrypted' : `encrypted for ${formatRecipients(keys.split(','))}`
+
+/** Names the first archive that needs other keys than a new backup; null if none does. Throws as `openArchive` does. */
+export const findKeyChange = async (
+  { store, cache }: { readonly store: BackupStoreReader; readonly cache: CatalogCache },
+  archives: readonly BackupManifest[],
+  encryption: ArchiveEncrypter | null,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const present = joinRecipients(encryption)
+  for (const archive of archives) {
+    const { keys, identity } = await readOutline(store, archive, cache, signal)
+    if (keys !== present)
+      return `${archive.name} is ${describeKeys(keys)}, but new backups are ${describeKeys(present)}`
+    if (identity === undefined || encryption?.keyring === undefined) continue
+    if (!cache.identities.has(identity)) {
+      const opened = await openArchive(store, archive.name, encryption.keyring, signal)
+      cache.identities.set(identity, await tryKeys([opened], signal).then(() => true, onCode(false, 'wrong-key')))
+    }
+    if (cache.identities.get(identity) === false) return `${archive.name} has another passphrase`
+  }
+  return null
+}
+
+/**
+ * The most chains that kdr checks. In older ones, retention has usually deleted the records after their end, and kdr
+ * may have to read each chain completely.
+ */
+const MAX_CHAINS_CHECKED = 8
+
+/**
+ * Moves a complete chain before a newer one that lacks something, if it began after that lack. kdr protect keeps the
+ * flawed chain the newest, also while a full backup runs that should replace it.
+ */
+const preferCompleteChains = (
+  chains: readonly (readonly BackupManifest[])[],
+  links: ChainLinks,
+): ReadonlySet<readonly BackupManifest[]> => {
+  const incomplete = findIncompleteLinks(chains.length > 1 ? chains.flat() : [], links)
+  const findLack = (chain: readonly BackupManifest[]) => incomplete.get(chain.at(-1)?.name ?? '')
+  const listReplacements = (lack: BackupManifest) => {
+    // A merged archive has the date of its last member.
+    const since = parseInstant(((lack.merged && links.parents.get(lack.name)) ?? lack).date)
+    return chains.filter((one) => findLack(one) === undefined && parseInstant((one[0] as BackupManifest).date) > since)
+  }
+  return new Set(
+    chains.flatMap((chain) => {
+      const lack = findLack(chain)
+      return lack === undefined ? [chain] : [...listReplacements(lack), chain]
+    }),
+  )
+}
+
+/** A chain has ended once a later one has an increment. To continue it would put new backups before older ones. */
+const hasEnded = (last: BackupManifest, ends: readonly BackupManifest[]): boolean =>
+  getGeneration(last) > 0 &&
+  ends.some((other) => other !== last && other.chain.sequence > 0 && getGeneration(other) >= getGeneration(last))
+
+/** A new full backup takes over from the chain that went on while it ran, unless it lacks more than that one. */
+const preferNewChain = (ends: readonly BackupManifest[]): readonly BackupManifest[] => {
+  const [newest] = ends.toSorted((one, other) => getGeneration(other) - getGeneration(one))
+  const isNoWorse = newest?.status === 'complete' || ends[0]?.status === 'incomplete'
+  return newest?.chain.sequence === 0 && isNoWorse ? unique([newest, ...ends]) : ends
+}
+
+export interface ParentSearch {
+  readonly clusterId: string
+  readonly encryption: ArchiveEncrypter | null
+  /** The new backup is of every topic. */
+  readonly isWhole: boolean
+}
+
+/** Each backup that could be continued, or a text that says why its chain cannot go on. */
+export async function* listParentCandidates(
+  ports: { readonly store: BackupStoreReader; readonly cache?: CatalogCache },
+  { clusterId, encryption, isWhole }: ParentSearch,
+  signal: AbortSignal,
+): AsyncGenerator<ParentBackup | string> {
+  const { store, cache = createCatalogCache() } = ports
+  const listing = await scanBackupStore(store, signal, cache)
+  const links = linkBackups(listing)
+  const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} is damaged: ${why}`]))
+  const own = listing.backups.filter((one) => one.cluster_id === clusterId && !isSavedCopy(one))
+  const ends = compact(Array.from(groupBy(own.toReversed(), (one) => one.chain.id).values(), ([last]) => last))
+  const open = ends.filter((last) => !hasEnded(last, ends))
+  const chains = (isWhole ? preferNewChain(open) : open)
+    .slice(0, MAX_CHAINS_CHECKED)
+    .map((last) => listChain(links.findStandIn(getOriginal(last).name) as BackupManifest, links))
+  for (const chain of preferCompleteChains(chains, links)) {
+    const backupManifest = chain.at(-1) as BackupManifest
+    const openParent = async (): Promise<ParentBackup | string> => {
+      const parent = {
+        backupManifest,
+        manifest: (await openArchive(store, backupManifest.name, null, signal)).manifest,
+      }
+      outlineArchive(parent, cache)
+      // A single backup cannot open thousands of archives, each with a passphrase that takes 1 s.
+      const checked = ports.cache === undefined ? compact([chain[0], backupManifest]) : chain
+      return (await findKeyChange({ store, cache }, checked, encryption, signal)) ?? parent
+    }
+    const explain = (error: unknown): string => {
+      if (hasCode(error, 'store-unreachable')) throw error
+      return `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`
+    }
+    yield findBrokenChainLink(chain, links) ??
+      chain.map(({ name }) => damage.get(name)).find((why) => why !== undefined) ??
+      (await openParent().catch(onKdrError(signal, explain)))
+  }
+}

@@ -1,0 +1,122 @@
+// Ends chains: kdr protect reads the whole cluster again, while the increments of the old chain go on. The next one then
+// continues the new full backup. Only that way do erased values and expired records ever leave the store.
+import { sumBy } from '../../collections.ts'
+import { days, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
+import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
+import type { BackupEvent } from '../create/options.ts'
+import { type ArchiveManifest, type BackupManifest, GAP_REASON_DELETED } from '../format/manifest.ts'
+import { getGeneration } from '../read/chain-ids.ts'
+import { listChain } from '../read/links.ts'
+import { openArchive } from '../read/read-archive.ts'
+import { buildProtectBackupName } from '../write/store-lock.ts'
+import { type BackupRounds, heldBackError, listReadFailures } from './backup-rounds.ts'
+import { describeClusterLoss, measureCluster } from './lost-cluster.ts'
+import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
+import type { ProtectedStoreView } from './store-view.ts'
+
+const MIN_CHAIN_AGE_MS = days(1)
+const FIRST_RETRY_MS = minutes(10)
+const MAX_RETRY_MS = hours(6)
+
+/** Why the chain should end now; null if it may go on. By size alone, a store without deletions grows linearly. */
+export const findRenewalReason = (
+  [full, ...increments]: readonly BackupManifest[],
+  keepDays: number | undefined,
+  now: Instant,
+): string | null => {
+  const age = full === undefined ? 0 : Math.abs(now - parseInstant(full.date))
+  if (full === undefined || age < MIN_CHAIN_AGE_MS) return null
+  if (sumBy(increments, ({ bytes }) => bytes) >= full.bytes) return `the increments have outgrown ${full.name}`
+  if (keepDays === undefined) return null
+  if (full.merged !== undefined) return `${full.name} was merged from older backups`
+  return age >= days(keepDays) ? `${full.name} is older than ${plural(keepDays, 'day')}` : null
+}
+
+/** Why the new full backup is worse than the last backup of the old chain; null if it is not. */
+const findSetback = (full: ArchiveManifest, last: ArchiveManifest): string | null => {
+  const read = full.partitions.filter(({ gaps }) => !gaps.some(({ why }) => why.startsWith(GAP_REASON_DELETED)))
+  const loss = describeClusterLoss(
+    measureCluster(last.cluster_id, last.partitions),
+    measureCluster(full.cluster_id, read),
+    false,
+  )
+  return loss ?? (last.status === 'complete' ? listReadFailures(full)[0] : null) ?? null
+}
+
+export class ChainRenewer {
+  isRunning = false
+  readonly #setup: ProtectSetup
+  readonly #status: ProtectStatus
+  readonly #view: ProtectedStoreView
+  #failure: { readonly error: unknown; readonly at: Instant; readonly backoff: number } | null = null
+
+  constructor(setup: ProtectSetup, status: ProtectStatus, view: ProtectedStoreView) {
+    this.#setup = setup
+    this.#status = status
+    this.#view = view
+  }
+
+  /** Makes a full backup if one is due. Between two attempts, throws the error of the last one. */
+  async renew({ clusterId, formerClusterId }: BackupRounds, signal: AbortSignal): Promise<void> {
+    const [
+      {
+        ports: { clock },
+        deletions,
+      },
+      view,
+    ] = [this.#setup, this.#view]
+    await view.refresh(signal)
+    const last = await view.findLastWhole({ id: clusterId, formerId: clusterId, brokers: [] }, signal)
+    const why = last && findRenewalReason(listChain(last, view.links), deletions?.policy?.keepDays, clock.now())
+    if (last === null || why === null || this.#hasSuccessor(last)) {
+      this.#failure = null
+      return
+    }
+    const failure = this.#failure
+    if (failure !== null && !hasElapsed(clock, failure.at, failure.backoff)) throw failure.error
+    this.#status.log('info', `beginning a new chain, while the old one goes on: ${why}`)
+    this.isRunning = true
+    try {
+      await this.#writeFullBackup(last, formerClusterId, signal)
+    } catch (error) {
+      const backoff = failure === null ? FIRST_RETRY_MS : Math.min(MAX_RETRY_MS, 2 * failure.backoff)
+      this.#failure = { error, at: clock.now(), backoff }
+      throw error
+    } finally {
+      this.isRunning = false
+    }
+  }
+
+  /** A full backup is under way, or waits for its first increment. */
+  #hasSuccessor(last: BackupManifest): boolean {
+    const isSuccessor = (one: BackupManifest): boolean =>
+      one.cluster_id === last.cluster_id &&
+      getGeneration(one) > getGeneration(last) &&
+      !hasElapsed(this.#setup.ports.clock, parseInstant(one.date), MIN_CHAIN_AGE_MS)
+    return this.#status.runningFull !== null || this.#view.listing.backups.some(isSuccessor)
+  }
+
+  async #writeFullBackup(last: BackupManifest, formerClusterId: string | null, signal: AbortSignal): Promise<void> {
+    const [{ options, ports }, status] = [this.#setup, this.#status]
+    const began = ports.clock.now()
+    const { manifest: before } = await openArchive(ports.store, last.name, null, signal)
+    const supervisor: BackupSupervisor = {
+      approvePlan: async () => buildProtectBackupName('full', ports.clock.now()),
+      approveManifest: (full) => {
+        const setback = status.state === 'paused' ? 'the cluster has lost its data' : findSetback(full, before)
+        if (setback !== null) throw heldBackError(`kdr stays with the old chain: ${setback}`)
+      },
+      getFormerClusterId: () => formerClusterId,
+    }
+    const onEvent = (event: BackupEvent) => event.type === 'note' && status.log('detail', event.text)
+    const backup = await createBackup(
+      { ...options, type: 'full' },
+      { ...ports, cache: this.#view.cache },
+      onEvent,
+      signal,
+      supervisor,
+    )
+    status.counts.backups += 1
+    status.report({ type: 'protect.backup', backup, took: ports.clock.now() - began })
+  }
+}

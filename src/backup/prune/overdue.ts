@@ -1,0 +1,109 @@
+// Finds what a store keeps beyond its retention rule. Pure. kdr deletes none of it by itself: it is a last copy, or kdr
+// cannot tell what it has. But erased values stay in it, so the operator must know of it, and can let it go.
+import { groupBy, sumBy } from '../../collections.ts'
+import { usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { days, formatBytes, type Instant, parseInstant } from '../../units.ts'
+import { parseBackupNameTime } from '../choose/history.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import type { StoredChain, StoreInventory } from './inventory.ts'
+import type { KeepReasons, PrunePolicy } from './retention-rules.ts'
+
+export interface OverdueChain {
+  /** The name of its first backup. */
+  readonly name: string
+  readonly bytes: number
+  readonly why: string
+  /** The names of all its backups. */
+  readonly backups: readonly string[]
+}
+
+interface KeptBackups {
+  readonly inventory: StoreInventory
+  readonly chains: readonly StoredChain[]
+  readonly orphans: readonly BackupManifest[]
+  readonly kept: KeepReasons
+  /** The chains that the rule would keep even if no topic needed a last copy. */
+  readonly byRule: KeepReasons
+}
+
+/** The backups that belong to no chain that a restore could follow, by the chain that they once belonged to. */
+const listRemains = ({ inventory: { loose, unreadable }, orphans }: KeptBackups) => {
+  const unlisted = [
+    ...loose.flatMap(({ name, kind, chain, parts }) =>
+      kind === 'whole' || kind === 'unclear' ? [{ name, chain: chain?.id, files: parts }] : [],
+    ),
+    ...unreadable,
+  ].map(({ name, chain, files = [] }) => ({
+    name,
+    chain,
+    bytes: sumBy(files, ({ bytes }) => bytes),
+    at: parseBackupNameTime(name),
+  }))
+  const listed = orphans.map(({ name, chain, bytes, date }) => ({
+    name,
+    chain: chain.id,
+    bytes,
+    at: parseInstant(date),
+  }))
+  return [...groupBy([...unlisted, ...listed], ({ name, chain }) => chain ?? name).values()]
+}
+
+const toOverdueChain = (backups: readonly Pick<BackupManifest, 'name' | 'bytes'>[], why: string): OverdueChain => ({
+  name: backups[0]?.name ?? '',
+  bytes: sumBy(backups, ({ bytes }) => bytes),
+  why,
+  backups: backups.map(({ name }) => name),
+})
+
+/** The days count from the newest intact chain of the store, so that one is never among them. */
+export const listOverdueChains = (
+  store: KeptBackups,
+  { keepDays }: PrunePolicy,
+  now: Instant,
+): readonly OverdueChain[] => {
+  const { chains, kept, byRule } = store
+  const limit = Math.min(now, chains.findLast(({ broken }) => broken === null)?.newest ?? 0) - days(keepDays ?? 0)
+  const active = new Set(chains.filter(({ newest }) => newest >= limit).map(({ full }) => full.cluster_id))
+  const explain = (chain: StoredChain): string | undefined => {
+    if (!byRule.has(chain)) return kept.get(chain)
+    const { cluster_id: id } = chain.full
+    return keepDays === undefined || active.has(id) ? undefined : `among the last backups of cluster ${id}`
+  }
+  return [
+    ...chains.flatMap((chain) => {
+      const why = chain.newest < limit ? explain(chain) : undefined
+      return why === undefined ? [] : [toOverdueChain(chain.backups, why)]
+    }),
+    ...listRemains(store)
+      .filter((backups) => backups.every(({ at }) => at < limit))
+      .map((backups) => toOverdueChain(backups, 'a file of its chain is missing or unreadable')),
+  ]
+}
+
+/** The chains of --forget-chain. Throws `usage` (exit 2) for one that is not overdue. */
+export const selectForgottenChains = (overdue: readonly OverdueChain[], names: readonly string[]) =>
+  names.map((name) => {
+    const found = overdue.find(({ backups }) => backups.includes(name))
+    if (found !== undefined) return found
+    throw usageError(
+      `--forget-chain ${name}: no chain that stays beyond the retention rule has this backup`,
+      'without this flag, the plan names these chains',
+    )
+  })
+
+/** With the command that deletes it. */
+export const describeOverdueChain = (
+  { name, bytes, why }: OverdueChain,
+  store: string,
+  { keepDays, keepFull }: PrunePolicy,
+): string => {
+  const rule = [
+    ...(keepDays === undefined ? [] : ['--keep-days', keepDays]),
+    ...(keepFull === undefined ? [] : ['--keep-full', keepFull]),
+  ]
+  return (
+    `the chain of ${name}, ${formatBytes(bytes)}, stays beyond the retention rule (${why}); ` +
+    `to delete it: ${kdr('backup', 'prune', '--store', store, ...rule, '--forget-chain', name)}`
+  )
+}

@@ -1,0 +1,148 @@
+// A chain keeps records that retention or DeleteRecords has since removed from Kafka. A restore brings them back,
+// because a wrong retention is a disaster, too. This counts them, and hides them from a restore with --retained-only.
+import { sumBy } from '../../collections.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import { formatBytes, parseInstant, plural } from '../../units.ts'
+import { trimBatch } from '../create/batches.ts'
+import { type ArchiveSegment, GAP_REASON_UNREAD, type PartitionBackup } from '../format/manifest.ts'
+import { createLazyArray } from '../format/packed-rows.ts'
+import { withBorrowedBuffer } from '../read/read-entries.ts'
+import type { DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
+import {
+  type ArchivePartitionRef,
+  indexArchivePartitions,
+  iterateSegments,
+  readStoredSegment,
+  type StoredSegment,
+} from './stored-partitions.ts'
+
+/** As the last backup up to that time has seen it. The row of a partition that did not answer tells nothing. */
+const findLogStart = (parts: readonly ArchivePartitionRef[], toTime: RestoreOptions['toTime']): bigint => {
+  for (const { archive, at } of parts.toReversed()) {
+    if (toTime !== null && parseInstant(archive.manifest.backup_date) > toTime) continue
+    const { logStart, gaps } = archive.manifest.partitions[at] as PartitionBackup
+    if (!gaps.some(({ why }) => why.startsWith(GAP_REASON_UNREAD))) return BigInt(logStart)
+  }
+  return 0n
+}
+
+/** A copy of the batches from this offset on. */
+const readFrom = (stored: StoredSegment, from: bigint, signal: AbortSignal): Promise<Buffer> =>
+  withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) =>
+    Buffer.concat(
+      [...walkBatches(bytes)]
+        .filter(({ lastOffset }) => lastOffset >= from)
+        .flatMap((batch) => (batch.baseOffset >= from ? [batch] : trimBatch(batch, from, batch.lastOffset + 1n)))
+        .map((batch) => batch.bytes),
+    ),
+  )
+
+interface PartitionCut {
+  readonly logStart: bigint
+  /** What stays of the segment in which the log begins. */
+  readonly rest: { readonly segment: ArchiveSegment; readonly largestBatch: number } | undefined
+}
+
+const measureRest = async (stored: StoredSegment, from: bigint, signal: AbortSignal) => {
+  const bytes = await readFrom(stored, from, signal)
+  const batches = [...walkBatches(bytes)]
+  const segment = {
+    ...stored.segment,
+    baseOffset: String(batches[0]?.baseOffset ?? from),
+    records: sumBy(batches, ({ count }) => count),
+    batches: batches.length,
+    bytes: bytes.length,
+  }
+  return { segment, largestBatch: batches.reduce((most, batch) => Math.max(most, batch.bytes.length), 0) }
+}
+
+const cutRow = (row: PartitionBackup, cut: PartitionCut | undefined): PartitionBackup => {
+  if (cut === undefined) return row
+  const { logStart, rest } = cut
+  const segments = row.segments.flatMap((segment) => {
+    if (segment.path === rest?.segment.path) return [rest.segment]
+    return BigInt(segment.baseOffset) >= logStart ? [segment] : []
+  })
+  return {
+    ...row,
+    segments,
+    records: sumBy(segments, ({ records }) => records),
+    bytes: sumBy(segments, ({ bytes }) => bytes),
+    largestBatch: Math.max(row.largestBatch, rest?.largestBatch ?? 0),
+  }
+}
+
+const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<PartitionCut> | undefined): RestoreArchive => {
+  if (cuts === undefined) return archive
+  const { partitions } = archive.manifest
+  const rowAt = (at: number): PartitionBackup => {
+    const row = partitions[at] as PartitionBackup
+    return cutRow(row, cuts.get(row))
+  }
+  return {
+    ...archive,
+    manifest: { ...archive.manifest, partitions: createLazyArray(partitions.length, rowAt) },
+    segment: async (partition, segment, signal) => {
+      const cut = cuts.get(partition)
+      if (cut === undefined || cut.rest?.segment.path !== segment.path)
+        return archive.segment(partition, segment, signal)
+      return { bytes: await readFrom({ archive, partition, segment }, cut.logStart, signal), release: () => {} }
+    },
+    // The positions of the groups were counted with the deleted records.
+    metadata: async (signal) => {
+      const metadata = await archive.metadata(signal)
+      const groups = metadata.groups.map((group) => ({
+        ...group,
+        offsets: group.offsets.map((row) => (cuts.get(row) === undefined ? row : { ...row, archivedIndex: null })),
+      }))
+      return { ...metadata, groups }
+    },
+  }
+}
+
+/** Reads records only with `retainedOnly`: at most one segment of each partition. */
+export const applyLogStarts = async (
+  archives: readonly RestoreArchive[],
+  topics: ReadonlySet<string>,
+  { toTime, retainedOnly }: Pick<RestoreOptions, 'toTime' | 'retainedOnly'>,
+  signal: AbortSignal,
+): Promise<Pick<RestoreChain, 'archives' | 'deleted'>> => {
+  const cuts = new Map<RestoreArchive, PartitionMap<PartitionCut>>()
+  const deleted = { topics: new Set<string>(), records: 0, bytes: 0, isExact: true }
+  const cutSegment = async (stored: StoredSegment, logStart: bigint): Promise<void> => {
+    const { archive, partition, segment } = stored
+    const span = Number(BigInt(segment.lastOffset) - BigInt(segment.baseOffset)) + 1
+    const share = Math.min(1, Number(logStart - BigInt(segment.baseOffset)) / span)
+    const rest = share < 1 && retainedOnly ? await measureRest(stored, logStart, signal) : undefined
+    deleted.topics.add(partition.topic)
+    deleted.records += rest === undefined ? Math.round(share * segment.records) : segment.records - rest.segment.records
+    deleted.bytes += Math.round(share * segment.bytes)
+    deleted.isExact &&= share === 1 || rest !== undefined || span === segment.records
+    if (!retainedOnly) return
+    if (!cuts.has(archive)) cuts.set(archive, new PartitionMap())
+    cuts.get(archive)?.set(partition, { logStart, rest })
+  }
+  for (const rows of indexArchivePartitions(archives, topics).values())
+    for (const parts of rows.values()) {
+      const logStart = findLogStart(parts, toTime)
+      for (const stored of logStart === 0n ? [] : iterateSegments(parts)) {
+        if (BigInt(stored.segment.baseOffset) >= logStart) break
+        await cutSegment(stored, logStart)
+      }
+    }
+  if (deleted.topics.size === 0) return { archives }
+  return {
+    archives: archives.map((archive) => cutArchive(archive, cuts.get(archive))),
+    deleted: { ...deleted, topics: [...deleted.topics] },
+  }
+}
+
+export const describeDeletedRecords = (
+  { topics, records, bytes, isExact }: DeletedRecords,
+  { retainedOnly }: Pick<RestoreOptions, 'retainedOnly'>,
+): string =>
+  `Kafka had already deleted ${isExact ? '' : 'about '}${plural(records, 'record')} (${formatBytes(bytes)}) ` +
+  `of ${joinTruncated(topics)}: ` +
+  (retainedOnly ? 'kdr leaves them out' : 'they come back, unless you add --retained-only')

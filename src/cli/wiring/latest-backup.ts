@@ -1,0 +1,42 @@
+// Resolves `latest` for the commands of kdr backup. They ask their cluster for its id only if the store has several.
+import {
+  chooseLatest,
+  describeOtherClusters,
+  describePassedOver,
+  type TargetCluster,
+} from '../../backup/choose/latest.ts'
+import { loadConfig } from '../../config/load.ts'
+import { onKdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
+import { resolveBackupName, toBackupName } from './backup-store.ts'
+import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
+import { withWorld } from './world.ts'
+
+/** Throws the errors of a cluster that does not answer. */
+export const identifyCluster = (invocation: Invocation, command: TargetCluster['command']): Promise<TargetCluster> =>
+  withWorld(invocation, 'read', async ({ ports, settings }) => {
+    const { clusterId, brokers } = await ports.backup.topics([], invocation.interruption.signal)
+    return { id: clusterId, endpoints: [...settings.bootstrap, ...brokers.map(({ endpoint }) => endpoint)], command }
+  })
+
+/** For a command that also works without a cluster. Prints what kdr has passed over for `latest`. */
+export const resolveBackupToRead = async (
+  invocation: Invocation,
+  store: BackupStoreReader,
+  command: 'show' | 'verify',
+): Promise<string> => {
+  const [given, { signal }] = [invocation.args[0] ?? '', invocation.interruption]
+  if (toBackupName(given) !== 'latest') return resolveBackupName(store, given, signal)
+  const identify = async () =>
+    hasClusterFlags(invocation) ||
+    findConfiguredClusterName(invocation, loadConfig(buildConfigRequest(invocation))) !== null
+      ? identifyCluster(invocation, (name) => kdr('backup', command, name)).catch(onKdrError(signal, () => null))
+      : null
+  const latest = await chooseLatest(store, { identify }, signal)
+  for (const { why } of [...describeOtherClusters(latest), ...describePassedOver(latest)])
+    printWrapped(invocation.terminal, `note: ${why}`)
+  return latest.backup.name
+}

@@ -1,0 +1,34 @@
+// Records that Kafka deleted after the full backup: they come back, or stay out with --retained-only.
+import { expect, it } from 'vitest'
+import { startRun } from '../../src/engine/runner.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpPartition,
+  openSourceCluster,
+  produceSampleRecords,
+  signal,
+} from './restore-setup.ts'
+
+it.each([
+  [{}, '0 to 110', 55n],
+  [{ retainedOnly: true }, '25 to 110', 55n],
+  [{ retainedOnly: true, offsets: 'mapped' }, '0 to 85', 30n],
+] as const)('counts them, and restores with %o the offsets %s', async (options, range, position) => {
+  const [store, source, target] = [createMemoryStore(), await openSourceCluster(), openSimulation({ topics: [] })]
+  await backUpSimulation(source, store)
+  // In the middle of a batch.
+  await source.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 25n }], signal)
+  await produceSampleRecords(source, 'orders', 0, 100, 10, 10)
+  const name = await backUpSimulation(source, store, 'incremental')
+  const { deps, events } = composeRestore(target, store, { name, ...options })
+  expect((await startRun(deps)).exit).toBe('ok')
+  expect(JSON.stringify(events)).toMatch(/Kafka had already deleted 25 records \(.*?\) of orders/)
+  const [restored, kept] = [await dumpPartition(target, 'orders', 0), await dumpPartition(source, 'orders', 0)]
+  const listLastContents = (lines: readonly string[]) => lines.slice(-85).map((line) => line.replace(/^\d+/, ''))
+  expect([restored[0], listLastContents(restored)]).toEqual([range, listLastContents(kept)])
+  const [group] = await target.ports.backup.groupOffsets(['billing'], signal)
+  expect(group?.offsets[0]?.offset).toBe(position)
+})

@@ -1,0 +1,203 @@
+// Which backup counts after kdr protect has run through a disaster, and how its chains end.
+import { describe, expect, it } from 'vitest'
+import { createArchiveEncrypter } from '../../../../src/backup/format/encryption.ts'
+import type { PrunePolicy } from '../../../../src/backup/prune/retention-rules.ts'
+import { listUsableBackups } from '../../../../src/backup/recover/incarnations.ts'
+import { KdrError } from '../../../../src/errors.ts'
+import { days, hours, minutes, seconds } from '../../../../src/units.ts'
+import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
+import { makeCheapKeys, ProtectProcess } from '../../../helpers/protect-process.ts'
+import { appendBatch } from '../../../helpers/protected-store.ts'
+import { NO_ABORT } from '../../../helpers/sample-archive.ts'
+
+/** Three topics of 10 records, and their full backup. */
+const start = async (policy: PrunePolicy = { keepDays: 30 }) => {
+  const kdr = new ProtectProcess(policy)
+  for (const name of ['orders', 'jobs', 'users']) kdr.cluster.topic(name, makeFakePartition(makeBatch(0, 10)))
+  const orders = kdr.cluster.getPartition({ topic: 'orders', partition: 0 })!
+  await kdr.round()
+  /** Backs up 10 more records. */
+  const write = (after = seconds(10), skip = 0) => {
+    appendBatch(orders, 10, skip, kdr.now + after)
+    return kdr.round(after)
+  }
+  const count = async (...given: Parameters<typeof kdr.restoreLatest>) =>
+    (await kdr.restoreLatest(...given)).records['orders-0']?.length
+  const listFulls = () => [...kdr.store.objects.keys()].filter((name) => /^full.*gz$/.test(name))
+  return { kdr, orders, write, count, listFulls }
+}
+
+describe('latest', () => {
+  it.each([hours(2), days(40), -days(40)])('is the last backup after the clock was off by %i ms', async (skew) => {
+    const { kdr, write, count } = await start({ keepFull: 1 })
+    kdr.skew = skew
+    await write()
+    await write()
+    await kdr.renew()
+    kdr.skew = 0
+    await write()
+    await kdr.tidy()
+    expect([await count(), kdr.isHealthy]).toEqual([40, true])
+  })
+
+  it('is of the target, else of the cluster at its addresses, else refused', async () => {
+    const { kdr, count } = await start()
+    const staging = Object.assign(new FakeCluster(), { clusterId: 'staging', endpoint: 'two:9092' })
+    staging.topic('orders', makeFakePartition(makeBatch(0, 3)))
+    kdr.now += minutes(1)
+    await kdr.backUpByHand(staging)
+    expect(await count({}, [])).toBe(10)
+    kdr.cluster.clusterId = 'new'
+    expect(await count()).toBe(10)
+    await expect(count({}, ['three:9092'])).rejects.toMatchObject({ code: 'several-clusters' })
+  })
+
+  it('lacks topics that were just deleted, and only names them a week later', async () => {
+    const { kdr, write } = await start()
+    for (const topic of ['jobs', 'users']) {
+      kdr.cluster.topics.delete(topic)
+      await write()
+    }
+    expect((await kdr.restoreLatest()).lacks.map(({ what }) => what)).toEqual(['topic users', 'topic jobs'])
+    expect((await kdr.restoreLatest({ topics: ['orders'] })).lacks).toEqual([])
+    await write(days(7))
+    expect(await kdr.restoreLatest()).toMatchObject({
+      lacks: [],
+      notes: [{ what: expect.stringContaining('users, jobs') }],
+    })
+  })
+
+  it('lacks the later backups that cannot be read', async () => {
+    const { kdr, write } = await start()
+    await write()
+    kdr.store.archived.add([...kdr.store.objects.keys()].find((name) => /^incr.*gz$/.test(name))!)
+    expect((await kdr.restoreLatest()).lacks).toMatchObject([{ why: expect.stringContaining('GLACIER') }])
+  })
+
+  it('has the history from before a rebuild, until the days to keep are over', async () => {
+    const { kdr, write, listFulls } = await start({ keepDays: 2, forget: ['*'] })
+    await write()
+    const toTime = kdr.now - 1
+    kdr.cluster.clusterId = 'rebuilt'
+    kdr.restart()
+    await write(hours(1))
+    expect((await listUsableBackups(kdr.store, 'rebuilt', NO_ABORT)).backups).toHaveLength(3)
+    expect((await kdr.restoreLatest({ toTime })).backup.cluster_id).toBe('cluster-1')
+    await write(days(3))
+    await kdr.tidy()
+    expect(listFulls()).toHaveLength(1)
+  })
+})
+
+describe('a chain that cannot be read now', () => {
+  it.each([
+    ['GLACIER', (kdr: ProtectProcess, full: string) => kdr.store.archived.add(full)],
+    ['new backups are encrypted for new', (kdr: ProtectProcess) => kdr.restart(makeCheapKeys('new'))],
+  ])('is unhealthy, and ends: %s', async (reason, spoil) => {
+    const { kdr, write, count, listFulls } = await start()
+    await write()
+    spoil(kdr, listFulls()[0]!)
+    await kdr.observe()
+    expect(kdr.isHealthy).toBe(false)
+    await kdr.round()
+    expect([kdr.isHealthy, await count(), listFulls().length]).toEqual([true, 20, 2])
+    expect(kdr.log.join()).toContain(reason)
+  })
+
+  it('ends with its passphrase', { timeout: 240_000 }, async () => {
+    const { kdr } = await start()
+    const backUp = async (passphrase?: string) => {
+      if (passphrase)
+        kdr.keys = { encryption: await createArchiveEncrypter({ recipients: [], passphrase }), keyring: null }
+      return (await kdr.backUpByHand()).forcedFull
+    }
+    await backUp('old')
+    expect([await backUp(), await backUp('new')]).toEqual([null, expect.stringContaining('another passphrase')])
+  })
+
+  it('stays unhealthy while the identity does not fit the recipients', async () => {
+    const { kdr, write, listFulls } = await start()
+    kdr.restart({ ...makeCheapKeys('new'), keyring: makeCheapKeys('old').keyring })
+    expect([await write(), await write(), kdr.isHealthy, listFulls().length]).toEqual([false, false, false, 2])
+  })
+})
+
+describe('a new chain', () => {
+  it('begins while increments go on, and the old one goes with its erased values', async () => {
+    const { kdr, orders, write, count, listFulls } = await start({ keepDays: 1 })
+    await write(days(1))
+    orders.batches.shift()
+    kdr.cluster.onFetch = () => {
+      kdr.cluster.onFetch = () => {}
+      return write()
+    }
+    await kdr.renew()
+    await kdr.renew()
+    expect([await count(), listFulls().length]).toEqual([30, 2])
+    const toTime = kdr.now - hours(1)
+    await write()
+    expect((await kdr.restoreLatest()).records['orders-0']?.[0]).toMatch(/^10@/)
+    expect((await kdr.restoreLatest({ toTime })).records['orders-0']?.[0]).toMatch(/^0@/)
+    await write(hours(25))
+    await kdr.tidy()
+    expect([await count(), listFulls().length]).toEqual([40, 1])
+  })
+
+  it('is not pruned before its first increment', async () => {
+    const { kdr, write, listFulls } = await start({ keepFull: 1 })
+    for (const after of [days(1), days(1)]) await write(after)
+    kdr.cluster.onFetch = () => {
+      kdr.cluster.onFetch = () => {}
+      return write()
+    }
+    await kdr.renew()
+    await kdr.tidy()
+    expect(listFulls()).toHaveLength(2)
+  })
+
+  it('does not begin with a cluster that has just lost its topics', async () => {
+    const { kdr, write, listFulls } = await start({ keepDays: 1 })
+    await write(days(1))
+    for (const topic of ['jobs', 'users']) kdr.cluster.topics.delete(topic)
+    await expect(kdr.renew()).rejects.toThrow('lost 2 of 3 topics')
+    expect(listFulls()).toHaveLength(1)
+  })
+
+  it('leaves the last copy of a topic, and names the command that deletes it', async () => {
+    const { kdr, write, listFulls } = await start({ keepDays: 1 })
+    kdr.cluster.topics.delete('jobs')
+    await write(days(1))
+    await kdr.renew()
+    await write(days(2))
+    await kdr.tidy()
+    const [old = '', live = ''] = listFulls().map((file) => file.replace('.tar.gz', ''))
+    expect(kdr.log.at(-1)).toMatch(new RegExp(`last copy of jobs.* --keep-days 1 --forget-chain ${old}$`))
+    await expect(kdr.prune([live])).rejects.toMatchObject({ exit: 'usage' })
+    await kdr.prune([old])
+    expect(listFulls()).toEqual([`${live}.tar.gz`])
+  })
+})
+
+it.each(['store-denied', 'object-locked'] as const)('takes %s for normal, and asks again hours later', async (code) => {
+  const { kdr, write } = await start()
+  await write()
+  await write()
+  let attempts = 0
+  kdr.store.remove = () => Promise.reject(new KdrError(`refusal ${++attempts}`, { code }))
+  for (const after of [minutes(5), minutes(5), minutes(5), hours(7)]) {
+    kdr.now += after
+    await kdr.tidy()
+  }
+  expect(attempts).toBe(2)
+})
+
+it('counts the records before --to-time that a merge has put behind the last moment', async () => {
+  const { kdr, write } = await start()
+  for (let round = 0; round < 3; round += 1) await write(seconds(10), 1)
+  const rewind = async (toTime: number) => (await kdr.restoreLatest({ toTime })).chain.rewound
+  const toTime = kdr.now - seconds(5)
+  expect(await rewind(toTime)).toMatchObject([{ skippedRecords: 0, isMerged: false }])
+  kdr.now += minutes(5)
+  await kdr.tidy()
+  expect(await rewind(toTime)).toMatchObject([{ skippedRecords: 20, isMerged: true }])
+})

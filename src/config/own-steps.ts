@@ -126,6 +126,8 @@ const resolveOwnStep = (
     effect,
     position: before === undefined ? 'after' : 'before',
     anchor: before ?? after ?? RUN_ANCHOR,
+    // An older kdr stopped the registry right before it wrote the schemas.
+    ...((before ?? after) === 'stop-registry' && { position: 'before' as const, anchor: 'replay-schemas' }),
     when,
     // A message that does not arrive must not hold up a recovery. After the run, there is none to hold up.
     optional: section.optional ?? (effect === 'notify' && manual === undefined && after !== RUN_ANCHOR),

@@ -106,7 +106,7 @@ const registerDrillSchemas = async (
   for (const each of DRILL_SCHEMA_VERSIONS) await registry.importVersion(url, each, signal)
   for (const each of DRILL_SCHEMA_VERSIONS)
     if (each.deleted) await registry.deleteVersion(url, each.subject, each.version, signal)
-  await registry.setConfig(url, CUSTOMER_REFERENCE.subject, 'FULL', signal)
+  await registry.setConfig(url, CUSTOMER_REFERENCE.subject, { compatibilityLevel: 'FULL' }, signal)
   await registry.setMode(url, null, 'READWRITE', signal)
 }
 

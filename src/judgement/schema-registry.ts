@@ -1,9 +1,9 @@
 // Judges a Schema Registry from a survey: its dependencies, the instances that need a restart, and where each schema
 // is. Reads come from memory, so an answer proves neither a leader nor the topic.
-import { compact, unique } from '../collections.ts'
+import { compact, groupBy, unique } from '../collections.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
 import { shellQuote } from '../model/escaping.ts'
-import { toEvidence } from '../model/evidence.ts'
+import { kdr } from '../model/kdr-command.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeSettings } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../model/partitions.ts'
@@ -12,20 +12,21 @@ import {
   type RegistryInstance,
   type RegistryView,
   type SchemaKey,
+  toIdKey,
   toSchemaIdentity,
+  toVersionKey,
 } from '../model/schema-registry.ts'
 import { findNodeByName, type Survey } from '../model/survey.ts'
 import { minutes, plural } from '../units.ts'
-import { doesBrokerAnswer, type RuleResult, ruleExcluded, ruleMatches, ruleUnknown } from './diagnosis/rules.ts'
 import {
-  type CheckOutcome,
-  failCheck,
-  type HealthCheck,
-  joinTruncated,
-  passCheck,
-  skipCheck,
-  unknownCheck,
-} from './findings.ts'
+  type DiagnosisContext,
+  doesBrokerAnswer,
+  type RuleResult,
+  ruleExcluded,
+  ruleMatches,
+  ruleUnknown,
+} from './diagnosis/rules.ts'
+import { joinTruncated } from './findings.ts'
 
 /** A registry that has run for less than this may still be reading its topic (kafkastore.init.timeout.ms is 60 s). */
 const REGISTRY_STARTUP_MS = minutes(2)
@@ -173,6 +174,8 @@ const isStillStarting = (now: Survey, { startedAt }: ClusterNode): boolean =>
 export interface RegistryRestartNeed {
   readonly instance: RegistryInstance
   readonly member: ClusterNode
+  /** It serves, but lacks schemas that its topic has. */
+  readonly isBehind?: boolean
   readonly because: string
 }
 
@@ -201,11 +204,39 @@ export const listRegistryRestarts = (now: Survey): readonly RegistryRestartNeed[
   return down.length > 0 || view.instances.some(({ reads }) => !isKnownTrue(reads)) ? down : needs
 }
 
-/** Keys of `expected` that `actual` lacks. */
+export const listAnsweringUrls = (now: Survey): readonly string[] =>
+  (getRegistryView(now)?.instances ?? []).filter(({ reads }) => isKnownTrue(reads)).map(({ url }) => url)
+
+/** Keys of `expected` that `actual` lacks, or has with another text. */
 export const subtractSchemas = (expected: readonly SchemaKey[], actual: readonly SchemaKey[]): readonly SchemaKey[] => {
-  const present = new Set(actual.map(toSchemaIdentity))
-  return expected.filter((key) => !present.has(toSchemaIdentity(key)))
+  const present = groupBy(actual, toSchemaIdentity)
+  const isSameText = (a: SchemaKey, b: SchemaKey) => !('digest' in a && 'digest' in b) || a.digest === b.digest
+  return expected.filter((key) => present.get(toSchemaIdentity(key))?.some((other) => isSameText(key, other)) !== true)
 }
+
+/** Versions of `earlier` that the topic lacks, although it does not show their deletion. None if it was not read. */
+export const listLostSchemas = ({ stored }: RegistryView, earlier: readonly SchemaKey[]): readonly SchemaKey[] => {
+  if (!stored.known) return []
+  const removed = new Set(stored.value.removed)
+  const undelete = (keys: readonly SchemaKey[]) => keys.map((key) => ({ ...key, deleted: false }))
+  return subtractSchemas(undelete(earlier), undelete(stored.value.keys)).filter(
+    (key) => !removed.has(toVersionKey(key)),
+  )
+}
+
+/** The same for a backup. An id with another meaning counts only in the newest: the operator may have chosen it. */
+export const listLostSince = (now: Survey, saved: readonly SchemaKey[], isNewest: boolean): readonly SchemaKey[] => {
+  const view = getRegistryView(now)
+  if (view?.stored.known !== true) return []
+  const ids = new Set(view.stored.value.keys.map(toIdKey))
+  return listLostSchemas(view, saved).filter((key) => isNewest || !ids.has(toIdKey(key)))
+}
+
+/** Schemas that the next restart of an instance loses. */
+export const listMemoryOnlySchemas = (view: RegistryView | null): readonly string[] =>
+  unique(
+    view?.instances.flatMap(({ held }) => listLostSchemas(view, valueOr(held, []))).map(describeSchemaVersion) ?? [],
+  )
 
 /** A version that was soft-deleted after the manifest was written is not lost. It counts with its current state. */
 export const applySoftDeletes = (
@@ -238,7 +269,7 @@ const listInstancesDown = (survey: Survey, view: RegistryView): readonly string[
   })
 
 /**
- * kdr recovers only Confluent's registry. It does not know where others store their schemas, or which instance may
+ * kdr recovers Confluent's and Karapace. It does not know where others store their schemas, or which instance may
  * write.
  */
 export const OTHER_REGISTRY_ADVICE =
@@ -248,7 +279,7 @@ export const OTHER_REGISTRY_ADVICE =
  * Reads or writes fail. HTTP 200 proves neither a leader nor working writes, so kdr also asks the group that elects the
  * leader.
  */
-export const diagnoseRegistry = (survey: Survey): RuleResult => {
+const diagnoseInstances = (survey: Survey): RuleResult => {
   const verdict = 'schema-registry'
   if (!survey.registry.known) return ruleUnknown(`the schema registry: ${survey.registry.why}`)
   const { value: view, by } = survey.registry
@@ -301,107 +332,28 @@ export const diagnoseRegistry = (survey: Survey): RuleResult => {
       `${plural(view.instances.length, 'instance answers', 'instances answer')}, and there is a leader`,
       by,
     ),
+    ...(view.isUncompared && { open: `whether ${view.topic} has every schema that the registry serves` }),
     ...(none ? open : {}),
   }
 }
 
-// Checks whether the schema registry is healthy, in addition to the checks of every cluster. UNKNOWN never becomes
-// PASS.
-
-const checkInstancesAnswer = (now: Survey): CheckOutcome => {
-  const view = getRegistryView(now)
-  if (view === null) return unknownCheck(now.registry.known ? 'no registry' : now.registry.why)
-  const down = view.instances.filter(({ reads }) => reads.known && !reads.value).map(({ url }) => url)
-  if (down.length > 0) return failCheck(`${joinTruncated(down)} does not answer`)
-  const unreadable = view.instances.filter(({ reads }) => !reads.known).map(({ url }) => url)
-  if (unreadable.length > 0 || view.instances.length === 0)
-    return unknownCheck(joinTruncated(unreadable) || 'no instance')
-  const problem = findRegistryLeaderProblem(view)
-  if (problem === undefined) return unknownCheck('the leader of the registry')
-  if (problem !== null) return failCheck(problem)
-  return passCheck(
-    toEvidence(view.instances.length, 'instance'),
-    `${view.instances.length} instances answer, one of them leads`,
-  )
-}
-
-const checkRegistryDependencies = (now: Survey): CheckOutcome => {
-  const problem = findDependencyProblem(now)
-  if (problem !== null) return problem.lacksData ? unknownCheck(problem.because) : failCheck(problem.because)
-  const topic = getRegistryView(now)?.topic
-  const rows = now.partitions.known && topic !== undefined ? [...now.partitions.value.rowsOf(topic)] : []
-  const none = skipCheck('this registry has no topic that kdr knows')
-  return passCheck(toEvidence(rows.length, 'partition'), 'the topic and the group of the registry are healthy', none)
-}
-
-/** Every instance and the topic have the same schemas, and all expected ones. Schemas registered since are no error. */
-const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): CheckOutcome => {
-  const view = getRegistryView(now)
-  if (view === null) return unknownCheck('the registry')
-  if (!view.stored.known) return unknownCheck(`${view.topic}: ${view.stored.why}`)
-  const stored = view.stored.value.keys
-  for (const { url, held } of view.instances) {
-    if (!held.known) return unknownCheck(`the schemas of ${url}: ${held.why}`)
-    const differing = [...subtractSchemas(stored, held.value), ...subtractSchemas(held.value, stored)]
-    if (differing.length > 0)
-      return failCheck(`${url} and ${view.topic} differ in ${joinTruncated(differing.map(describeSchemaVersion), 3)}`)
+/** Lost schemas come first, because a restart makes their loss worse. */
+export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisContext = {}): RuleResult => {
+  const view = getRegistryView(survey)
+  if (view === null || findDependencyProblem(survey) !== null) return diagnoseInstances(survey)
+  const describe = (names: readonly string[], holder: string) =>
+    `${view.topic} has lost ${plural(names.length, 'schema')} that ${holder}: ${joinTruncated(names, 3)}`
+  const inMemory = listMemoryOnlySchemas(view)
+  if (inMemory.length > 0)
+    return {
+      ...ruleMatches('schema-registry', describe(inMemory, 'the registry has only in its memory'), view.stored.by),
+      advice: `run ${kdr('schemas', 'export', 'FILE')}, then ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`,
+    }
+  if (lostSchemas === undefined || lostSchemas.versions.length === 0) return diagnoseInstances(survey)
+  const { backup, versions } = lostSchemas
+  return {
+    ...ruleMatches('schema-registry', describe(versions.map(describeSchemaVersion), `${backup} has`), view.stored.by),
+    advice: 'restore them before new schemas take their ids',
+    command: ['recover', 'schema-registry', '--backup', backup],
   }
-  const missing = subtractSchemas(expected, stored)
-  if (missing.length > 0)
-    return failCheck(
-      `${missing.length} of ${expected.length} are missing: ${joinTruncated(missing.map(describeSchemaVersion), 3)}`,
-    )
-  const same = `the same on ${view.instances.length} instances`
-  const text =
-    expected.length > 0
-      ? `all ${expected.length} expected schemas are there, ${same}`
-      : `${plural(stored.length, 'schema')} in ${view.topic}, ${same}; ` +
-        'kdr has no earlier list that shows whether one is missing'
-  return passCheck(
-    toEvidence(stored.length, 'schema'),
-    text,
-    skipCheck('the registry has no schemas, and kdr has no earlier list of them'),
-  )
 }
-
-const checkRegistryProbe = (now: Survey): CheckOutcome => {
-  if (!now.schemas.known) return unknownCheck(now.schemas.why)
-  const { problems, decoded, undecoded } = now.schemas.value
-  const kinds =
-    undecoded.length === 0 ? '' : `; kdr cannot decode those of ${joinTruncated(undecoded)} (JSON or PROTOBUF)`
-  if (problems.length > 0) return failCheck(joinTruncated(problems, 3))
-  const none = skipCheck(`a write succeeded, but kdr decoded no record${kinds}`)
-  return passCheck(
-    toEvidence(decoded.length, 'topic'),
-    `records of ${plural(decoded.length, 'topic')} decode${kinds}, and a write succeeded`,
-    none,
-  )
-}
-
-/** `expected`: the schemas of the manifest, or those that kdr found before. */
-export const checkRegistryHealth = (now: Survey, expected: readonly SchemaKey[]): readonly HealthCheck[] => [
-  {
-    id: 'registry-answers',
-    title: 'Every registry instance answers and one leads',
-    source: 'Schema Registry',
-    ...checkInstancesAnswer(now),
-  },
-  {
-    id: 'registry-dependencies',
-    title: 'The topic and the group of the registry work',
-    source: 'Metadata',
-    ...checkRegistryDependencies(now),
-  },
-  {
-    id: 'registry-schemas',
-    title: 'Every subject, version and id is there',
-    source: 'Schema Registry, its topic',
-    ...checkSchemasComplete(now, expected),
-  },
-  {
-    id: 'registry-proof',
-    title: 'The registry decodes, checks and writes schemas',
-    source: 'probe',
-    ...checkRegistryProbe(now),
-  },
-]

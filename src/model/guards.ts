@@ -60,7 +60,6 @@ export const GUARDS = {
     force: null,
   },
   EMPTY: { name: 'registry-empty', refuses: 'importing schemas into a registry that has others', force: null },
-  STOPPED: { name: 'registry-stopped', refuses: 'restoring the schemas topic while a registry runs', force: null },
   CLIENTS: {
     name: 'running-clients',
     refuses: 'deleting or loading a topic that a running consumer or producer uses',

@@ -9,7 +9,7 @@ export interface SchemaReference {
 }
 
 /** Identifies a registered version. Records have the id, so it must never change. */
-export interface SchemaKey {
+interface SchemaNumbers {
   readonly subject: string
   readonly version: number
   readonly id: number
@@ -17,7 +17,10 @@ export interface SchemaKey {
   readonly deleted: boolean
 }
 
-export interface SchemaVersion extends SchemaKey {
+/** With the digest of the text, except in journals and baselines of an older kdr. */
+export type SchemaKey = SchemaNumbers | (SchemaNumbers & { readonly digest: string })
+
+export interface SchemaVersion extends SchemaNumbers {
   /** AVRO, JSON or PROTOBUF. */
   readonly type: string
   readonly schema: string
@@ -33,16 +36,29 @@ export interface SchemaVersion extends SchemaKey {
 /** `:.ctx:orders-value` → `:.ctx:`; empty for the default context. */
 export const getSubjectContext = (subject: string): string => /^:\.[^:]*:/.exec(subject)?.[0] ?? ''
 
+export const toPlainSubject = ({ subject }: Pick<SchemaKey, 'subject'>): string =>
+  subject.slice(getSubjectContext(subject).length)
+
+/** Each context counts its own ids. */
+export const toIdKey = ({ subject, id }: Pick<SchemaKey, 'subject' | 'id'>): string =>
+  `${getSubjectContext(subject)}${id}`
+
+export const toVersionKey = ({ subject, version }: Pick<SchemaKey, 'subject' | 'version'>): string =>
+  `${subject} ${version}`
+
 /**
  * A reference without a context is in the context of the schema that refers to it
  * (QualifiedSubject.qualifySubjectWithParent).
  */
 export const qualifyReference = (reference: string, parent: string): string =>
-  getSubjectContext(reference) === '' ? `${getSubjectContext(parent)}${reference}` : reference
+  getSubjectContext(reference) === '' ? `${getSubjectContext(parent)}${reference}` : reference.replace(/^:\.:/, '')
 
 /** Settings by subject; the empty subject is the global one. Only explicit settings. */
 export type SettingsBySubject = Readonly<Record<string, string>>
 export const GLOBAL_SUBJECT = ''
+
+/** A configuration with all its fields, such as `compatibilityLevel`, `normalize` and `alias`. */
+export type SubjectConfig = Readonly<Record<string, unknown>>
 
 /** All contents of a registry. */
 export interface SchemaSet {
@@ -66,7 +82,7 @@ export interface SchemaManifest extends SchemaSet {
   readonly takenAt: string
   /** The instance or topic that was read. */
   readonly registry: string
-  /** The records of the topic, so that they can be written again; null: they could not be read. */
+  /** The records of the topic, then records for what only an instance has. An older kdr may have written null. */
   readonly raw: { readonly topic: string; readonly records: readonly RawSchemaRecord[] } | null
   /** What could not be read. A manifest is complete only if this is empty. */
   readonly missing: readonly string[]
@@ -77,6 +93,12 @@ export const CANARY_SUBJECT_PREFIX = '__kdr_canary_'
 
 export const isCanarySubject = ({ subject }: { readonly subject: string }): boolean =>
   subject.startsWith(CANARY_SUBJECT_PREFIX)
+
+/** Its versions keep the id counter above the ids of lost schemas. */
+export const RESERVED_IDS_SUBJECT = '__kdr_reserved_ids'
+
+export const isOwnSubject = (version: { readonly subject: string }): boolean =>
+  isCanarySubject(version) || toPlainSubject(version) === RESERVED_IDS_SUBJECT
 
 /** `orders-value 3 (id 17)`, in the words of an operator. */
 export const describeSchemaVersion = ({
@@ -93,13 +115,6 @@ export const compareSchemaVersions = (a: SchemaKey, b: SchemaKey): number => {
   if (a.subject === b.subject) return a.version - b.version
   return a.subject < b.subject ? -1 : 1
 }
-
-export const toSchemaKey = ({ subject, version, id, deleted }: SchemaKey): SchemaKey => ({
-  subject,
-  version,
-  id,
-  deleted,
-})
 
 // The Schema Registry in a survey: the answers of each instance, the group that elects their leader, and the contents
 // of `_schemas`. HTTP 200 proves neither a leader nor working writes.
@@ -131,6 +146,8 @@ export const DEFAULT_REGISTRY_TOPIC_AND_GROUP = { topic: '_schemas', group: 'sch
 export interface RegistryIdentity {
   readonly url: string
   readonly eligible: boolean
+  /** Karapace has the same topic and group, but no mode IMPORT. */
+  readonly isKarapace?: true
 }
 
 export interface RegistryLeader {
@@ -143,6 +160,10 @@ export interface RegistryLeader {
 interface SchemasTopicContents extends Pick<SchemaSet, 'configs' | 'modes'> {
   readonly records: number
   readonly keys: readonly SchemaKey[]
+  /** Versions that were deleted permanently, by `toVersionKey`, until compaction removes their tombstones. */
+  readonly removed?: readonly string[]
+  /** kdr may not read the topic, so these are the contents of an instance. */
+  readonly isDenied?: true
 }
 
 export interface RegistryView {
@@ -155,6 +176,8 @@ export interface RegistryView {
   readonly leader: Known<RegistryLeader | null>
   /** Aspect `schemas`. */
   readonly stored: Known<SchemasTopicContents>
+  /** The survey was asked for the schemas, but could not read those of the topic or of an instance. */
+  readonly isUncompared?: true
   /**
    * Another product with Confluent's API (Apicurio): every instance can write, and its schemas are in no topic that kdr
    * knows.
@@ -162,17 +185,33 @@ export interface RegistryView {
   readonly standalone?: true
 }
 
-/** The results of kdr's test of a registry. */
-export interface RegistryProbeResult {
+/** A schema id in the sampled keys or values of a topic. */
+export interface SchemaUse {
+  readonly topic: string
+  readonly of: 'key' | 'value'
+  readonly id: number
+  /** A subject is named after them, as TopicNameStrategy does it. */
+  readonly hasSubject: boolean
+  /** Timestamp and data of the oldest such record. */
+  readonly since: number
+  readonly data: Buffer
+}
+
+export interface RecordSchemaCheck {
   /** Topics with a real record that could be decoded with the schema of its id. */
   readonly decoded: readonly string[]
-  /**
-   * Topics whose schema type kdr cannot decode (JSON, PROTOBUF): the registry knows the id, and nothing else was
-   * tested.
-   */
+  /** Topics that kdr cannot decode (JSON, PROTOBUF): the registry knows the id, and nothing else was tested. */
   readonly undecoded: readonly string[]
-  /** Topics with a subject but without a record to decode. */
-  readonly withoutRecords: readonly string[]
-  /** Failed tests, as text. */
+  /** As text: topics that consumers cannot decode, and topics with a subject that kdr could not read. */
+  readonly undecodable: readonly string[]
+  readonly unread: readonly string[]
+  /** Topics without a subject that kdr could not read. */
+  readonly skipped: readonly string[]
+}
+
+/** The results of kdr's test of a registry. */
+export interface RegistryProbeResult extends RecordSchemaCheck {
+  readonly hasWritten: boolean
+  /** Failed tests of writes, as text. */
   readonly problems: readonly string[]
 }

@@ -265,6 +265,8 @@ export type SurveyAspect =
   | 'transactions'
   | 'registry'
   | 'schemas'
+  /** With `registry`: the same as `schemas`, as far as the time of the survey allows. */
+  | 'quick-schemas'
   | 'contents'
   | 'rights'
   /** Needs `contents` in the same survey. */
@@ -310,6 +312,7 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'stalls',
   'tiered',
   'all-signals',
+  'quick-schemas',
   'declarations',
 ]
 

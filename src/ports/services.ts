@@ -2,7 +2,7 @@
 import type { EscalationLevel, PageMessage } from '../model/escalation.ts'
 import type { Known } from '../model/known.ts'
 import type { OwnCommand, OwnRequest, OwnStepFacts, OwnStepProcess } from '../model/own-steps.ts'
-import type { SchemaVersion } from '../model/schema-registry.ts'
+import type { SchemaVersion, SubjectConfig } from '../model/schema-registry.ts'
 import type { Connector } from '../model/survey.ts'
 import type { Instant, Millis } from '../units.ts'
 
@@ -105,7 +105,7 @@ export type SchemaText = Pick<SchemaVersion, 'type' | 'schema' | 'references'>
 export interface SchemaRegistryReader {
   subjects(url: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly string[]>
   /**
-   * Every version of every subject with its schema; null: the registry does not support `GET /schemas` (before 6.0).
+   * Every version in every context with its schema; null: the registry does not support `GET /schemas` (before 6.0).
    */
   list(
     url: string,
@@ -121,10 +121,10 @@ export interface SchemaRegistryReader {
   ): Promise<readonly number[]>
   /** Also for soft-deleted versions. */
   schema(url: string, subject: string, version: number, signal: AbortSignal): Promise<Omit<SchemaVersion, 'deleted'>>
-  /** null: no schema has this id. */
-  byId(url: string, id: number, signal: AbortSignal): Promise<SchemaText | null>
-  /** Compatibility level; null: the subject has none of its own. A null subject means the global level. */
-  config(url: string, subject: string | null, signal: AbortSignal): Promise<string | null>
+  /** null: no schema has this id in the context (`:.team:`; omitted or empty: the default one). */
+  byId(url: string, id: number, signal: AbortSignal, context?: string): Promise<SchemaText | null>
+  /** null: the subject has none of its own. A null subject means the global configuration. */
+  config(url: string, subject: string | null, signal: AbortSignal): Promise<SubjectConfig | null>
   /** Like `config`. */
   mode(url: string, subject: string | null, signal: AbortSignal): Promise<string | null>
   /** Compares with the latest version of the subject. */
@@ -140,7 +140,7 @@ export interface SchemaRegistryWriter {
    * mode.
    */
   setMode(url: string, subject: string | null, mode: string, signal: AbortSignal): Promise<void>
-  setConfig(url: string, subject: string | null, level: string, signal: AbortSignal): Promise<void>
+  setConfig(url: string, subject: string | null, config: SubjectConfig, signal: AbortSignal): Promise<void>
   /** With its original id and version, only in mode IMPORT. */
   importVersion(url: string, version: SchemaVersion, signal: AbortSignal): Promise<void>
   /** A soft deletion: the version is no longer listed, its id stays. */

@@ -59,7 +59,7 @@ export interface ProgressUpdate {
 
 export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {
   /** The only requests to brokers that depend on what a step has read before. */
-  readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets' | 'capabilities' | 'partialMetadata' | 'configs'>
+  readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs'>
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
   /** A fresh survey, or only these aspects, with the rest from the last one. */

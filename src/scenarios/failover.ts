@@ -17,9 +17,9 @@ import { findLateWrites, judgeLateWrites } from '../steps/pair/late-writes.ts'
 import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '../steps/pair/mirror.ts'
 import { acceptFailoverLoss, checkPair, forecastLoss } from '../steps/pair/plan.ts'
 import { leaveOutStranded, replayStranded } from '../steps/pair/replay.ts'
+import { moveSchemas } from '../steps/pair/schemas.ts'
 import {
   copyRights,
-  copySchemas,
   copyTopicSettings,
   createSourceSettingsReader,
   verifyCopiedRights,
@@ -80,6 +80,7 @@ const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
 const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
   const plan = checkPair(move)
   const readSettings = createSourceSettingsReader(move)
+  const schemas = moveSchemas(move, readSettings)
   const cut = recordCut(move)
   const found = findPositions(move, cut, readSettings)
   const late = findLateWrites(move)
@@ -107,7 +108,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         cut.step,
         ...more,
         beforeSwitch(copyTopicSettings(readSettings)),
-        beforeSwitch(copySchemas(move, readSettings)),
+        ...schemas.copy,
         found.step,
         beforeSwitch(setGroups(move, cut, found)),
         switchActiveSide(move, cut),
@@ -130,6 +131,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         ...(move.kind === 'failback' ? [saveLate, lateSaved.step] : []),
         reportMove(move, { plan, found, late, lateSaved, readSettings }),
         ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
+        schemas.check,
         verifyCopiedRights(move, readSettings),
       ),
     ],

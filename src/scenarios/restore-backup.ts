@@ -15,6 +15,7 @@ import { waitForOperators } from '../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
+import { checkSchemasOfRestore, restoreSchemas } from '../steps/restore/schemas.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
@@ -98,7 +99,15 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
           commitGroupOffsets(groups),
           ...manageTopics(from),
         ),
-        phase('verify', 'Verify', waitForOperators(from), verifyRestoredTopics(from), reportRestore(from, groups)),
+        phase(
+          'verify',
+          'Verify',
+          waitForOperators(from),
+          verifyRestoredTopics(from),
+          ...restoreSchemas(from),
+          checkSchemasOfRestore(from),
+          reportRestore(from, groups),
+        ),
       ]
     },
   }

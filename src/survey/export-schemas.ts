@@ -1,45 +1,58 @@
-// Exports every schema of a registry as a manifest: from an instance that answers, compared with the topic. The
-// manifest names what could not be read, so that an incomplete one never counts as complete.
-import { unique } from '../collections.ts'
-import { errorMessage } from '../errors.ts'
+// Exports every schema of a registry as a manifest: the records of its topic, and what only an instance has in memory.
+// The manifest names what could not be read, so that an incomplete one never counts as complete.
+import { errorMessage, unlessAborted } from '../errors.ts'
 import {
   describeSchemaVersion,
   isCanarySubject,
+  type RawSchemaRecord,
   type RegistryView,
   type SchemaManifest,
   type SchemaSet,
+  type SubjectConfig,
   toSchemaIdentity,
 } from '../model/schema-registry.ts'
+import { planSchemaMerge } from '../model/schemas/merge.ts'
+import {
+  encodeSchemaSet,
+  parseSchemaRecord,
+  pickSchemaExtras,
+  replaySchemaRecords,
+  type SchemaRecord,
+} from '../model/schemas/records.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
-import {
-  readPartitionExtent,
-  readPartitionRecords,
-  readSchemaVersions,
-  readSubjectSettings,
-  replaySchemaRecords,
-  toRawSchemaRecord,
-} from './schema-registry.ts'
+import { readPartitionRecords, readSchemaVersions, readSubjectSettings } from './read-schemas.ts'
 
-const EMPTY_SCHEMA_SET: SchemaSet = { versions: [], configs: {}, modes: {} }
-
-/** The versions that `other` lacks, as text. */
-const listMissingVersions = ({ versions }: SchemaSet, other: SchemaSet, why: string): readonly string[] => {
-  const identities = new Set(other.versions.map(toSchemaIdentity))
-  return versions
-    .filter((version) => !identities.has(toSchemaIdentity(version)))
-    .map((version) => `${describeSchemaVersion(version)} ${why}`)
-}
-
-const readServedSchemas = async ({ registry }: ReadPorts, url: string, signal: AbortSignal): Promise<SchemaSet> => {
-  const versions = await readSchemaVersions(registry, url, signal)
-  return {
-    versions,
-    ...(await readSubjectSettings(registry, url, unique(versions.map(({ subject }) => subject)), signal)),
+/** Reads the instance with the most versions: another one may have restarted after a loss. null: none answers. */
+const readServedSchemas = async (
+  { registry }: ReadPorts,
+  view: RegistryView,
+  missing: string[],
+  signal: AbortSignal,
+) => {
+  const failures: string[] = []
+  let best: (SchemaSet & { url: string; fields: ReadonlyMap<string, SubjectConfig> }) | undefined
+  for (const { url } of view.instances) {
+    try {
+      const versions = await readSchemaVersions(registry, url, signal)
+      if (best === undefined || versions.length > best.versions.length)
+        best = { url, versions, ...(await readSubjectSettings(registry, url, versions, signal)) }
+    } catch (error) {
+      signal.throwIfAborted()
+      failures.push(`${url}: ${errorMessage(error)}`)
+    }
   }
+  if (best === undefined) missing.push(...failures)
+  return best ?? null
 }
 
-/** Asks the instances one after the other until one answers completely. Throws only the signal's reason. */
+const toRawRecord = ({ offset = -1n, key, value }: SchemaRecord & { readonly offset?: bigint }): RawSchemaRecord => ({
+  offset: offset.toString(),
+  key: key?.toString('base64') ?? null,
+  value: value?.toString('base64') ?? null,
+})
+
+/** Throws only the signal's reason. */
 export const exportSchemas = async (
   ports: ReadPorts,
   view: RegistryView,
@@ -47,59 +60,31 @@ export const exportSchemas = async (
   signal: AbortSignal,
 ): Promise<SchemaManifest> => {
   const missing: string[] = []
-  let served: SchemaSet | null = null
-  let registry = 'none answered'
-  for (const { url } of view.instances) {
-    try {
-      served = await readServedSchemas(ports, url, signal)
-      registry = url
-      break
-    } catch (error) {
-      signal.throwIfAborted()
-      missing.push(`${url}: ${errorMessage(error)}`)
-    }
-  }
-  // Another instance has answered for those that did not.
-  if (served !== null) missing.length = 0
-  let raw: SchemaManifest['raw'] = null
-  let stored: SchemaSet | null = null
-  try {
-    const at = { topic: view.topic, partition: 0 }
-    const records = await readPartitionRecords(
-      ports.kafka,
-      at,
-      await readPartitionExtent(ports.kafka, at, signal),
-      signal,
-    )
-    stored = replaySchemaRecords(records)
-    raw = { topic: view.topic, records: records.filter((record) => !isCanaryRecord(record.key)).map(toRawSchemaRecord) }
-  } catch (error) {
-    signal.throwIfAborted()
-    missing.push(`records of ${view.topic}: ${errorMessage(error)}`)
-  }
-  const mismatches =
-    served === null || stored === null
-      ? []
-      : [
-          ...listMissingVersions(served, stored, `is not in ${view.topic}`),
-          ...listMissingVersions(stored, served, 'is not served by the instance'),
-        ]
-  missing.push(...mismatches)
-  // A topic that lacks served schemas must not be replayed. If no instance serves any, the topic is all there is.
-  if (mismatches.length > 0) raw = null
+  const served = await readServedSchemas(ports, view, missing, signal)
+  const stored = await readPartitionRecords(ports.kafka, view.topic, signal).catch(
+    unlessAborted(signal, (error) => void missing.push(`records of ${view.topic}: ${errorMessage(error)}`)),
+  )
+  let records: readonly SchemaRecord[] = (stored ?? []).filter((record) => !isCanarySubject(parseSchemaRecord(record)))
+  const inTopic = new Set(replaySchemaRecords(records).versions.map(describeSchemaVersion))
+  const inMemory = (served?.versions ?? []).map(describeSchemaVersion).filter((name) => !inTopic.has(name))
+  if (stored !== undefined) missing.push(...inMemory.map((name) => `${name} is not in ${view.topic}`))
+  if (served !== null && inMemory.length > 0)
+    records = [
+      ...records,
+      ...planSchemaMerge(records, encodeSchemaSet(served, served.fields), { savedWins: true }).records,
+    ]
+  const { versions, configs, modes } = replaySchemaRecords(records)
+  // The topic has sensitive metadata encrypted, and an import needs it as an instance serves it.
+  const asServed = new Map(served?.versions.map((each) => [toSchemaIdentity(each), pickSchemaExtras({ ...each })]))
   return {
     schema: 'kdr/schemas/1',
     clusterId,
     takenAt: formatInstant(ports.clock.now()),
-    registry,
-    ...(served ?? stored ?? EMPTY_SCHEMA_SET),
-    raw,
+    registry: served?.url ?? 'none answered',
+    versions: versions.map((each) => ({ ...each, ...asServed.get(toSchemaIdentity(each)) })),
+    configs: { ...configs, ...served?.configs },
+    modes: { ...modes, ...served?.modes },
+    raw: { topic: view.topic, records: records.map(toRawRecord) },
     missing,
   }
-}
-
-/** Records of kdr's own canary subjects. */
-const isCanaryRecord = (key: Buffer | null): boolean => {
-  const parsed = JSON.parse(key?.toString('utf8') ?? '{}') as { subject?: unknown }
-  return typeof parsed.subject === 'string' && isCanarySubject({ subject: parsed.subject })
 }

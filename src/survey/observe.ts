@@ -32,7 +32,7 @@ import {
   type SurveyTimeBudget,
   unknownNotAsked,
 } from './requests.ts'
-import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
+import { ALL_SCHEMAS_TIMEOUT_MS, DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
 import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
 import { readTieredLogs } from './tiered-logs.ts'
@@ -78,12 +78,14 @@ const readDeclarations = async (context: SurveyContext): Promise<Pick<Survey, 'd
 const readRegistryAspect = async (context: SurveyContext, nodes: Survey['members']): Promise<Survey['registry']> => {
   const { settings, wants, timeLeft, base } = context
   if (!wants('registry', 'schemas')) return base?.registry ?? unknownNotAsked('Schema Registry')
+  // The instances and their topic are read one after the other.
+  const quickTimeout = wants('quick-schemas') ? timeLeft('second') / 2 : null
   return readRegistryView(
     {
       ...context,
       settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY_SETTINGS,
       timeout: timeLeft('second'),
-      readsSchemas: wants('schemas'),
+      schemasTimeout: wants('schemas') ? ALL_SCHEMAS_TIMEOUT_MS : quickTimeout,
     },
     nodes,
   )

@@ -1,157 +1,30 @@
 // The Schema Registry. kdr asks each instance, and finds the leader through the registry's Kafka group. An instance
 // that does not answer is unknown. One that refuses the connection or answers with an error is known to fail.
-import { parseJsonObject } from '../collections.ts'
-import { errorMessage, KdrError } from '../errors.ts'
+import { parseJsonObject, pick } from '../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { formatHostPort, isSameAddress, urlToHostPort } from '../model/connection.ts'
-import type { GroupDescription, OffsetExtent } from '../model/contents.ts'
+import type { GroupDescription } from '../model/contents.ts'
 import { isKnownAs, isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
-import { SchemasTopicState } from '../model/schema-records.ts'
 import {
-  compareSchemaVersions,
   DEFAULT_REGISTRY_TOPIC_AND_GROUP,
-  isCanarySubject,
-  type RawSchemaRecord,
   type RegistryIdentity,
   type RegistryInstance,
   type RegistryLeader,
   type RegistryView,
   type SchemaKey,
-  type SchemaSet,
-  type SchemaVersion,
-  toSchemaIdentity,
-  toSchemaKey,
 } from '../model/schema-registry.ts'
-import { mapConcurrently } from '../ports/async.ts'
-import type { KafkaReader, KafkaRecord, TopicPartition } from '../ports/kafka.ts'
-import type { SchemaRegistryReader } from '../ports/services.ts'
+import { replaySchemaRecords, toSchemaKey } from '../model/schemas/records.ts'
 import type { ReadPorts } from '../ports/world.ts'
-import { MIB, type Millis, minutes } from '../units.ts'
+import { type Millis, minutes } from '../units.ts'
+import {
+  readPartitionExtents,
+  readPartitionRecords,
+  readSchemaVersions,
+  readSubjectSettings,
+  TOPIC_DENIED_CODE,
+} from './read-schemas.ts'
 import { type RegistrySurveySettings, type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
-
-// All schemas of a registry, read version by version from an instance, and record by record from `_schemas`. Both must
-// match. If one lacks a schema, this shows where it was lost.
-
-/** Parallel requests to one instance. */
-const REGISTRY_CONCURRENCY = 8
-const FETCH_LIMITS = { maxBytes: 4 * MIB, maxWait: 500 } as const
-
-const readSubjectVersions = async (
-  registry: SchemaRegistryReader,
-  at: string,
-  subject: string,
-  signal: AbortSignal,
-): Promise<readonly SchemaVersion[]> => {
-  const all = await registry.versions(at, subject, { deleted: true }, signal)
-  const listed = new Set(await registry.versions(at, subject, { deleted: false }, signal))
-  return mapConcurrently(all, 2, async (version) => ({
-    ...(await registry.schema(at, subject, version, signal)),
-    deleted: !listed.has(version),
-  }))
-}
-
-/** Few requests for any number of versions; null if the registry is too old for that. */
-const listVersionsInBulk = async (
-  registry: SchemaRegistryReader,
-  at: string,
-  signal: AbortSignal,
-): Promise<readonly SchemaVersion[] | null> => {
-  const all = await registry.list(at, { deleted: true }, signal)
-  const live = all === null ? null : await registry.list(at, { deleted: false }, signal)
-  if (all === null || live === null) return null
-  const liveIdentities = new Set(live.map((version) => toSchemaIdentity({ ...version, deleted: false })))
-  return all
-    .map((version) => ({ ...version, deleted: !liveIdentities.has(toSchemaIdentity({ ...version, deleted: false })) }))
-    .sort(compareSchemaVersions)
-}
-
-/** Every version that one instance serves, by subject and version, without kdr's own canaries. */
-export const readSchemaVersions = async (
-  registry: SchemaRegistryReader,
-  at: string,
-  signal: AbortSignal,
-): Promise<readonly SchemaVersion[]> => {
-  const whole = await listVersionsInBulk(registry, at, signal)
-  if (whole !== null) return whole.filter((version) => !isCanarySubject(version))
-  const subjects = (await registry.subjects(at, { deleted: true }, signal)).filter(
-    (subject) => !isCanarySubject({ subject }),
-  )
-  const found = await mapConcurrently([...subjects].sort(), REGISTRY_CONCURRENCY, (subject) =>
-    readSubjectVersions(registry, at, subject, signal),
-  )
-  return found.flat()
-}
-
-/** The configured compatibility levels and modes, and the global ones that are in effect. */
-export const readSubjectSettings = async (
-  registry: SchemaRegistryReader,
-  at: string,
-  subjects: readonly string[],
-  signal: AbortSignal,
-) => {
-  const configs: Record<string, string> = {}
-  const modes: Record<string, string> = {}
-  await mapConcurrently([null, ...subjects], REGISTRY_CONCURRENCY, async (subject) => {
-    const [config, mode] = [await registry.config(at, subject, signal), await registry.mode(at, subject, signal)]
-    if (config !== null) configs[subject ?? ''] = config
-    if (mode !== null) modes[subject ?? ''] = mode
-  })
-  return { configs, modes }
-}
-
-/** Log start offset and high watermark. Throws if the leader does not answer. */
-export const readPartitionExtent = async (
-  kafka: KafkaReader,
-  at: TopicPartition,
-  signal: AbortSignal,
-): Promise<OffsetExtent> => {
-  const bound = async (kind: 'log-start' | 'high-watermark'): Promise<bigint> => {
-    const [answer] = await kafka.offsets({ kind }, [at], signal)
-    if (answer?.offset.known !== true)
-      throw new Error(`${at.topic}-${at.partition}: ${answer?.offset.why ?? 'no answer'}`)
-    return answer.offset.value
-  }
-  const [start, end] = await Promise.all([bound('log-start'), bound('high-watermark')])
-  return { start, end }
-}
-
-/** Every record of the topic's only partition up to its high watermark. Throws if the leader does not answer. */
-export const readPartitionRecords = async (
-  kafka: KafkaReader,
-  at: TopicPartition,
-  { start, end }: OffsetExtent,
-  signal: AbortSignal,
-) => {
-  const records: KafkaRecord[] = []
-  for (let next = start; next < end; ) {
-    const page = await kafka.fetch(at, next, FETCH_LIMITS, signal)
-    if (page.next <= next)
-      throw new Error(`${at.topic}-${at.partition} ends at ${next}, before its high watermark ${end}`)
-    records.push(...page.records.filter(({ offset }) => offset < end))
-    next = page.next
-  }
-  return records
-}
-
-/** Throws if a record cannot be read. */
-export const replaySchemaRecords = (records: readonly KafkaRecord[]): SchemaSet => {
-  const state = new SchemasTopicState()
-  for (const record of records) state.apply(record)
-  const { versions, configs, modes } = state.toSchemaSet()
-  const withoutCanaries = (settings: Readonly<Record<string, string>>) =>
-    Object.fromEntries(Object.entries(settings).filter(([subject]) => !isCanarySubject({ subject })))
-  return {
-    versions: versions.filter((version) => !isCanarySubject(version)),
-    configs: withoutCanaries(configs),
-    modes: withoutCanaries(modes),
-  }
-}
-
-export const toRawSchemaRecord = ({ offset, key, value }: KafkaRecord): RawSchemaRecord => ({
-  offset: offset.toString(),
-  key: key?.toString('base64') ?? null,
-  value: value?.toString('base64') ?? null,
-})
 
 export const DEFAULT_REGISTRY_SURVEY_SETTINGS: RegistrySurveySettings = {
   urls: [],
@@ -163,12 +36,12 @@ interface RegistrySurveyContext extends RequestScope {
   readonly settings: RegistrySurveySettings
   /** Time for one request to one instance. */
   readonly timeout: Millis
-  /** Also read all schemas, even if that takes longer than the rest of the survey. */
-  readonly readsSchemas: boolean
+  /** Time for reading all schemas; null: the survey does not need them. */
+  readonly schemasTimeout: Millis | null
 }
 
 /** Time for reading all schemas: thousands of them take long through a tunnel. */
-const ALL_SCHEMAS_TIMEOUT_MS: Millis = minutes(2)
+export const ALL_SCHEMAS_TIMEOUT_MS: Millis = minutes(2)
 
 const isListeningAt = ({ addresses }: ClusterNode, url: string): boolean =>
   addresses.some((address) => isSameAddress(address, urlToHostPort(url)))
@@ -226,11 +99,14 @@ const readInstanceSchemas = (
   url: string,
   reads: Known<boolean>,
 ): Promise<Known<readonly SchemaKey[]>> | Known<never> => {
-  if (!context.readsSchemas) return unknownNotAsked(url)
+  if (context.schemasTimeout === null) return unknownNotAsked(url)
   if (!reads.known) return reads
   if (!reads.value) return unknown('the instance does not answer', reads.by)
-  return readKnown(context, ALL_SCHEMAS_TIMEOUT_MS, `schemas of ${url}`, async (signal) =>
-    (await readSchemaVersions(context.ports.registry, url, signal)).map(toSchemaKey),
+  return readKnown(context, context.schemasTimeout, `schemas of ${url}`, async (signal) =>
+    (await readSchemaVersions(context.ports.registry, url, signal)).map((each) =>
+      // A registry may print Protobuf otherwise than its topic has it.
+      each.type === 'PROTOBUF' ? pick(each, ['subject', 'version', 'id', 'deleted']) : toSchemaKey(each),
+    ),
   )
 }
 
@@ -263,9 +139,11 @@ const parseIdentity = ({
   host,
   port,
   master_eligibility: eligible,
+  karapace_version: karapace,
 }: Readonly<Record<string, unknown>>): RegistryIdentity => ({
   url: `${typeof scheme === 'string' ? scheme : 'http'}://${formatHostPort(String(host), String(port))}`,
   eligible: eligible === true,
+  ...(karapace !== undefined && { isKarapace: true }),
 })
 
 const parseProtocolJson = (bytes: Buffer) => (bytes.length === 0 ? null : parseJsonObject(bytes)) ?? {}
@@ -313,19 +191,30 @@ const checkLeader = async (
  * Reads the log end offset first, within the survey's time: if the topic has no leader, kdr does not wait for its
  * records.
  */
-const readSchemasTopicContents = async (context: RegistrySurveyContext): Promise<RegistryView['stored']> => {
+const readSchemasTopicContents = async (
+  context: RegistrySurveyContext,
+  instances: Promise<readonly RegistryInstance[]>,
+): Promise<RegistryView['stored']> => {
   const { topic } = context.settings
-  const { kafka } = context.ports
-  if (!context.readsSchemas) return unknownNotAsked(topic)
+  const { kafka, registry } = context.ports
+  if (context.schemasTimeout === null) return unknownNotAsked(topic)
   const at = { topic, partition: 0 }
   const extent = await readKnown(context, context.timeout, `records of ${topic}`, (signal) =>
-    readPartitionExtent(kafka, at, signal),
+    readPartitionExtents(kafka, [at], signal),
   )
   if (!extent.known) return extent
-  return readKnown(context, ALL_SCHEMAS_TIMEOUT_MS, `records of ${topic}`, async (signal) => {
-    const records = await readPartitionRecords(kafka, at, extent.value, signal)
-    const { versions, configs, modes } = replaySchemaRecords(records)
-    return { records: records.length, keys: versions.map(toSchemaKey), configs, modes }
+  // After the instances: a schema that is registered meanwhile must not seem to exist only in their memory.
+  const serving = (await instances).find(({ held }) => held.known)
+  return readKnown(context, context.schemasTimeout, `records of ${topic}`, async (signal) => {
+    try {
+      const records = await readPartitionRecords(kafka, topic, signal)
+      const { versions, ...rest } = replaySchemaRecords(records)
+      return { records: records.length, keys: versions.map(toSchemaKey), ...rest }
+    } catch (error) {
+      if (!hasCode(error, TOPIC_DENIED_CODE) || serving?.held.known !== true) throw error
+      const { configs, modes } = await readSubjectSettings(registry, serving.url, serving.held.value, signal)
+      return { records: 0, keys: serving.held.value, configs, modes, isDenied: true as const }
+    }
   })
 }
 
@@ -387,18 +276,21 @@ export const readRegistryView = async (
   const { topic, group } = context.settings
   const endpoints = listEndpoints(context, nodes)
   if (endpoints.length === 0) return nodes.known ? known(null, nodes.by) : unknown(nodes.why, nodes.by)
-  const readInstances = () => Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
+  const reading = Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
   if (endpoints.every(({ url }) => APICURIO_PATH_PATTERN.test(url)))
-    return known(buildStandaloneView(context.settings, await readInstances()), 'Schema Registry')
+    return known(buildStandaloneView(context.settings, await reading), 'Schema Registry')
   const described = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
     parseRegistryGroup(await context.ports.kafka.describeGroup(group, signal)),
   )
-  const stored = readSchemasTopicContents(context)
-  const instances = await readInstances()
-  const result = await described
+  const [instances, stored, result] = await Promise.all([
+    reading,
+    readSchemasTopicContents(context, reading),
+    described,
+  ])
   const leader = result.known
     ? known(await checkLeader(context, result.value.leader, endpoints, instances), result.by)
     : result
+  const isCompared = stored.known && !stored.value.isDenied && instances.every(({ held }) => held.known)
   return known(
     {
       topic,
@@ -406,7 +298,8 @@ export const readRegistryView = async (
       instances,
       identities: mapKnown(result, ({ identities }) => identities),
       leader,
-      stored: await stored,
+      stored,
+      ...(context.schemasTimeout !== null && !isCompared && { isUncompared: true as const }),
     },
     'Schema Registry',
   )

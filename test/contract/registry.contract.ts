@@ -4,6 +4,7 @@ import type { SchemaVersion } from '../../src/model/schema-registry.ts'
 import type { SchemaText } from '../../src/ports/services.ts'
 import { minutes } from '../../src/units.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
+import { describeRegistryAnswers } from './registry-answers.contract.ts'
 import { type ClusterSubject, captureErrorCode, eventually, healCluster, newDeadline, requireKnown } from './subject.ts'
 
 const makeAvroSchema = (name: string, ...fields: readonly object[]): SchemaText => ({
@@ -49,7 +50,7 @@ const compareVersions = (a: { subject: string; version: number }, b: { subject: 
   return a.subject < b.subject ? -1 : 1
 }
 
-export const describeRegistryContract = (name: string, setUp: () => Promise<ClusterSubject>): void => {
+export const describeRegistryContract = (name: string, setUp: () => Promise<ClusterSubject>, hasHttp = true): void => {
   describe(`${name}: schema registry`, () => {
     let subject: ClusterSubject
     let urls: readonly string[]
@@ -79,6 +80,12 @@ export const describeRegistryContract = (name: string, setUp: () => Promise<Clus
       () => subject,
       () => urls,
     )
+    const openLeader = async () => {
+      const { members } = await subject.ports.kafka.describeGroup('schema-registry', newDeadline(subject))
+      const { host, port } = JSON.parse(`${members[0]?.assignment}`).master_identity as { host: string; port: number }
+      return { registry: { ...subject.ports.registry, ...subject.write.registry }, url: `http://${host}:${port}` }
+    }
+    describeRegistryAnswers(name, openLeader, hasHttp)
   })
 }
 
@@ -108,7 +115,7 @@ const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly st
       expect(await registry.versions(url, 'nobody', { deleted: true }, signal)).toEqual([])
       expect(await registry.byId(url, 999, signal)).toBeNull()
       expect([await registry.config(url, null, signal), await registry.mode(url, null, signal)]).toEqual([
-        'BACKWARD',
+        { compatibilityLevel: 'BACKWARD' },
         'READWRITE',
       ])
       expect([await registry.config(url, 'nobody', signal), await registry.mode(url, 'nobody', signal)]).toEqual([
@@ -163,9 +170,9 @@ const importAllVersions = async (get: Getter<ClusterSubject>, url: string): Prom
   await registry.setMode(url, null, 'IMPORT', newDeadline(get()))
   for (const each of ALL_VERSIONS) await registry.importVersion(url, each, newDeadline(get()))
   await registry.deleteVersion(url, 'retired', 1, newDeadline(get()))
-  await registry.setConfig(url, 'customer', 'FULL', newDeadline(get()))
+  await registry.setConfig(url, 'customer', { compatibilityLevel: 'FULL' }, newDeadline(get()))
   await registry.setMode(url, 'customer', 'READONLY', newDeadline(get()))
-  await registry.setConfig(url, null, 'FORWARD', newDeadline(get()))
+  await registry.setConfig(url, null, { compatibilityLevel: 'FORWARD' }, newDeadline(get()))
   await registry.setMode(url, null, 'READWRITE', newDeadline(get()))
 }
 
@@ -236,11 +243,11 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
       }
       expect(await captureErrorCode(registry.schema(url, 'orders-value', 2, signal))).toBe('registry-40402')
       expect([await registry.config(url, 'customer', signal), await registry.mode(url, 'customer', signal)]).toEqual([
-        'FULL',
+        { compatibilityLevel: 'FULL' },
         'READONLY',
       ])
       expect([await registry.config(url, null, signal), await registry.mode(url, null, signal)]).toEqual([
-        'FORWARD',
+        { compatibilityLevel: 'FORWARD' },
         'READWRITE',
       ])
       expect([
@@ -289,7 +296,7 @@ const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly st
         get(),
         `${url} knows the canary`,
         async () =>
-          (await reader.config(url, CANARY_SUBJECT, newDeadline(get()))) === 'BACKWARD' &&
+          (await reader.config(url, CANARY_SUBJECT, newDeadline(get())))?.['compatibilityLevel'] === 'BACKWARD' &&
           reader.byId(url, id, newDeadline(get())),
       )
       expect(

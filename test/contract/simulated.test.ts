@@ -29,7 +29,7 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
     mode,
     ...createSimulation({ seed: 7, mode, registries: 2, applications }),
   }))
-  describeRegistryContract(name, async () => ({ mode, ...createSimulation({ seed: 7, mode, registries: 2 }) }))
+  describeRegistryContract(name, async () => ({ mode, ...createSimulation({ seed: 7, mode, registries: 2 }) }), false)
   describePlatformContract(
     `${name}, reviving`,
     async () => ({ mode, ...createSimulation({ seed: 7, mode, revives: 'always' }) }),

@@ -38,7 +38,7 @@ export const registerSampleSchemas = async (
   })
   await put('retired', 1, 3, makeAvroSchema('Retired', { name: 'x', type: 'int' }))
   await registry.deleteVersion(url, 'retired', 1, signal)
-  await registry.setConfig(url, 'customer', 'FULL', signal)
+  await registry.setConfig(url, 'customer', { compatibilityLevel: 'FULL' }, signal)
   await registry.setMode(url, null, 'READWRITE', signal)
   await probe.produce({ topic: '__kdr_orders', partition: 1 }, [{ key: null, value: frameAvro(7, 4, 97, 49) }], signal)
   await probe.produce(

@@ -8,7 +8,7 @@ import { systemClock } from '../../src/adapters/system/clock.ts'
 import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import { poll } from '../../src/ports/retry.ts'
-import { readSchemaVersions } from '../../src/survey/schema-registry.ts'
+import { readSchemaVersions } from '../../src/survey/read-schemas.ts'
 import { formatSchemaVersions } from '../helpers/sample-schemas.ts'
 import { expectExit, listIntentKeys } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
@@ -46,7 +46,7 @@ export const openRegistryClient = ({ clients }: TestLab) =>
   openSchemaRegistry({ dial: clients.platform.dial, ca: null, auth: null, timeout: 20_000 })
 
 /** The suite exports both manifests in its first test. Only the full one has the records of the topic. */
-export const getSchemasFile = ({ sandbox }: TestLab, kind: 'full' | 'plain' | 'other'): string =>
+export const getSchemasFile = ({ sandbox }: TestLab, kind: 'full' | 'plain'): string =>
   path.join(sandbox.home, `schemas-${kind}.json`)
 
 const readSchemasFile = (file: string) => JSON.parse(readFileSync(file, 'utf8')) as SchemaManifest
@@ -71,7 +71,7 @@ export const expectAllVersions = async (lab: RegistryTestLab): Promise<void> => 
   const registry = openRegistryClient(lab)
   for (const url of lab.listUrls()) {
     expect(await registry.mode(url, null, newDeadline())).toBe('READWRITE')
-    expect(await registry.config(url, lab.fullSubject, newDeadline())).toBe('FULL')
+    expect(await registry.config(url, lab.fullSubject, newDeadline())).toEqual({ compatibilityLevel: 'FULL' })
   }
 }
 
@@ -212,29 +212,11 @@ const testStoppedInstances = (getLab: () => RegistryTestLab): void => {
 }
 
 const testLostTopic = (getLab: () => RegistryTestLab): void => {
-  it('imports nothing into a registry that is not empty: exit 5', async () => {
-    const lab = getLab()
-    const manifest = readSchemasFile(getSchemasFile(lab, 'plain'))
-    const extra = { ...manifest.versions[0], subject: 'unheard-of', id: 130, references: [] }
-    writeFileSync(
-      getSchemasFile(lab, 'other'),
-      JSON.stringify({ ...manifest, versions: [...manifest.versions, extra] }),
-    )
-    expect(await expectRefusal(lab, 'schema-registry', '--schemas', getSchemasFile(lab, 'other'))).toContain('42205')
-  })
-
   it('restores a lost topic from a manifest with its records', async () => {
     const lab = getLab()
     await loseSchemas(lab)
-    const [first, second] = lab.workloads
-    // kdr cannot keep pods stopped while it replays the records, so on Kubernetes it imports the versions.
-    const steps =
-      lab.platform === 'kubernetes'
-        ? IMPORT_STEPS
-        : [`stop-registry[${first}]`, 'replay-schemas', `start-registry[${second}]`]
-    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'full'))).toEqual(
-      expect.arrayContaining(steps),
-    )
+    const keys = await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'full'))
+    expect(keys.slice(0, 2)).toEqual(['replay-schemas', 'probe-registry'])
   })
 
   it('imports the old ids and versions from a manifest without records', async () => {

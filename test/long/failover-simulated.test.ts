@@ -59,26 +59,6 @@ it('keeps the newer value of a key that is written while kdr replays it', async 
   expect(listLatestPrices(pair, 'b')).toEqual(listLatestPrices(pair, 'a'))
 })
 
-it('gives the standby the schemas that it lacks, unless it uses their ids for others', async () => {
-  const toRecord = (subject: string, id: number, schema: string) =>
-    [
-      JSON.stringify({ keytype: 'SCHEMA', subject, version: 1 }),
-      JSON.stringify({ subject, version: 1, id, schema }),
-    ] as const
-  for (const [own, count] of [
-    ['"int"', 2],
-    ['"long"', 1],
-  ] as const) {
-    const pair = await openPair({ forward: { topics: 'orders|prices' }, reverse: { topics: 'orders|prices' } })
-    appendRecord(pair.a, '_schemas', 0, ...toRecord('orders-value', 1, '"int"'))
-    appendRecord(pair.a, '_schemas', 0, ...toRecord('prices-value', 2, '"string"'))
-    appendRecord(pair.b, '_schemas', 0, ...toRecord('orders-value', 1, own))
-    const { report } = await pair.run('failover-planned')
-    expect(readLog(pair.b, '_schemas')).toHaveLength(count)
-    expect(report?.open.join().includes('the registries differ')).toBe(count === 1)
-  }
-})
-
 it('changes nothing in a dry run, and shows every question of the run', async () => {
   const pair = await (await openPair()).losePrimary()
   for (const kind of ['failover', 'failback'] as const) {

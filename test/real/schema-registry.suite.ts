@@ -115,18 +115,18 @@ export const describeProcessRegistry = (kafka: LabVersion) =>
     })
     testRegistryRecovery(getLab, 'everything', () => testProcessFaults(getLab))
 
-    it('imports nothing over a schema that was registered after the loss: exit 5', async () => {
+    it('restores beside a schema that was registered after the loss', async () => {
       const lab = getLab()
       await loseSchemas(lab)
       expect(
         (await callRegistry(lab.address, 'POST', '/subjects/foreign/versions', { schema: '"string"' })).body,
       ).toEqual({ id: 1 })
       await waitForVersions(lab, ['foreign 1 1'])
-      expect(await expectRefusal(lab, 'schema-registry', '--schemas', getSchemasFile(lab, 'plain'))).toContain('42205')
-      await expect(
-        openRegistryClient(lab).setMode(`http://${lab.address}`, null, 'IMPORT', newDeadline()),
-      ).rejects.toMatchObject({ code: 'registry-42205' })
-      await waitForVersions(lab, ['foreign 1 1'])
+      await expectRegistryRecovery(
+        { ...lab, versions: [...lab.versions, 'foreign 1 1'].sort() },
+        '--schemas',
+        getSchemasFile(lab, 'plain'),
+      )
     })
 
     it('keeps the ids in a new cluster, so that the old records decode', async () => {

@@ -3,6 +3,7 @@ import { serializeSchemaManifest } from '../../src/backup/format/schema-manifest
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import type { SchemaManifestFile } from '../../src/steps/registry/assess.ts'
 import { exportSchemas } from '../../src/survey/export-schemas.ts'
+import { readSchemaVersions } from '../../src/survey/read-schemas.ts'
 import { formatSchemaVersions, registerSampleSchemas } from '../helpers/sample-schemas.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
@@ -39,7 +40,6 @@ export const exportManifestFile = async (
 
 /** Every version, as one instance serves it. */
 export const readServedVersions = async (simulation: Simulation, url: string): Promise<readonly string[]> => {
-  const { readSchemaVersions } = await import('../../src/survey/schema-registry.ts')
   const versions = await readSchemaVersions(simulation.ports.registry, url, NO_ABORT)
   return formatSchemaVersions(versions)
 }

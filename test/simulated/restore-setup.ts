@@ -8,6 +8,7 @@ import type { RunDeps } from '../../src/engine/interaction.ts'
 import { walkBatches } from '../../src/model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
+import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -80,6 +81,7 @@ export const backUpSimulation = async (
   type: 'full' | 'incremental' = 'full',
   topics: readonly string[] = [],
   encryption: ArchiveEncrypter | null = null,
+  schemas: SchemaManifest | null = null,
 ): Promise<string> => {
   const { name } = await createBackup(
     {
@@ -97,7 +99,7 @@ export const backUpSimulation = async (
     {
       backup: simulation.ports.backup,
       kafka: simulation.ports.kafka,
-      schemas: async () => null,
+      schemas: async () => schemas && { content: schemas, missing: schemas.missing },
       store,
       clock: simulation.clock,
     },

@@ -340,7 +340,7 @@ it('says before its first change that it cannot see who else loads', async () =>
   }
   const { deps, events } = leading(
     second,
-    { ...all, store: { ...hidden, objects: store.objects } },
+    { ...all, store: { ...hidden, objects: store.objects, archived: store.archived } },
     1,
     () => true,
     100 * RATE,

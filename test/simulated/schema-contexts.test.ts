@@ -3,12 +3,10 @@
 import { describe, expect, it } from 'vitest'
 import { serializeSchemaManifest, sortSchemasForImport } from '../../src/backup/format/schema-manifest.ts'
 import { startRun } from '../../src/engine/runner.ts'
-import { KdrError } from '../../src/errors.ts'
-import { getSubjectContext, type SchemaVersion } from '../../src/model/schema-registry.ts'
+import type { SchemaVersion } from '../../src/model/schema-registry.ts'
 import { registryRunbook } from '../helpers/runbooks.ts'
 import { composeRun } from './harness.ts'
 import { exportManifestFile, openWithSchemas, REGISTRY_URLS, readServedVersions } from './registry-setup.ts'
-import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 const [FIRST] = REGISTRY_URLS
@@ -25,30 +23,6 @@ const inContext = (context: string, id: number): SchemaVersion => ({
   references: [],
 })
 
-const refused = (words: string): KdrError => new KdrError(words, { code: 'registry-42205' })
-
-/** The simulated registry with Confluent's rules for contexts over it. */
-const withContexts = ({ ports, write }: Simulation): Simulation['write']['registry'] => {
-  const modeOf = async (context: string) => (await ports.registry.mode(FIRST, context, never)) ?? 'READWRITE'
-  return {
-    ...write.registry,
-    setMode: async (at, subject, mode, signal) => {
-      if (subject !== null && mode === 'IMPORT' && (await modeOf(subject)) !== 'IMPORT') {
-        const there = await ports.registry.subjects(at, { deleted: false }, signal)
-        if (there.some((each) => getSubjectContext(each) === subject))
-          throw refused('Cannot import since found existing subjects')
-      }
-      return write.registry.setMode(at, subject, mode, signal)
-    },
-    importVersion: async (at, version, signal) => {
-      const context = getSubjectContext(version.subject)
-      if (context !== '' && (await modeOf(context)) !== 'IMPORT')
-        throw refused(`Subject ${version.subject} is not in import mode`)
-      return write.registry.importVersion(at, version, signal)
-    },
-  }
-}
-
 describe('an import into several contexts', () => {
   it.each([
     ['that begins anew', null],
@@ -62,19 +36,18 @@ describe('an import into several contexts', () => {
     simulation.files.set('contexts.json', text)
     const file = { path: 'contexts.json', sha256: await simulation.ports.files.digest(text) }
     await simulation.faults.inject('lose-schemas', {}, never)
-    const registry = withContexts(simulation)
+    const { registry } = simulation.write
     if (left !== null) {
       for (const context of [null, SHOP, BOOKS]) await registry.setMode(FIRST, context, 'IMPORT', never)
       for (const version of sortSchemasForImport(whole.versions, file.path))
         await registry.importVersion(FIRST, version, never)
       await registry.deleteVersion(FIRST, 'retired', 1, never)
-      await registry.setConfig(FIRST, 'customer', 'FULL', never)
+      await registry.setConfig(FIRST, 'customer', { compatibilityLevel: 'FULL' }, never)
       for (const [context, mode] of Object.entries(left)) await registry.setMode(FIRST, context, mode, never)
     }
     const { deps } = composeRun(simulation, {
       scenario: registryRunbook,
       schemas: file,
-      write: { ...simulation.write, registry },
     })
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')

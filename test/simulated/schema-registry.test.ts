@@ -6,9 +6,10 @@ import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun, startRun } from '../../src/engine/runner.ts'
 import type { Effect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
+import { listManifestRecords, replaySchemaRecords } from '../../src/model/schemas/records.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -89,7 +90,7 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
-    expect(await simulation.ports.registry.config(SECOND, 'customer', never)).toBe('FULL')
+    expect(await simulation.ports.registry.config(SECOND, 'customer', never)).toEqual({ compatibilityLevel: 'FULL' })
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
     expect(kdr(simulation, 'append').length > 0).toBe(raw)
     expect(listViolations(simulation)).toEqual([])
@@ -114,15 +115,15 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject('lose-schemas', {}, never)
     const effects = simulation.world.effects.length
-    for (const allow of [[], ['restart'], ['restart', 'change']] as const) {
+    for (const allow of [[], ['restart']] as const) {
       expect(await startRun(deps(simulation, { schemas: file, approver: granting(...allow) }))).toMatchObject({
         exit: 'approvalMissing',
       })
     }
     expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(
-      await startRun(deps(simulation, { schemas: file, approver: granting('restart', 'change', 'stop') })),
-    ).toMatchObject({ outcome: 'recovered' })
+    expect(await startRun(deps(simulation, { schemas: file, approver: granting('change') }))).toMatchObject({
+      outcome: 'recovered',
+    })
   })
 })
 
@@ -160,7 +161,7 @@ describe('a registry that takes long to say everything', () => {
   })
 })
 
-it('is exported from its topic if no instance answers, which it says, and without records if the two differ', async () => {
+it('is exported from its topic if no instance answers, which it says, and with a record for what only an instance has', async () => {
   const simulation = await openWithSchemas()
   await simulation.faults.inject('stop-registry', {}, never)
   const { manifest } = await exportManifestFile(simulation)
@@ -177,7 +178,10 @@ it('is exported from its topic if no instance answers, which it says, and withou
   const survey = await composeRun(apart).deps.observe(['members', 'registry'], null, never)
   if (!survey.registry.known || survey.registry.value === null) throw new Error('there is no registry')
   const whole = await exportSchemas({ ...apart.ports, registry: odd }, survey.registry.value, null, never)
-  expect([whole.raw, whole.missing]).toEqual([null, ['elsewhere 1 (id 99) is not in _schemas']])
+  expect(whole.missing).toEqual(['elsewhere 1 (id 99) is not in _schemas'])
+  expect(formatSchemaVersions(replaySchemaRecords(listManifestRecords(whole)).versions)).toEqual(
+    [...SAMPLE_VERSIONS, 'elsewhere 1 99'].sort(),
+  )
 })
 
 it.each([true, false])('decodes old records in a fresh cluster, raw records in the manifest: %s', async (raw) => {
@@ -260,8 +264,8 @@ it('fills a topic that was deleted from the memory of its instances, as diagnose
   expect(listViolations(simulation)).toEqual([])
 })
 
-it('says that only a manifest shows whether schemas were lost', async () => {
-  const simulation = await openWithSchemas()
+it('says that only a manifest shows whether schemas without records were lost', async () => {
+  const simulation = openSimulation({ registries: 2 })
   await simulation.faults.inject('lose-schemas', {}, never)
   expect(await startRun(deps(simulation))).toMatchObject({
     exit: 'refused',
@@ -282,8 +286,8 @@ describe('an import that another run left half-way', () => {
       for (const version of order.slice(0, count)) await registry.importVersion(FIRST, version, never)
       if (count === SAMPLE_VERSIONS.length) {
         await registry.deleteVersion(FIRST, 'retired', 1, never)
-        await registry.setConfig(FIRST, 'customer', 'FULL', never)
-        await registry.setConfig(FIRST, null, 'BACKWARD', never)
+        await registry.setConfig(FIRST, 'customer', { compatibilityLevel: 'FULL' }, never)
+        await registry.setConfig(FIRST, null, { compatibilityLevel: 'BACKWARD' }, never)
       }
       const result = await startRun(deps(simulation, { schemas: file }))
       expect(result.outcome, result.why).toBe('recovered')
@@ -344,30 +348,6 @@ describe('what a registry recovery refuses', () => {
       force: null,
       protects: ['_schemas-0'],
     })
-  })
-
-  it('a registry that is not empty, even where schemas are lost', async () => {
-    const simulation = await openWithSchemas()
-    const { file } = await exportManifestFile(simulation, false)
-    await simulation.faults.inject('lose-schemas', {}, never)
-    await simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)
-    const text = { type: 'AVRO', schema: '"string"', references: [] }
-    await simulation.write.registry.importVersion(
-      FIRST,
-      { subject: 'foreign', version: 1, id: 7, deleted: false, ...text },
-      never,
-    )
-    await simulation.write.registry.setMode(FIRST, null, 'READWRITE', never)
-    await expect(simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)).rejects.toMatchObject({
-      code: 'registry-42205',
-    })
-    const effects = simulation.world.effects.length
-    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({
-      exit: 'refused',
-      hint: expect.stringContaining('42205'),
-    })
-    expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(await readServedVersions(simulation, FIRST)).toEqual(['foreign 1 7'])
   })
 
   it('the same URL advertised twice, with what to set', async () => {
@@ -436,7 +416,7 @@ describe('an interrupted import', () => {
   it('does not count as done just before the global compatibility level is set', async () => {
     const simulation = await openWithSchemas()
     const { registry } = simulation.write
-    await registry.setConfig(FIRST, null, 'FULL_TRANSITIVE', never)
+    await registry.setConfig(FIRST, null, { compatibilityLevel: 'FULL_TRANSITIVE' }, never)
     const { file } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
     let breaks = 1
@@ -447,10 +427,12 @@ describe('an interrupted import', () => {
     const write = { ...simulation.write, registry: { ...registry, setConfig } }
     const first = await startRun(deps(simulation, { schemas: file, write }))
     if (first.outcome !== 'recovered') await startRun(deps(simulation, { schemas: file, write }))
-    expect(await simulation.ports.registry.config(FIRST, null, never)).toBe('FULL_TRANSITIVE')
+    expect(await simulation.ports.registry.config(FIRST, null, never)).toEqual({
+      compatibilityLevel: 'FULL_TRANSITIVE',
+    })
   })
 
-  it('is not begun where only some schemas are lost: a registry that is not empty would refuse it half-way', async () => {
+  it('gives way to appended records where only some schemas are lost: the registry would refuse it', async () => {
     const simulation = await openWithSchemas()
     const { file, manifest } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
@@ -458,12 +440,8 @@ describe('an interrupted import', () => {
     await registry.setMode(FIRST, null, 'IMPORT', never)
     for (const version of manifest.versions.slice(0, 1)) await registry.importVersion(FIRST, version, never)
     await registry.setMode(FIRST, null, 'READWRITE', never)
-    const effects = simulation.world.effects.length
-    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({
-      exit: 'refused',
-      hint: expect.stringContaining('42205'),
-    })
-    expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
+    expect(await executeRun(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'ok' })
+    expect(await readServedVersions(simulation, SECOND)).toEqual(SAMPLE_VERSIONS)
   })
 })
 
@@ -476,7 +454,7 @@ describe('schema-registry on a platform that restarts every stopped node', () =>
     // The platform may have restarted a killed node before the first survey.
     if (result.outcome !== 'recovered') expect(result.why).toContain('nothing to recover')
     for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
-    expect(kdr(simulation, 'start', 'stop', 'append')).toEqual([])
+    expect(kdr(simulation, 'start', 'stop')).toEqual([])
   })
 })
 

@@ -1,10 +1,10 @@
 // Confluent's REST API v1, as of 7.5, for the lab's registry: its routes, the validation of requests as in Confluent's
 // registry, and the shape of responses. Every instance answers reads from its store; only the leader writes.
 import {
-  type AvroSource,
   invalidSchemaError,
   type LabRegistry,
   RestError,
+  SCHEMA_TYPES,
   type SubmittedSchema,
   schemaNotFoundError,
   subjectNotFoundError,
@@ -20,6 +20,7 @@ import {
   type SchemaStore,
   type StoredReference,
   type StoredSchema,
+  toContextPrefix,
 } from './store.ts'
 
 export interface ApiRequest {
@@ -64,12 +65,20 @@ const parseReferences = (value: unknown): readonly StoredReference[] =>
 
 const positiveOrNull = (value: unknown): number | null => (typeof value === 'number' && value > 0 ? value : null)
 
-const parseSubmittedSchema = ({ schema, schemaType, references, id, version }: ApiRequest['body']): SubmittedSchema => {
+const parseSubmittedSchema = ({
+  schema,
+  schemaType,
+  references,
+  metadata,
+  id,
+  version,
+}: ApiRequest['body']): SubmittedSchema => {
   if (typeof schema !== 'string') throw invalidSchemaError('Empty schema')
   return {
     schema,
     schemaType: typeof schemaType === 'string' ? schemaType : AVRO_TYPE,
     references: parseReferences(references),
+    metadata,
     id: positiveOrNull(id),
     version: positiveOrNull(version),
   }
@@ -87,9 +96,10 @@ const parseMode = ({ mode }: ApiRequest['body']): LabRegistryMode => {
   throw new RestError(42204, `Invalid mode. Valid values are ${REGISTRY_MODES.join(', ')}`)
 }
 
-const toContentJson = ({ schemaType, references, schema }: AvroSource & { readonly schemaType: string }): object => ({
+const toContentJson = ({ schemaType, references, metadata, schema }: StoredSchema): object => ({
   ...(schemaType === AVRO_TYPE ? {} : { schemaType }),
   ...(references.length === 0 ? {} : { references }),
+  metadata,
   schema,
 })
 const toVersionJson = (stored: StoredSchema): object => ({
@@ -108,12 +118,22 @@ const requireVersion = (store: SchemaStore, { params, query }: ApiRequest): Stor
   throw store.versions(subject, deleted).length === 0 ? subjectNotFoundError(subject) : versionNotFoundError(version)
 }
 
-const requireSchemaById = (store: SchemaStore, { params }: ApiRequest): StoredSchema => {
-  const id = parseSchemaId(params[0])
-  const [found] = store.findById(id)
+/** A subject without a context also finds the id under that name in another context. */
+const requireSchemaById = (store: SchemaStore, { params, query }: ApiRequest): StoredSchema => {
+  const [id, subject] = [parseSchemaId(params[0]), query.get('subject') ?? '']
+  const own = store.findById(id, 'with', subject)
+  const isNamed = (each: StoredSchema) => each.id === id && each.subject === toContextPrefix(each.subject) + subject
+  const found = own.find(isNamed) ?? store.all('with').find(isNamed) ?? own[0]
   if (found === undefined) throw schemaNotFoundError(id)
   return found
 }
+
+const ALL_CONTEXTS = ':*:'
+
+const matchesPrefix = (subject: string, prefix: string): boolean =>
+  prefix.startsWith(ALL_CONTEXTS)
+    ? subject.startsWith(toContextPrefix(subject) + prefix.slice(ALL_CONTEXTS.length))
+    : toContextPrefix(subject) === toContextPrefix(prefix) && subject.startsWith(prefix.replace(/^:\.:/, ''))
 
 export interface ApiRoute {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
@@ -128,21 +148,32 @@ export interface ApiRoute {
 }
 
 const buildSchemaRoutes = (store: SchemaStore): readonly ApiRoute[] => [
-  { method: 'GET', path: '/schemas/types', handle: () => [AVRO_TYPE] },
+  { method: 'GET', path: '/schemas/types', handle: () => SCHEMA_TYPES },
+  { method: 'GET', path: '/contexts', handle: () => [...store.contexts].sort() },
   {
     method: 'GET',
     path: '/schemas',
     handle: ({ query }) => {
       const all = store
         .all(parseDeletedFilter(query))
-        .filter(({ subject }) => subject.startsWith(query.get('subjectPrefix') ?? ''))
+        .filter(({ subject }) => matchesPrefix(subject, query.get('subjectPrefix') ?? ''))
       const latest = (each: StoredSchema) => store.version(each.subject, 'latest', parseDeletedFilter(query)) === each
       const found = isQueryFlagSet(query, 'latestOnly') ? all.filter(latest) : all
       const [offset, limit] = [Number(query.get('offset') ?? 0), Number(query.get('limit') ?? -1)]
       return found.slice(offset, limit < 0 ? undefined : offset + limit).map(toVersionJson)
     },
   },
-  { method: 'GET', path: '/schemas/ids/{}', handle: (request) => toContentJson(requireSchemaById(store, request)) },
+  {
+    method: 'GET',
+    path: '/schemas/ids/{}',
+    handle: (request) => {
+      const found = requireSchemaById(store, request)
+      return {
+        ...toContentJson(found),
+        ...(isQueryFlagSet(request.query, 'fetchMaxId') && { maxId: store.maxId(found.subject) }),
+      }
+    },
+  },
   {
     method: 'GET',
     path: '/schemas/ids/{}/schema',
@@ -176,7 +207,7 @@ const buildSubjectRoutes = (store: SchemaStore, registry: LabRegistry): readonly
     handle: ({ query }) =>
       store
         .subjects(parseDeletedFilter(query))
-        .filter((subject) => subject.startsWith(query.get('subjectPrefix') ?? '')),
+        .filter((subject) => matchesPrefix(subject, query.get('subjectPrefix') ?? ALL_CONTEXTS)),
   },
   {
     method: 'GET',
@@ -229,9 +260,12 @@ const buildSubjectRoutes = (store: SchemaStore, registry: LabRegistry): readonly
           : null
       },
     },
-    handle: async ({ params: [subject = ''], body }) => ({
-      id: await registry.register(subject, parseSubmittedSchema(body)),
-    }),
+    handle: async ({ params: [subject = ''], body }) => {
+      const submitted = parseSubmittedSchema(body)
+      const id = await registry.register(subject, submitted)
+      const stored = submitted.metadata == null ? null : registry.lookUp(subject, submitted, 'without')
+      return { id, ...(stored && { version: stored.version, ...toContentJson(stored) }) }
+    },
   },
   {
     method: 'DELETE',
@@ -276,29 +310,30 @@ const buildCompatibilityRoutes = (store: SchemaStore, registry: LabRegistry): re
 /** `path` alone is for the whole registry, a path below it for one subject. */
 const buildConfigRoutes = (store: SchemaStore, registry: LabRegistry): readonly ApiRoute[] => {
   const put = async (subject: string | null, { body }: ApiRequest) => {
-    const level = parseLevel(body)
-    await registry.setLevel(subject, level)
-    return { compatibility: level }
+    const { compatibility, ...fields } = body
+    const level = compatibility == null ? undefined : parseLevel(body)
+    await registry.setConfig(subject, { ...fields, ...(level && { compatibilityLevel: level }) })
+    return { ...fields, compatibility: level }
   }
+  const read = (subject: string | null) => ({ compatibilityLevel: 'BACKWARD', ...store.config(subject) })
   const remove = async (subject: string | null) => {
-    const before = subject === null ? store.effectiveLevel(null) : store.level(subject)
-    if (before === null) throw subjectNotFoundError(subject ?? '')
-    await registry.setLevel(subject, null)
-    return { compatibilityLevel: before }
+    if (subject !== null && store.config(subject) === null) throw subjectNotFoundError(subject)
+    const before = read(subject)
+    await registry.setConfig(subject, null)
+    return before
   }
   const write = { local: () => null }
   return [
-    { method: 'GET', path: '/config', handle: () => ({ compatibilityLevel: store.effectiveLevel(null) }) },
+    { method: 'GET', path: '/config', handle: () => read(null) },
     { method: 'PUT', path: '/config', write, handle: (request) => put(null, request) },
     { method: 'DELETE', path: '/config', write, handle: () => remove(null) },
     {
       method: 'GET',
       path: '/config/{}',
       handle: ({ params: [subject = ''], query }) => {
-        const level = isQueryFlagSet(query, 'defaultToGlobal') ? store.effectiveLevel(subject) : store.level(subject)
-        if (level === null)
-          throw new RestError(40408, `Subject '${subject}' does not have subject-level compatibility configured`)
-        return { compatibilityLevel: level }
+        if (store.config(subject) !== null) return read(subject)
+        if (isQueryFlagSet(query, 'defaultToGlobal')) return read(toContextPrefix(subject) || null)
+        throw new RestError(40408, `Subject '${subject}' does not have subject-level compatibility configured`)
       },
     },
     { method: 'PUT', path: '/config/{}', write, handle: (request) => put(request.params[0] ?? '', request) },
@@ -341,11 +376,25 @@ const buildModeRoutes = (store: SchemaStore, registry: LabRegistry): readonly Ap
   ]
 }
 
+/** The route acts on the subject for which its first parameter is an alias. */
+const followAlias = (store: SchemaStore, { handle, write, ...route }: ApiRoute): ApiRoute => {
+  const resolve = ({ params: [subject = '', ...rest], ...request }: ApiRequest): ApiRequest => ({
+    ...request,
+    params: [String(store.config(subject)?.['alias'] || subject), ...rest],
+  })
+  return {
+    ...route,
+    handle: (request) => handle(resolve(request)),
+    ...(write && { write: { local: (request) => write.local(resolve(request)) } }),
+  }
+}
+
 export const buildApiRoutes = (store: SchemaStore, registry: LabRegistry): readonly ApiRoute[] => [
   { method: 'GET', path: '/', handle: () => ({}) },
   ...buildSchemaRoutes(store),
-  ...buildSubjectRoutes(store, registry),
-  ...buildCompatibilityRoutes(store, registry),
+  ...[...buildSubjectRoutes(store, registry), ...buildCompatibilityRoutes(store, registry)].map((route) =>
+    followAlias(store, route),
+  ),
   ...buildConfigRoutes(store, registry),
   ...buildModeRoutes(store, registry),
 ]

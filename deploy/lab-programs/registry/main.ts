@@ -1,6 +1,6 @@
 // The lab's Schema Registry, as a process of its own: `node main.js -Dkdr.lab=ID schema-registry FILE`.
 // It replaces Confluent's in disposable clusters. Its topic, its group and its API are real, but it
-// supports only Avro. Do not keep schemas in it that you need.
+// validates only Avro. Do not keep schemas in it that you need.
 import { readFileSync } from 'node:fs'
 import type { Server } from 'node:http'
 import { connect } from 'node:net'
@@ -88,8 +88,12 @@ const startRegistry = async (settings: LabRegistrySettings, stop: AbortControlle
   }
   const election = new RegistryElection({ cluster, link: LINK_SETTINGS, settings, onLeader, log })
   const registry = new LabRegistry(store, (entry) => topic.put(entry, settings.timeout, signal))
+  const describeScope = async () => {
+    const { clusterId } = (await cluster.metadata([], signal)).answer
+    return { scope: { path: [], clusters: { 'kafka-cluster': clusterId, 'schema-registry-cluster': settings.group } } }
+  }
   const server = createRegistryServer(
-    buildApiRoutes(store, registry),
+    [...buildApiRoutes(store, registry), { method: 'GET', path: '/v1/metadata/id', handle: describeScope }],
     createLeadership(settings, topic, () => leader, signal),
     log,
   )

@@ -9,9 +9,11 @@ import {
   type LabCompatibilityLevel,
   type LabRegistryMode,
   type SchemaStore,
+  type StoredConfig,
   type StoredReference,
   type StoredSchema,
   type StoreEntry,
+  toContextPrefix,
 } from './store.ts'
 
 // Errors in the form of Confluent's registry: an HTTP status and a code of its own (rest/exceptions/Errors).
@@ -122,10 +124,13 @@ export const findIncompatibilities = (
 
 export interface SubmittedSchema extends AvroSource {
   readonly schemaType: string
+  readonly metadata?: unknown
   /** Only in IMPORT mode. */
   readonly id: number | null
   readonly version: number | null
 }
+
+export const SCHEMA_TYPES = ['JSON', 'PROTOBUF', AVRO_TYPE]
 
 /** Writes a record and resolves once it has been read back. */
 type WriteStoreEntry = (entry: StoreEntry) => Promise<void>
@@ -139,37 +144,53 @@ export class LabRegistry {
     this.#put = put
   }
 
-  readonly #resolve: ResolveReference = ({ subject, version }: StoredReference) =>
-    this.#store.version(subject, version, 'with')
+  /** A reference without a context is in the context of its schema. */
+  #resolveFor(parent: string): ResolveReference {
+    return ({ subject, version }) =>
+      this.#store.version(
+        toContextPrefix(subject) === '' ? toContextPrefix(parent) + subject : subject,
+        version,
+        'with',
+      )
+  }
 
-  /** The schema as it is stored and compared. Throws 42201. */
-  #content({ schema, schemaType, references: given }: AvroSource & { readonly schemaType: string }) {
+  /** The schema as it is stored and compared. Only Avro is validated. Throws 42201. */
+  #content(subject: string, { schema, schemaType, references: given, metadata }: SubmittedSchema) {
     // -1 means the latest version at this moment.
     const references = given.map((each) =>
       each.version < 0
         ? { ...each, version: this.#store.version(each.subject, 'latest', 'without')?.version ?? -1 }
         : each,
     )
-    if (schemaType !== AVRO_TYPE)
-      throw invalidSchemaError(`Invalid schema type ${schemaType}: this lab's registry supports only AVRO`)
+    if (!SCHEMA_TYPES.includes(schemaType)) throw invalidSchemaError(`Invalid schema type ${schemaType}`)
     if (schema.trim() === '') throw invalidSchemaError('Empty schema')
-    parseAvro({ schema, references }, this.#resolve)
-    return { schema: canonicalizeSchema(schema), schemaType, references }
+    if (schemaType === AVRO_TYPE) parseAvro({ schema, references }, this.#resolveFor(subject))
+    return {
+      schema: schemaType === 'PROTOBUF' ? schema : canonicalizeSchema(schema),
+      schemaType,
+      references,
+      ...(metadata != null && { metadata }),
+    }
   }
 
   /** Why this schema may not follow these versions (oldest first) of the subject. Throws 42201. */
-  incompatibilities(subject: string, next: AvroSource, earlier: readonly StoredSchema[]): readonly string[] {
+  incompatibilities(
+    subject: string,
+    next: AvroSource & { readonly schemaType: string },
+    earlier: readonly StoredSchema[],
+  ): readonly string[] {
+    if (next.schemaType !== AVRO_TYPE) return []
     const level = this.#store.effectiveLevel(subject)
-    const type = parseAvro(next, this.#resolve)
+    const type = parseAvro(next, this.#resolveFor(subject))
     const types = earlier
       .filter(({ schemaType }) => schemaType === AVRO_TYPE)
-      .map((each) => parseAvro(each, this.#resolve))
+      .map((each) => parseAvro(each, this.#resolveFor(subject)))
     return findIncompatibilities(level, type, types)
   }
 
   /** The version of the subject that has this schema, or null. */
   lookUp(subject: string, submitted: SubmittedSchema, deleted: 'with' | 'without'): StoredSchema | null {
-    const content = this.#content(submitted)
+    const content = this.#content(subject, submitted)
     return this.#store.findByContent(content, deleted).find((each) => each.subject === subject) ?? null
   }
 
@@ -188,8 +209,9 @@ export class LabRegistry {
   /** Returns the id. Throws 409, 42201, 42205. */
   async register(subject: string, submitted: SubmittedSchema): Promise<number> {
     this.#assertCanRegister(subject, submitted)
-    const content = this.#content(submitted)
-    const same = this.#store.findByContent(content, 'with')
+    const content = this.#content(subject, submitted)
+    const prefix = toContextPrefix(subject)
+    const same = this.#store.findByContent(content, 'with').filter((each) => toContextPrefix(each.subject) === prefix)
     const shared = same[0]?.id ?? null
     const importing = submitted.id !== null
     const existing = same.find((each) => each.subject === subject && !each.deleted)
@@ -212,8 +234,11 @@ export class LabRegistry {
       if (submitted.version !== null && submitted.version !== next)
         throw invalidSchemaError('Version is not one more than previous version')
     }
-    const id = submitted.id ?? shared ?? this.#store.maxId + 1
-    this.#assertFree(id, content)
+    const id = submitted.id ?? shared ?? this.#store.maxId(subject) + 1
+    if (this.#store.isIdTaken({ subject, id, ...content }))
+      throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
+    const context = prefix.slice(1, -1) || '.'
+    if (!this.#store.contexts.has(context)) await this.#put({ type: 'context', context })
     const version = submitted.version ?? next
     await this.#put({ type: 'schema', subject, version, value: { subject, version, id, ...content, deleted: false } })
     // The new version replaces a soft-deleted one with the same schema.
@@ -221,11 +246,6 @@ export class LabRegistry {
       if (old.subject === subject && old.deleted && old.id === id && old.version < version)
         await this.#put({ type: 'schema', subject, version: old.version, value: null })
     return id
-  }
-
-  #assertFree(id: number, content: Pick<StoredSchema, 'schema'>): void {
-    if (this.#store.findById(id).some((each) => each.schema !== content.schema))
-      throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
   }
 
   #assertUnreferenced({ subject, version }: StoredSchema): void {
@@ -238,11 +258,11 @@ export class LabRegistry {
 
   /** Returns the deleted versions. Throws 40401, 40404, 40405, 42205, 42206. */
   async deleteSubject(subject: string, permanent: boolean): Promise<readonly number[]> {
-    this.#assertCanWrite(subject)
     const [live, all] = [this.#store.versions(subject, 'without'), this.#store.versions(subject, 'with')]
     if (all.length === 0) throw subjectNotFoundError(subject)
     if (!permanent && live.length === 0)
       throw new RestError(40404, `Subject '${subject}' was soft deleted.Set permanent=true to delete permanently`)
+    this.#assertCanWrite(subject)
     if (permanent && live.length > 0)
       throw new RestError(40405, `Subject '${subject}' was not deleted first before being permanently deleted`)
     const removed = permanent ? all : live
@@ -280,18 +300,21 @@ export class LabRegistry {
   /** A subject that is soft-deleted loses its own settings. */
   async #forget(subject: string): Promise<void> {
     if (this.#store.mode(subject) !== null) await this.#put({ type: 'mode', subject, mode: null })
-    if (this.#store.level(subject) !== null) await this.#put({ type: 'config', subject, level: null })
+    if (this.#store.config(subject) !== null) await this.#put({ type: 'config', subject, config: null })
   }
 
-  async setLevel(subject: string | null, level: LabCompatibilityLevel | null): Promise<void> {
+  /** Fields that are not given keep their values. */
+  async setConfig(subject: string | null, fields: StoredConfig | null): Promise<void> {
     this.#assertCanWrite(subject)
-    await this.#put({ type: 'config', subject, level })
+    await this.#put({ type: 'config', subject, config: fields && { ...this.#store.config(subject), ...fields } })
   }
 
   /** Unless forced, IMPORT needs a registry or subject without schemas; soft-deleted ones are removed. Throws 42205. */
   async setMode(subject: string | null, mode: LabRegistryMode | null, force: boolean): Promise<void> {
     if (mode === 'IMPORT' && this.#store.mode(subject) !== 'IMPORT' && !force) {
-      const subjects = this.#store.subjects('without').filter((each) => subject === null || each === subject)
+      const subjects = this.#store
+        .subjects('without')
+        .filter((each) => [null, each, toContextPrefix(each)].includes(subject))
       if (subjects.length > 0) throw notPermittedError('Cannot import since found existing subjects')
       await this.#put({ type: 'clear-subject', subject })
     }

@@ -30,13 +30,21 @@ export interface StoredSchema {
   readonly schemaType: string
   readonly references: readonly StoredReference[]
   readonly schema: string
+  readonly metadata?: unknown
   readonly deleted: boolean
 }
+
+/** With any other fields, such as `normalize` and `alias`. */
+export type StoredConfig = Readonly<Record<string, unknown>>
+
+/** `:.team:orders-value` → `:.team:`; empty for the default context. */
+export const toContextPrefix = (subject: string | null): string => /^:\.[^:]+:/.exec(subject ?? '')?.[0] ?? ''
 
 /** Subject null means the whole registry. Value null is a tombstone. */
 export type StoreEntry =
   | { readonly type: 'schema'; readonly subject: string; readonly version: number; readonly value: StoredSchema | null }
-  | { readonly type: 'config'; readonly subject: string | null; readonly level: LabCompatibilityLevel | null }
+  | { readonly type: 'config'; readonly subject: string | null; readonly config: StoredConfig | null }
+  | { readonly type: 'context'; readonly context: string }
   | { readonly type: 'mode'; readonly subject: string | null; readonly mode: LabRegistryMode | null }
   | { readonly type: 'delete-subject'; readonly subject: string; readonly version: number }
   | { readonly type: 'clear-subject'; readonly subject: string | null }
@@ -45,12 +53,22 @@ export type StoreEntry =
 /** Confluent's registry leaves this type out of records and answers. */
 export const AVRO_TYPE = 'AVRO'
 
-const toSchemaValue = ({ subject, version, id, schemaType, references, schema, deleted }: StoredSchema): object => ({
+const toSchemaValue = ({
+  subject,
+  version,
+  id,
+  schemaType,
+  references,
+  metadata,
+  schema,
+  deleted,
+}: StoredSchema): object => ({
   subject,
   version,
   id,
   ...(schemaType === AVRO_TYPE ? {} : { schemaType }),
   ...(references.length === 0 ? {} : { references }),
+  metadata,
   schema,
   deleted,
 })
@@ -68,7 +86,7 @@ const toKeyAndValue = (entry: StoreEntry): readonly [object, object | null] => {
     case 'config':
       return [
         { keytype: 'CONFIG', subject: entry.subject, magic: 0 },
-        entry.level && { ...toSubjectField(entry.subject), compatibilityLevel: entry.level },
+        entry.config && { ...toSubjectField(entry.subject), ...entry.config },
       ]
     case 'mode':
       return [
@@ -82,6 +100,11 @@ const toKeyAndValue = (entry: StoreEntry): readonly [object, object | null] => {
       ]
     case 'clear-subject':
       return [{ keytype: 'CLEAR_SUBJECT', subject: entry.subject, magic: 0 }, toSubjectField(entry.subject)]
+    case 'context':
+      return [
+        { keytype: 'CONTEXT', tenant: 'default', context: entry.context, magic: 0 },
+        { tenant: 'default', context: entry.context },
+      ]
     case 'noop':
       return [{ keytype: 'NOOP', magic: 0 }, null]
   }
@@ -125,10 +148,11 @@ const toStoredSchema = (subject: string, version: number, value: RecordJson | nu
         schemaType: stringOr(value['schemaType'], AVRO_TYPE),
         references: parseReferences(value['references']),
         schema: stringOr(value['schema'], ''),
+        ...(value['metadata'] != null && { metadata: value['metadata'] }),
         deleted: value['deleted'] === true,
       }
 
-/** null: a key that this registry does not use, such as those of Confluent's contexts. */
+/** null: a key that this registry does not use. */
 export const decodeStoreEntry = (record: RecordInput): StoreEntry | null => {
   const key = parseJsonObject(record.key)
   const value = parseJsonObject(record.value)
@@ -140,8 +164,12 @@ export const decodeStoreEntry = (record: RecordInput): StoreEntry | null => {
         ? null
         : { type: 'schema', subject, version, value: toStoredSchema(subject, version, value) }
     }
-    case 'CONFIG':
-      return { type: 'config', subject, level: findEnumValue(COMPATIBILITY_LEVELS, value?.['compatibilityLevel']) }
+    case 'CONFIG': {
+      const { subject: _, ...config } = value ?? {}
+      return { type: 'config', subject, config: value && config }
+    }
+    case 'CONTEXT':
+      return value && { type: 'context', context: stringOr(key['context'], '.') }
     case 'MODE':
       return { type: 'mode', subject, mode: findEnumValue(REGISTRY_MODES, value?.['mode']) }
     case 'DELETE_SUBJECT':
@@ -170,26 +198,34 @@ const hasSameReferences = (a: readonly StoredReference[], b: readonly StoredRefe
   JSON.stringify(a) === JSON.stringify(b)
 
 /** Two schemas with the same content are the same schema and share their id. */
-type StoredContent = Pick<StoredSchema, 'schema' | 'schemaType' | 'references'>
+type StoredContent = Pick<StoredSchema, 'schema' | 'schemaType' | 'references' | 'metadata'>
 
 const isSameContent = (a: StoredContent, b: StoredContent): boolean =>
-  a.schema === b.schema && a.schemaType === b.schemaType && hasSameReferences(a.references, b.references)
+  a.schema === b.schema &&
+  a.schemaType === b.schemaType &&
+  hasSameReferences(a.references, b.references) &&
+  JSON.stringify(a.metadata) === JSON.stringify(b.metadata)
 
 export class SchemaStore {
   readonly #subjects = new Map<string, Map<number, StoredSchema>>()
-  readonly #levels = new Map<string | null, LabCompatibilityLevel>()
+  readonly #configs = new Map<string | null, StoredConfig>()
   readonly #modes = new Map<string | null, LabRegistryMode>()
-  #maxId = 0
+  readonly #maxIds = new Map<string, number>()
+  readonly contexts = new Set(['.'])
 
-  /** The highest id so far, deleted ones included: the registry never gives an id twice. */
-  get maxId(): number {
-    return this.#maxId
+  /** The highest id so far in the subject's context, deleted ones included: the registry never gives an id twice. */
+  maxId(subject: string): number {
+    return this.#maxIds.get(toContextPrefix(subject)) ?? 0
   }
 
   apply(entry: StoreEntry): void {
     switch (entry.type) {
       case 'schema':
-        this.#applySchema(entry.subject, entry.version, entry.value)
+        if (entry.value === null || !this.isIdTaken(entry.value))
+          this.#applySchema(entry.subject, entry.version, entry.value)
+        return
+      case 'context':
+        this.contexts.add(entry.context)
         return
       case 'delete-subject':
         for (const each of this.versions(entry.subject, 'without'))
@@ -197,12 +233,12 @@ export class SchemaStore {
         return
       case 'clear-subject':
         for (const each of this.all('only'))
-          if (entry.subject === null || each.subject === entry.subject)
+          if ([null, each.subject, toContextPrefix(each.subject)].includes(entry.subject))
             this.#applySchema(each.subject, each.version, null)
         return
       case 'config':
-        if (entry.level === null) this.#levels.delete(entry.subject)
-        else this.#levels.set(entry.subject, entry.level)
+        if (entry.config === null) this.#configs.delete(entry.subject)
+        else this.#configs.set(entry.subject, entry.config)
         return
       case 'mode':
         if (entry.mode === null) this.#modes.delete(entry.subject)
@@ -218,7 +254,12 @@ export class SchemaStore {
     else versions.set(version, value)
     if (versions.size === 0) this.#subjects.delete(subject)
     else this.#subjects.set(subject, versions)
-    this.#maxId = Math.max(this.#maxId, value?.id ?? 0)
+    this.#maxIds.set(toContextPrefix(subject), Math.max(this.maxId(subject), value?.id ?? 0))
+  }
+
+  /** The id has another schema. The registry ignores such a record (KafkaStoreMessageHandler.validateUpdate). */
+  isIdTaken({ subject, id, schema }: Pick<StoredSchema, 'subject' | 'id' | 'schema'>): boolean {
+    return id <= this.maxId(subject) && this.findById(id, 'with', subject).some((each) => each.schema !== schema)
   }
 
   /** All schemas, sorted by subject and version. */
@@ -243,11 +284,13 @@ export class SchemaStore {
   }
 
   /**
-   * The schema with this id, in all its subjects. Soft-deleted ones count by default, because they still decode old
-   * records.
+   * The schema with this id, in all its subjects in the context of `subject`. Soft-deleted ones count by default,
+   * because they still decode old records.
    */
-  findById(id: number, deleted: DeletedFilter = 'with'): readonly StoredSchema[] {
-    return this.all(deleted).filter((each) => each.id === id)
+  findById(id: number, deleted: DeletedFilter = 'with', subject = ''): readonly StoredSchema[] {
+    return this.all(deleted).filter(
+      (each) => each.id === id && toContextPrefix(each.subject) === toContextPrefix(subject),
+    )
   }
 
   /** The same schema in any subject: all of them share one id. */
@@ -268,13 +311,17 @@ export class SchemaStore {
     ]
   }
 
-  level(subject: string | null): LabCompatibilityLevel | null {
-    return this.#levels.get(subject) ?? null
+  config(subject: string | null): StoredConfig | null {
+    return this.#configs.get(subject) ?? null
   }
 
-  /** The level that applies to the subject: its own, else the global one, else Confluent's default. */
+  level(subject: string | null): LabCompatibilityLevel | null {
+    return findEnumValue(COMPATIBILITY_LEVELS, this.config(subject)?.['compatibilityLevel'])
+  }
+
+  /** The level that applies to the subject: its own, else that of its context, else Confluent's default. */
   effectiveLevel(subject: string | null): LabCompatibilityLevel {
-    return this.level(subject) ?? this.level(null) ?? 'BACKWARD'
+    return this.level(subject) ?? this.level(toContextPrefix(subject) || null) ?? 'BACKWARD'
   }
 
   mode(subject: string | null): LabRegistryMode | null {
@@ -283,6 +330,6 @@ export class SchemaStore {
 
   effectiveMode(subject: string | null): LabRegistryMode {
     if (this.mode(null) === 'READONLY_OVERRIDE') return 'READONLY_OVERRIDE'
-    return this.mode(subject) ?? this.mode(null) ?? 'READWRITE'
+    return this.mode(subject) ?? this.mode(toContextPrefix(subject) || null) ?? 'READWRITE'
   }
 }

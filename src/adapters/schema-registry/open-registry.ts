@@ -2,8 +2,13 @@
 // Responses are checked strictly: an unexpected shape is an error, never a default.
 import * as v from 'valibot'
 import { KdrError, onCode } from '../../errors.ts'
-import { pickSchemaExtras } from '../../model/schema-records.ts'
-import { CANARY_SUBJECT_PREFIX, type SchemaVersion } from '../../model/schema-registry.ts'
+import {
+  CANARY_SUBJECT_PREFIX,
+  type SchemaVersion,
+  type SubjectConfig,
+  toVersionKey,
+} from '../../model/schema-registry.ts'
+import { pickSchemaExtras } from '../../model/schemas/records.ts'
 import type {
   SchemaRegistryProbe,
   SchemaRegistryReader,
@@ -121,14 +126,12 @@ const readSetting = async (
   kind: 'config' | 'mode',
   subject: string | null,
   signal: AbortSignal,
-): Promise<string | null> => {
+): Promise<SubjectConfig | null> => {
   const path = getSettingPath(kind, subject)
-  const response = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, 40401, 40408, 40409))
-  if (response === null) return null
-  const key = kind === 'config' ? 'compatibilityLevel' : 'mode'
-  const value = validateResponse(path, v.record(v.string(), v.unknown()), response)[key]
-  if (typeof value === 'string') return value
-  throw new KdrError(`${path} of ${baseUrl} has no ${key}`, { code: 'registry-failed' })
+  // Older versions of Karapace have no modes.
+  const absent = [40401, 40408, 40409, ...(kind === 'mode' ? [404] : [])]
+  const response = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, ...absent))
+  return response === null ? null : validateResponse(path, v.record(v.string(), v.unknown()), response)
 }
 
 type ListedSchemaVersion = Omit<SchemaVersion, 'deleted'>
@@ -148,17 +151,17 @@ const PAGE_SIZE = 500
 const listAllVersions = async (
   send: SendRequest,
   baseUrl: string,
-  deleted: boolean,
+  query: string,
   signal: AbortSignal,
 ): Promise<readonly ListedSchemaVersion[] | null> => {
   const all = new Map<string, ListedSchemaVersion>()
   for (;;) {
-    const path = `/schemas?deleted=${deleted}&latestOnly=false&offset=${all.size}&limit=${PAGE_SIZE}`
+    const path = `/schemas?${query}&latestOnly=false&offset=${all.size}&limit=${PAGE_SIZE}`
     const page = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, 404, 405))
     if (page === null) return null
     const before = all.size
     for (const found of validateResponse('/schemas', v.array(RegisteredVersionSchema), page))
-      all.set(JSON.stringify([found.subject, found.version]), toListedVersion(found))
+      all.set(toVersionKey(found), toListedVersion(found))
     if (all.size === before) return [...all.values()]
   }
 }
@@ -170,7 +173,11 @@ const createReader = (send: SendRequest): SchemaRegistryReader => ({
       v.array(v.string()),
       await send(baseUrl, { method: 'GET', path: `/subjects${deleted ? '?deleted=true' : ''}` }, signal),
     ),
-  list: (baseUrl, { deleted }, signal) => listAllVersions(send, baseUrl, deleted, signal),
+  list: async (baseUrl, { deleted }, signal) => {
+    const all = await listAllVersions(send, baseUrl, `deleted=${deleted}&subjectPrefix=:*:`, signal)
+    // A registry without contexts takes their wildcard for the beginning of a name.
+    return all?.length === 0 ? listAllVersions(send, baseUrl, `deleted=${deleted}`, signal) : all
+  },
   versions: async (baseUrl, subject, { deleted }, signal) => {
     const path = `${getSubjectPath(subject)}/versions${deleted ? '?deleted=true' : ''}`
     const found = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound([], 40401))
@@ -182,13 +189,16 @@ const createReader = (send: SendRequest): SchemaRegistryReader => ({
       validateResponse(path, RegisteredVersionSchema, await send(baseUrl, { method: 'GET', path }, signal)),
     )
   },
-  byId: async (baseUrl, id, signal) => {
-    const path = `/schemas/ids/${id}`
+  byId: async (baseUrl, id, signal, context = '') => {
+    const path = `/schemas/ids/${id}${context && `?subject=${encodeURIComponent(context)}`}`
     const found = await send(baseUrl, { method: 'GET', path }, signal).catch(onNotFound(null, 40403))
     return found === null ? null : toSchemaText(validateResponse(path, SchemaTextSchema, found))
   },
   config: (baseUrl, subject, signal) => readSetting(send, baseUrl, 'config', subject, signal),
-  mode: (baseUrl, subject, signal) => readSetting(send, baseUrl, 'mode', subject, signal),
+  mode: async (baseUrl, subject, signal) => {
+    const found = await readSetting(send, baseUrl, 'mode', subject, signal)
+    return found && validateResponse('/mode', v.object({ mode: v.string() }), found).mode
+  },
   compatible: async (baseUrl, subject, schema, signal) => {
     const path = `/compatibility${getSubjectPath(subject)}/versions/latest`
     const response = await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal)
@@ -200,12 +210,9 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
   setMode: async (baseUrl, subject, mode, signal) => {
     await send(baseUrl, { method: 'PUT', path: getSettingPath('mode', subject), body: { mode } }, signal)
   },
-  setConfig: async (baseUrl, subject, level, signal) => {
-    await send(
-      baseUrl,
-      { method: 'PUT', path: getSettingPath('config', subject), body: { compatibility: level } },
-      signal,
-    )
+  setConfig: async (baseUrl, subject, { compatibilityLevel: compatibility, ...fields }, signal) => {
+    const body = { compatibility, ...fields }
+    await send(baseUrl, { method: 'PUT', path: getSettingPath('config', subject), body }, signal)
   },
   importVersion: async (baseUrl, { subject, version, id, ...schema }, signal) => {
     const path = `${getSubjectPath(subject)}/versions`
@@ -246,7 +253,7 @@ const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   },
   configure: async (baseUrl, subject, level, signal) => {
     requireCanarySubject(subject)
-    await createWriter(send).setConfig(baseUrl, subject, level, signal)
+    await createWriter(send).setConfig(baseUrl, subject, { compatibilityLevel: level }, signal)
   },
   remove: async (baseUrl, subject, signal) => {
     requireCanarySubject(subject)

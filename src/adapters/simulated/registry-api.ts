@@ -4,10 +4,19 @@ import { KdrError } from '../../errors.ts'
 import {
   CANARY_SUBJECT_PREFIX,
   GLOBAL_SUBJECT,
+  getSubjectContext,
   type SchemaReference,
   type SchemaSet,
   type SchemaVersion,
+  type SubjectConfig,
+  toIdKey,
 } from '../../model/schema-registry.ts'
+import {
+  encodeSchemaRecord,
+  encodeSchemaTombstone,
+  encodeSubjectRecord,
+  type SchemaRecord,
+} from '../../model/schemas/records.ts'
 import type {
   SchemaRegistryProbe,
   SchemaRegistryReader,
@@ -96,23 +105,33 @@ class SimRegistryWrite {
 
   #getMode(subject: string): string {
     const { modes } = this.schemas
-    return modes[subject] ?? modes[GLOBAL_SUBJECT] ?? 'READWRITE'
+    return modes[subject] ?? modes[getSubjectContext(subject)] ?? 'READWRITE'
   }
 
-  #write(key: object, value: object | null): void {
-    writeSchemasRecord(this.#cluster, this.#leader, key, value)
+  #assertWritable(subject: string): void {
+    if (this.#getMode(subject).startsWith('READONLY'))
+      throw simRegistryError(42205, `Subject ${subject} is in read-only mode`)
+  }
+
+  #write(record: SchemaRecord): void {
+    writeSchemasRecord(this.#cluster, this.#leader, record)
   }
 
   setMode(subject: string | null, mode: string): void {
-    const { versions } = this.schemas
-    const affected = subject === null ? versions : listSubjectVersions(this.schemas, subject)
-    if (mode === 'IMPORT' && this.#getMode(subject ?? GLOBAL_SUBJECT) !== 'IMPORT' && affected.length > 0)
+    const isAffected = (each: SchemaVersion) => [null, each.subject, getSubjectContext(each.subject)].includes(subject)
+    if (
+      mode === 'IMPORT' &&
+      this.#getMode(subject ?? GLOBAL_SUBJECT) !== 'IMPORT' &&
+      this.schemas.versions.some(isAffected)
+    )
       throw simRegistryError(42205, 'Cannot import since found existing subjects')
-    this.#write({ keytype: 'MODE', subject, magic: 0 }, { mode })
+    this.#write(encodeSubjectRecord('MODE', subject, { mode }))
   }
 
-  setConfig(subject: string | null, level: string): void {
-    this.#write({ keytype: 'CONFIG', subject, magic: 0 }, { compatibilityLevel: level })
+  setConfig(subject: string | null, config: SubjectConfig): void {
+    this.#assertWritable(subject ?? GLOBAL_SUBJECT)
+    const before = refreshRegistryCache(this.#cluster, this.#leader).configs.get(subject ?? GLOBAL_SUBJECT)
+    this.#write(encodeSubjectRecord('CONFIG', subject, { ...before, ...config }))
   }
 
   #assertReferencesExist(references: readonly SchemaReference[]): void {
@@ -121,19 +140,11 @@ class SimRegistryWrite {
       throw simRegistryError(42201, `No schema reference found for ${missing.subject} ${missing.version}`)
   }
 
-  #put({ subject, version, id, type, schema, references, deleted }: SchemaVersion): void {
-    const more = {
-      ...(type === 'AVRO' ? {} : { schemaType: type }),
-      ...(references.length === 0 ? {} : { references }),
-    }
-    this.#write({ keytype: 'SCHEMA', subject, version, magic: 1 }, { subject, version, id, ...more, schema, deleted })
-  }
-
   importVersion(version: SchemaVersion): void {
     if (this.#getMode(version.subject) !== 'IMPORT')
       throw simRegistryError(42205, `Subject ${version.subject} is not in import mode`)
     this.#assertReferencesExist(version.references)
-    this.#put({ ...version, deleted: false })
+    this.#write(encodeSchemaRecord({ ...version, deleted: false }))
   }
 
   register(subject: string, text: SchemaText): number {
@@ -146,9 +157,12 @@ class SimRegistryWrite {
     const latest = excludeDeleted(all).at(-1)
     if (latest !== undefined && !isCompatible(this.schemas, subject, text))
       throw simRegistryError(409, 'Schema being registered is incompatible with an earlier schema')
-    const known = this.schemas.versions.find(({ schema }) => schema === text.schema)
-    const id = known?.id ?? refreshRegistryCache(this.#cluster, this.#leader).highestId + 1
-    this.#put({ ...text, subject, version: (all.at(-1)?.version ?? 0) + 1, id, deleted: false })
+    const context = getSubjectContext(subject)
+    const known = this.schemas.versions.find(
+      (each) => each.schema === text.schema && getSubjectContext(each.subject) === context,
+    )
+    const id = known?.id ?? refreshRegistryCache(this.#cluster, this.#leader).findHighestId(context) + 1
+    this.#write(encodeSchemaRecord({ ...text, subject, version: (all.at(-1)?.version ?? 0) + 1, id, deleted: false }))
     return id
   }
 
@@ -164,18 +178,19 @@ class SimRegistryWrite {
     this.#assertUnreferenced(subject, version)
     const found = findVersion(this.schemas, subject, version)
     if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
-    this.#put({ ...found, deleted: true })
+    this.#assertWritable(subject)
+    this.#write(encodeSchemaRecord({ ...found, deleted: true }))
   }
 
   /** Deletes the subject permanently. */
   remove(subject: string): void {
     const { configs } = this.schemas
-    if (configs[subject] !== undefined) this.#write({ keytype: 'CONFIG', subject, magic: 0 }, null)
+    if (configs[subject] !== undefined) this.#write(encodeSubjectRecord('CONFIG', subject, null))
     const all = listSubjectVersions(this.schemas, subject)
     if (all.length === 0) return
     for (const { version } of all) this.#assertUnreferenced(subject, version)
-    this.#write({ keytype: 'DELETE_SUBJECT', subject, magic: 0 }, { subject, version: all.at(-1)?.version ?? 0 })
-    for (const { version } of all) this.#write({ keytype: 'SCHEMA', subject, version, magic: 1 }, null)
+    this.#write(encodeSubjectRecord('DELETE_SUBJECT', subject, { subject, version: all.at(-1)?.version ?? 0 }))
+    for (const version of all) this.#write(encodeSchemaTombstone(version))
   }
 }
 
@@ -191,10 +206,16 @@ const connectToRegistry = async (cluster: SimCluster, url: string, signal: Abort
 }
 
 export const createSimRegistryReader = ({ cluster, call }: SimPortContext): SchemaRegistryReader => {
-  const read = <T>(name: string, url: string, signal: AbortSignal, answer: (schemas: SchemaSet) => T): Promise<T> =>
-    call(`registry.${name}`, signal, async () =>
-      answer(refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal)).toSchemaSet()),
-    )
+  const read = <T>(
+    name: string,
+    url: string,
+    signal: AbortSignal,
+    answer: (schemas: SchemaSet, configs: ReadonlyMap<string, SubjectConfig>) => T,
+  ): Promise<T> =>
+    call(`registry.${name}`, signal, async () => {
+      const state = refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal))
+      return answer(state.toSchemaSet(), state.configs)
+    })
   return {
     subjects: (url, { deleted }, signal) =>
       read('subjects', url, signal, (schemas) => [
@@ -207,19 +228,19 @@ export const createSimRegistryReader = ({ cluster, call }: SimPortContext): Sche
         listVisible(schemas, deleted).flatMap((each) => (each.subject === subject ? [each.version] : [])),
       ),
     schema: (url, subject, version, signal) =>
-      read('schema', url, signal, (schemas) => getVersion(schemas, subject, version)),
-    byId: (url, id, signal) =>
+      read('schema', url, signal, (schemas, configs) =>
+        getVersion(schemas, String(configs.get(subject)?.['alias'] ?? subject), version),
+      ),
+    byId: (url, id, signal, context = '') =>
       read('byId', url, signal, ({ versions }) => {
-        const found = versions.find((version) => version.id === id)
+        const found = versions.find((version) => toIdKey(version) === `${context}${id}`)
         return found === undefined ? null : { type: found.type, schema: found.schema, references: found.references }
       }),
     config: (url, subject, signal) =>
-      read(
-        'config',
-        url,
-        signal,
-        ({ configs }) => configs[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'BACKWARD' : null),
-      ),
+      read('config', url, signal, (_, configs) => {
+        const own = configs.get(subject ?? GLOBAL_SUBJECT)
+        return own === undefined && subject !== null ? null : { compatibilityLevel: 'BACKWARD', ...own }
+      }),
     mode: (url, subject, signal) =>
       read(
         'mode',
@@ -259,8 +280,8 @@ export const createSimRegistryWriter = ({
   return {
     setMode: (url, subject, mode, signal) =>
       write('setMode', url, signal, `mode ${mode}`, (leader) => leader.setMode(subject, mode)),
-    setConfig: (url, subject, level, signal) =>
-      write('setConfig', url, signal, `config ${subject ?? ''}`, (leader) => leader.setConfig(subject, level)),
+    setConfig: (url, subject, config, signal) =>
+      write('setConfig', url, signal, `config ${subject ?? ''}`, (leader) => leader.setConfig(subject, config)),
     importVersion: (url, version, signal) =>
       write('importVersion', url, signal, `import ${version.subject} ${version.version}`, (leader) =>
         leader.importVersion(version),
@@ -275,7 +296,7 @@ export const createSimRegistryWriter = ({
       ),
     configure: async (url, subject, level, signal) =>
       write('configure', url, signal, `config ${requireCanarySubject(subject)}`, (leader) =>
-        leader.setConfig(subject, level),
+        leader.setConfig(subject, { compatibilityLevel: level }),
       ),
     remove: async (url, subject, signal) =>
       write('remove', url, signal, `remove ${requireCanarySubject(subject)}`, (leader) => leader.remove(subject)),

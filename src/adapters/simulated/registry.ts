@@ -2,8 +2,9 @@
 // needs. Reads come from memory and always work; writes need a leader and the topic.
 import { KdrError } from '../../errors.ts'
 import { computeCoordinatorPartition, type GroupDescription, OFFSETS_TOPIC } from '../../model/contents.ts'
-import { SchemasTopicState } from '../../model/schema-records.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
+import type { SchemaRecord } from '../../model/schemas/records.ts'
+import { SchemasTopicState } from '../../model/schemas/records.ts'
 import type { Millis } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
 import { appendToLeader, autoCreateTopic, getAppendStatus } from './controller.ts'
@@ -130,14 +131,12 @@ export const simRegistryError = (code: number, text: string): KdrError =>
   new KdrError(text, { code: `registry-${code}` })
 
 /** Writes as the leader does: the whole ISR acknowledges the record, then the leader reads it. */
-export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, key: object, value: object | null): void => {
+export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, record: SchemaRecord): void => {
   const partition = findSchemasPartition(cluster)
   if (!hasServingLeader(cluster, partition))
     throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
   try {
-    const made = appendToLeader(cluster, partition, [
-      { key: encodeJson(key), value: value === null ? null : encodeJson(value) },
-    ])
+    const made = appendToLeader(cluster, partition, [record])
     const verdict = getAppendStatus(cluster, made)
     if (verdict !== 'acknowledged') throw verdict
     cluster.acknowledge(partition, made.records)

@@ -2,7 +2,7 @@
 // changes that really happened.
 import { type NodeExitStatus, parsePodOrdinal } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
-import type { SchemasTopicState } from '../../model/schema-records.ts'
+import type { SchemasTopicState } from '../../model/schemas/records.ts'
 import type { Instant, Millis } from '../../units.ts'
 
 export interface SimTopicOptions {

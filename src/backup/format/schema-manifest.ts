@@ -3,7 +3,13 @@
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
-import { qualifyReference, type SchemaManifest, type SchemaVersion } from '../../model/schema-registry.ts'
+import {
+  compareSchemaVersions,
+  qualifyReference,
+  type SchemaManifest,
+  type SchemaVersion,
+  toVersionKey,
+} from '../../model/schema-registry.ts'
 import { chooseInvalidFileHint, parseChecksummedJson } from './json.ts'
 
 const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
@@ -56,13 +62,9 @@ export const parseSchemaManifest = (text: string, path: string): SchemaManifest 
 export const serializeSchemaManifest = (manifest: SchemaManifest): string =>
   `${JSON.stringify(withChecksum(manifest), null, 1)}\n`
 
-const toVersionKey = ({ subject, version }: { readonly subject: string; readonly version: number }): string =>
-  JSON.stringify([subject, version])
-
-const compareVersions = (a: SchemaVersion, b: SchemaVersion): number => {
-  if (a.subject === b.subject) return a.version - b.version
-  return a.subject < b.subject ? -1 : 1
-}
+/** The export in the metadata of a backup; null: the backup has none. */
+export const toSchemaManifest = (schemas: unknown): SchemaManifest | null =>
+  v.is(manifestSchema, schemas) ? schemas : null
 
 /**
  * Sorts versions so that each follows those that it refers to, then by subject and version. Throws `bad-manifest` for
@@ -92,6 +94,6 @@ export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: s
     state.set(name, 'done')
     order.push(version)
   }
-  for (const version of versions.toSorted(compareVersions)) visit(version)
+  for (const version of versions.toSorted(compareSchemaVersions)) visit(version)
   return order
 }

@@ -25,7 +25,7 @@ import { formatChange, formatGateScreen, formatPlan, type QuestionLayout } from 
 import { type PromptDeps, TerminalPrompt } from './prompt.ts'
 
 /** `--force` still accepts their names, without effect. */
-const REMOVED_GUARDS = ['G3', 'G4']
+const REMOVED_GUARDS = ['G3', 'G4', 'STOPPED', 'registry-stopped']
 
 /** `orders:0-2,5` becomes orders-0, orders-1, orders-2, orders-5; `all` stays `all`. Throws `usageError`. */
 export const parseAcceptLossFlag = (text: string): readonly string[] => {

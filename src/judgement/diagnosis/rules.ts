@@ -6,6 +6,7 @@ import type { Evidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type ValueSource, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import type { SchemaKey } from '../../model/schema-registry.ts'
 import {
   type DependencyLayer,
   type DiagnosisClue,
@@ -123,6 +124,8 @@ export interface DiagnosisContext {
   readonly expectedClusterId?: string | null
   /** What saved surveys and backups know of the cluster. */
   readonly earlier?: readonly EarlierTopics[]
+  /** Schemas of a backup that the registry lacks. */
+  readonly lostSchemas?: { readonly backup: string; readonly versions: readonly SchemaKey[] } | undefined
 }
 
 /** Facts that several rules need, computed once. */

@@ -5,7 +5,12 @@ import { type ClusterNode, filterNodesByRole, isNodeDown } from '../../model/nod
 import type { PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, listPartitionRows, type Survey } from '../../model/survey.ts'
 import { getQuorumRole } from '../quorum/status.ts'
-import { findDependencyProblem, findProvenDependencyProblem, getRegistryView } from '../schema-registry.ts'
+import {
+  findDependencyProblem,
+  findProvenDependencyProblem,
+  getRegistryView,
+  listMemoryOnlySchemas,
+} from '../schema-registry.ts'
 import { type DiagnosisFacts, type DiagnosisWarning, doesBrokerAnswer, isKafkaUnusable, mayHaveData } from './rules.ts'
 
 // Brokers.
@@ -160,7 +165,7 @@ export const KEEP_REGISTRY_RUNNING: DiagnosisWarning = {
   text: 'do not restart a registry that still answers: it serves schemas from its memory, and may not load them again',
   holds: ({ survey }) =>
     getRegistryView(survey)?.instances.some(({ reads }) => isKnownTrue(reads)) === true &&
-    findProvenDependencyProblem(survey) !== null,
+    (findProvenDependencyProblem(survey) !== null || listMemoryOnlySchemas(getRegistryView(survey)).length > 0),
 }
 
 export const KEEP_SCHEMAS_TOPIC: DiagnosisWarning = {

@@ -1,11 +1,10 @@
 // Actions that are never allowed on a Schema Registry: a restart that deletes the last working copy of its schemas, and
 // a restore over existing schemas. None of these guards can be forced.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
+import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../findings.ts'
 import {
   findDependencyProblem,
   getRegistryView,
@@ -104,7 +103,7 @@ export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
 })
 
 /**
- * EMPTY: kdr restores only into a registry that has no other schemas than the manifest. Confluent's registry answers
+ * EMPTY: kdr imports only into a registry that has no other schemas than the manifest. Confluent's registry answers
  * 42205 otherwise, and kdr never forces it.
  */
 export const noUnexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
@@ -126,21 +125,5 @@ export const noUnexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]
       foreign.map(describeSchemaVersion),
       'compare the registry with the manifest by hand: kdr overwrites nothing',
     )
-  },
-})
-
-/** STOPPED: a registry that runs while kdr writes its topic would keep its old schemas in memory. */
-export const registryStoppedGuard = <T>(): Guard<T> => ({
-  name: 'STOPPED',
-  check: (now) => {
-    if (!now.members.known)
-      return buildUnknownRefusal('STOPPED', `the platform could not be read: ${now.members.why}`, [])
-    const running = filterNodesByRole(now.members, 'schema-registry').filter(
-      ({ state }) => !isKnownAs(state, 'stopped'),
-    )
-    if (running.length === 0) return null
-    return running.every(({ state }) => !state.known)
-      ? buildUnknownRefusal('STOPPED', 'kdr cannot tell whether these instances still run', listNames(running))
-      : buildRefusal('STOPPED', 'these instances may still run', listNames(running), 'stop them first')
   },
 })

@@ -5,7 +5,7 @@
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
-import { checkRegistryHealth } from '../../judgement/schema-registry.ts'
+import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import type { Survey } from '../../model/survey.ts'
 import {
   type ApplicationProblems,
@@ -48,6 +48,7 @@ import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
+import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
@@ -187,8 +188,10 @@ export const buildCompleteLossSteps = ({
         'services',
         'Start the services again',
         repairGroupOffsets(),
+        ...restoreSchemas(from),
         startApplications('schema-registry', applications, health),
-        probeSchemaRegistry(() => (hasRegistry() ? null : 'there is no Schema Registry')),
+        probeSchemaRegistry(null, () => (hasRegistry() ? null : 'there is no Schema Registry')),
+        checkSchemasOfRestore(from, hasRegistry),
         startApplications('connect', applications, health),
         startApplications('application', applications, health),
         sendTestEvent(rebuild?.event ?? null, problems),

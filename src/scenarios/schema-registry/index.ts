@@ -14,7 +14,7 @@ const registryFailureRule: DiagnosisRule = {
     const problem = findProvenDependencyProblem(survey)
     return problem !== null && problem.instead === undefined
   },
-  evaluate: ({ survey }) => diagnoseRegistry(survey),
+  evaluate: ({ survey, context }) => diagnoseRegistry(survey, context),
 }
 
 export const schemaRegistryScenario: Scenario = {
@@ -27,8 +27,16 @@ export const schemaRegistryScenario: Scenario = {
     'Applications unable to process events',
   ],
   objectives: { rto: minutes(20), rpoRecords: 0 },
-  flags: { schemas: 'the file that kdr schemas export wrote' },
-  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --schemas schemas.json'],
+  flags: {
+    schemas: 'the file that kdr schemas export wrote',
+    backup: 'take the schemas from this backup, or from the latest',
+  },
+  usages: [
+    '--cluster prod --dry-run',
+    '--cluster prod',
+    '--cluster prod --schemas schemas.json',
+    '--cluster prod --backup latest',
+  ],
   diagnosis: [registryFailureRule],
   example: (now) => projectRegistryLost(now),
   need: () => 'roll',

@@ -2,7 +2,9 @@
 // kdr checks dependencies first, restarts only where that helps, and never registers schemas with new ids, because old
 // records have old ids.
 import { phase, type RunbookPart } from '../../engine/step.ts'
-import { checkRegistryHealth } from '../../judgement/schema-registry.ts'
+import { registryDependencyGuard } from '../../judgement/guards/registry.ts'
+import { checkRegistryHealth } from '../../judgement/registry-health.ts'
+import { subtractSchemas } from '../../judgement/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -14,10 +16,12 @@ import {
   checkSchemaLoss,
   chooseSchemaRestore,
   identifyRegistryFailure,
+  loadManifestRecords,
+  withSchemasRestored,
 } from '../../steps/registry/assess.ts'
 import { importSchemaManifest, leaveImportMode } from '../../steps/registry/import.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
-import { replaySchemaManifest } from '../../steps/registry/replay.ts'
+import { replaySchemas } from '../../steps/registry/replay.ts'
 import {
   checkAdvertisedUrls,
   checkRegistryDependencies,
@@ -30,6 +34,14 @@ import type { RecoveryOptions } from '../scenario.ts'
 export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly RunbookPart[] => {
   const from = identifyRegistryFailure(options)
   const loss = checkSchemaLoss(from)
+  const replay = replaySchemas({
+    id: 'replay-schemas',
+    title: 'Write the records of the manifest into the topic',
+    guards: [registryDependencyGuard()],
+    expect: (now) => withSchemasRestored(now, from),
+    load: (world) => loadManifestRecords(world, from),
+  })
+  const listExpected = () => subtractSchemas(from.value().expected, replay.clashes.valueOrNull()?.withheld ?? [])
   const { thresholds, stability } = options
   const disks = createReplicaDisks(() => [])
   const proof = {
@@ -37,7 +49,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
     before: from.before,
     loss: createLossMeter(disks),
     thresholds,
-    extraChecks: (now: Survey) => checkRegistryHealth(now, from.value().expected),
+    extraChecks: (now: Survey) => checkRegistryHealth(now, listExpected()),
     extraAspects: ['registry', 'schemas'] as const,
   }
   const priorProblems = recordPriorProblems(proof)
@@ -57,7 +69,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
       'Bring the registry back',
       chooseSchemaRestore(loss, {
         none: [rollRegistryInstances('restart-registry', from)],
-        replay: replaySchemaManifest(from),
+        replay: [...replay.steps, rollRegistryInstances('start-registry', from)],
         import: [
           rollRegistryInstances('restart-for-import', from),
           waitForRegistry('await-for-import'),
@@ -70,7 +82,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
     phase(
       'verify',
       'Verify',
-      probeSchemaRegistry(),
+      probeSchemaRegistry(from.manifest),
       sendCanaryRecords(proof),
       verifyRecovery({ ...proof, priorProblems }),
       checkStability({ ...proof, priorProblems, interval: stability }),

@@ -18,6 +18,7 @@ import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
+import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics } from '../../steps/restore/topics.ts'
 import { tryTarget } from '../../steps/restore/trial.ts'
@@ -90,6 +91,7 @@ export const buildTopicSteps = ({
         'Verify',
         waitForOperators(from),
         verifyRestoredTopics(from),
+        checkSchemasOfRestore(from),
         reportRestore(from, groups),
         reportTopicRecovery(incident, records),
       ),

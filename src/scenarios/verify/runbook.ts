@@ -47,7 +47,7 @@ export const buildVerifyRunbook = (
         'system',
         'System',
         reportInsteadOfFailing(sendCanaryRecords({ through: () => [], thresholds, concurrent: true }), probeFailures),
-        reportInsteadOfFailing(probeSchemaRegistry(), probeFailures),
+        reportInsteadOfFailing(probeSchemaRegistry(options.schemas), probeFailures),
         judged.system.step,
       ),
       application: phase(

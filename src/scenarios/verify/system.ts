@@ -8,11 +8,13 @@ import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
 import { failCheck, type HealthCheck, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { applySoftDeletes, checkRegistryHealth, getRegistryView } from '../../judgement/schema-registry.ts'
+import { checkRegistryHealth } from '../../judgement/registry-health.ts'
+import { applySoftDeletes, getRegistryView } from '../../judgement/schema-registry.ts'
 import { isManagedService } from '../../model/capabilities.ts'
 import { known, mapKnown, unknown } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
-import { type SchemaKey, toSchemaKey } from '../../model/schema-registry.ts'
+import type { SchemaKey } from '../../model/schema-registry.ts'
+import { toSchemaKey } from '../../model/schemas/records.ts'
 import { isQuorumHidden, listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
@@ -116,7 +118,7 @@ const checkRegistryService = (
       platform ? 'the cluster has none' : 'not configured: set schemaRegistry.urls',
     )
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
-  const checks = checkRegistryHealth(now, current).map((check) =>
+  const checks = checkRegistryHealth(now, current, { judgesRecords: true }).map((check) =>
     check.id === 'registry-proof' ? withUnknownReason(check, probeFailures.get('probe-registry')) : check,
   )
   if (view?.standalone !== true) return { checks, notChecked: [] }

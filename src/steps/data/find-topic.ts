@@ -37,6 +37,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, hours, type Instant, MIB, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { retryWhileUnknown } from '../polling.ts'
 import { TOPICS_UNREADABLE } from '../restore/context.ts'
+import { refuseRegistryTopic } from '../restore/schemas.ts'
 import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,
@@ -183,7 +184,10 @@ const resolveIncident = async (
       blocked: `${topic} is an internal topic of Kafka, which no backup has`,
       hint: 'kdr recover offsets --group NAME',
     }
-  const found = await retryWhileUnknown(world, (now) => findLiveTopic(now, topic))
+  const found = await retryWhileUnknown(
+    world,
+    (now) => refuseRegistryTopic(now, topic, backup ?? 'latest') ?? findLiveTopic(now, topic),
+  )
   if (!('target' in found)) return found
   const live = found.target
   const { clusterId, missing } = await world.backup.topics([topic], signal)

@@ -1,8 +1,4 @@
-// What the steps of a failover and a failback share. A run works on its target, the cluster that the clients move to.
-// The record of the active side says how far a move has come, so a resumed run and a new one go on alike.
-
-import { partitionByMurmur2 } from '../../backup/recover/route-records.ts'
-import { groupBy, inChunksBySize, omitUndefined } from '../../collections.ts'
+import { omitUndefined } from '../../collections.ts'
 import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
 import { unlessAborted } from '../../errors.ts'
 import { rightPairGuard } from '../../judgement/guards/pair.ts'
@@ -21,11 +17,11 @@ import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
 import { callWithin, createSharedSignal } from '../../ports/async.ts'
 import type { RecordInput } from '../../ports/kafka.ts'
 import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
-import { retry } from '../../ports/retry.ts'
 import type { PairSideWriter, ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { toPairRecordKey } from '../../survey/pair/record.ts'
 import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
-import { MIB, minutes, seconds } from '../../units.ts'
+import { minutes, seconds } from '../../units.ts'
+import { appendToCompactedTopic } from '../compacted-topic.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
 import { retryWhileUnknown } from '../polling.ts'
 import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
@@ -118,37 +114,19 @@ export const getWriter = ({ change }: WriteWorld, { alias }: Pick<PairSide, 'ali
   return writer
 }
 
-/** Appends each record where Kafka's own producer would. Creates the topic, compacted, if it is missing. */
-export const appendByKey = async (
+export const appendByKey = (
   world: WriteWorld,
   side: PairSide,
   topic: string,
   records: readonly RecordInput[],
   signal: AbortSignal,
-): Promise<void> => {
-  const { kafka, restore } = getWriter(world, side)
-  const { topics, brokers } = await side.ports.backup.topics([topic], signal)
-  if (topics.length === 0) {
-    const configs = {
-      'cleanup.policy': 'compact',
-      ...(topic === PAIR_RECORD_TOPIC && { [SIZE_LIMIT_KEY]: `${8 * MIB}` }),
-    }
-    const fresh = { name: topic, partitions: 1, replicationFactor: Math.min(3, brokers.length), configs }
-    const refused = (await restore.createTopics([fresh], signal)).get(topic)
-    if (refused !== undefined) throw new Error(`${side.cluster} refuses to create ${topic}: ${refused}`)
-  }
-  const count = topics[0]?.partitions.length ?? 1
-  const toSize = ({ key, value }: RecordInput) => (key?.length ?? 0) + (value?.length ?? 0) + 64
-  // A record that arrives twice does no harm: the last one of its key counts.
-  for (const [partition, all] of groupBy(records, ({ key }) => partitionByMurmur2(key ?? Buffer.alloc(0), count)))
-    for (const some of inChunksBySize(all, toSize, MIB / 2))
-      await retry(world.clock, () => kafka.append({ topic, partition }, some, signal), {
-        when: () => true,
-        every: seconds(1),
-        attempts: 5,
-        signal,
-      })
-}
+): Promise<void> =>
+  appendToCompactedTopic(
+    { clock: world.clock, backup: side.ports.backup, change: getWriter(world, side) },
+    topic,
+    records,
+    signal,
+  )
 
 /** Changes the record on the target, and on the source: in an unplanned move only as far as that answers. */
 export const updatePairRecord = async (

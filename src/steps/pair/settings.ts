@@ -6,7 +6,8 @@ import type { BackupMetadata, GroupBackup } from '../../backup/format/manifest.t
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
-import { compact, groupBy, isPlainObject, parseJsonObject, unique } from '../../collections.ts'
+import { listExportedRecords } from '../../backup/read/saved-schemas.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { act, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -23,25 +24,25 @@ import {
 import { type AccessForecast, type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
-import { getSubjectContext, type RawSchemaRecord } from '../../model/schema-registry.ts'
+import type { SchemaRecord } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { GroupOffsets, NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { readCompactedTopic } from '../../survey/mirror/mirror-topics.ts'
 import type { KnownCommits } from '../../survey/mirror/positions.ts'
+import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { type Instant, type Millis, minutes, parseInstant, plural } from '../../units.ts'
 import { createMissingUsers } from '../rebuild/users-and-configs.ts'
 import { computeUserWait, listRemovedAccess, listVanishedAccess } from '../restore/declared-users.ts'
 import { createMissingAcls, createMissingQuotas, forecastAccess } from '../restore/permissions.ts'
-import { appendByKey, isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
+import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
 
 interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
   /** Without them, a group that has neither a bookmark nor a checkpoint would get no position. */
   readonly commits: KnownCommits
-  /** The last value of each key in the registry's topic. */
-  readonly schemas: ReadonlyMap<string, Buffer | null>
+  /** The records of the registry's topic. */
+  readonly schemas: readonly SchemaRecord[]
   /** Where they come from, or why there are none. */
   readonly origin: string
   /** The parts that could not be read. */
@@ -53,7 +54,7 @@ export type SourceSettingsReader = (world: ReadWorld) => Promise<SourceSettings>
 const toNoSettings = (origin: string): SourceSettings => ({
   metadata: null,
   commits: { groups: [], at: 0 },
-  schemas: new Map(),
+  schemas: [],
   origin,
   incomplete: [],
 })
@@ -71,7 +72,7 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
     incomplete,
     signal,
   )
-  const schemas = await readCompactedTopic(source.ports, move.source.schemasTopic, signal).catch(
+  const schemas = await readSchemaRecords(source.ports, move.source.schemasTopic, signal).catch(
     unlessAborted(signal, (error) => void incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)),
   )
   const groups = await source.ports.backup
@@ -86,18 +87,10 @@ const readLiveSettings = async (move: PairMove, signal: AbortSignal): Promise<So
   return {
     metadata,
     commits: { groups: groups ?? [], at: groups === undefined ? 0 : Number.POSITIVE_INFINITY },
-    schemas: schemas ?? new Map(),
+    schemas: schemas ?? [],
     origin: source.cluster,
     incomplete: relevant,
   }
-}
-
-const toSchemaValues = (schemas: unknown): SourceSettings['schemas'] => {
-  const raw = isPlainObject(schemas)
-    ? (schemas['raw'] as { readonly records: readonly RawSchemaRecord[] } | null)
-    : null
-  const decode = (text: string | null) => (text === null ? null : Buffer.from(text, 'base64'))
-  return new Map(raw?.records.map(({ key, value }) => [decode(key)?.toString() ?? '', decode(value)]))
 }
 
 const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSignal): Promise<SourceSettings> => {
@@ -119,7 +112,7 @@ const readSavedSettings = async (move: PairMove, now: Survey, signal: AbortSigna
   return {
     metadata,
     commits: { groups: toGroupOffsets(metadata.groups), at: parseInstant(chosen.date) },
-    schemas: toSchemaValues(metadata.schemas),
+    schemas: listExportedRecords(metadata),
     origin: `${chosen.name} of ${chosen.date}`,
     incomplete,
   }
@@ -304,71 +297,3 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
         : { state: 'not-started', detail: 'the topics lack settings' }
     },
   })
-
-/** `conflicts`: the target has given the same version or id to another schema, so kdr copies none. */
-export const findMissingSchemas = async (
-  move: PairMove,
-  now: Survey,
-  { schemas }: SourceSettings,
-  signal: AbortSignal,
-) => {
-  const { isPlanned, incoming } = getPair(now)
-  const topic = move.target.schemasTopic
-  const isMirrored = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
-  if (schemas.size === 0 || isMirrored) return { missing: [], conflicts: [] }
-  const own = (await readCompactedTopic(move.incoming.target.ports, topic, signal)) ?? new Map<string, Buffer | null>()
-  const listVersions = (all: SourceSettings['schemas']) =>
-    [...all].flatMap(([key, value]) => {
-      const { id, schema, subject } = parseJsonObject(value) ?? {}
-      return id === undefined
-        ? []
-        : [{ key, schema, subject: String(subject), id: `${getSubjectContext(String(subject))}${id}` }]
-    })
-  const versions = listVersions(own)
-  const [textById, idByKey] = [
-    new Map(versions.map(({ id, schema }) => [id, schema])),
-    new Map(versions.map(({ key, id }) => [key, id])),
-  ]
-  const conflicts = listVersions(schemas).filter(
-    ({ key, id, schema }) => (textById.get(id) ?? schema) !== schema || (idByKey.get(key) ?? id) !== id,
-  )
-  const missing = [...schemas].filter(([key, value]) => value !== null && !own.has(key) && !key.includes('"NOOP"'))
-  return { missing: conflicts.length > 0 ? [] : missing, conflicts: unique(conflicts.map(({ subject }) => subject)) }
-}
-
-export const copySchemas = (move: PairMove, read: SourceSettingsReader): Step => {
-  const topic = move.target.schemasTopic
-  let copied: number | null = null
-  return act<{ readonly records: number }>({
-    id: 'copy-schemas',
-    title: 'Give the Schema Registry the schemas that it lacks',
-    why: 'Records have the ids of their schemas in them. A registry learns them with the same ids from its topic.',
-    effect: 'change',
-    guards: [],
-    budget: SHORT_BUDGET,
-    resolve: resolveOnPair(async (now, world) => {
-      const { missing, conflicts } = await findMissingSchemas(
-        move,
-        now,
-        await read(world),
-        world.clock.deadline(minutes(5)),
-      )
-      if (conflicts.length > 0) return { nothing: `NOT COPIED: the registries differ in ${joinTruncated(conflicts)}` }
-      return missing.length === 0
-        ? { nothing: 'no schema is known to be missing' }
-        : { target: { records: missing.length } }
-    }),
-    preview: ({ records }) => `append ${plural(records, 'record')} to ${topic}`,
-    act: async (world, _, signal) => {
-      const { missing } = await findMissingSchemas(move, await surveyPair(world), await read(world), signal)
-      const records = missing.map(([key, value]) => ({ key: Buffer.from(key), value }))
-      await appendByKey(world, move.incoming.target, topic, records, signal)
-      copied = records.length
-    },
-    expect: (now) => now,
-    done: () =>
-      copied === null
-        ? { state: 'not-started', detail: 'not copied' }
-        : { state: 'done', detail: `${plural(copied, 'record')} appended` },
-  })
-}

@@ -50,7 +50,7 @@ import type { MovedPositions } from './groups.ts'
 import { type LateWrites, listCopiedBack } from './late-writes.ts'
 import { explainNoOutgoingMirror } from './mirror.ts'
 import type { MovePlan } from './plan.ts'
-import { findMissingSchemas, type SourceSettingsReader } from './settings.ts'
+import type { SourceSettingsReader } from './settings.ts'
 import { countStranded, describeCopiedAfterCut, listStrandedPartitions, type SavedStranded } from './stranded.ts'
 
 /** Why applications cannot write to the target yet; null: they can. */
@@ -247,7 +247,6 @@ const listOpenItems = async (
         `${from.cluster} does not answer, and its mirror may be stopped: kdr readiness`,
     ])
   const settings = await readSettings(world)
-  const { conflicts } = await findMissingSchemas(move, now, settings, world.clock.deadline(minutes(5)))
   const noMirror = explainNoOutgoingMirror(move, now)
   const { stranded } = getPairRecord(now)
   const hasStrandedSchemas =
@@ -278,7 +277,6 @@ const listOpenItems = async (
     settings.metadata === null && `kdr has brought no ACLs, quotas, settings and schemas: ${settings.origin}`,
     ...settings.incomplete,
     ...listUnrestoredUsers(settings.metadata ?? { scramUsers: [] }, now).map(({ what, why }) => `${what}: ${why}`),
-    conflicts.length > 0 && `no schemas were copied, because the registries differ in ${joinTruncated(conflicts)}`,
     lacking.length > 0 &&
       `${to.cluster} had lost records, and may now have some twice, in ${joinTruncated(lacking.map(formatPartition))}`,
     ...found.value().notes,

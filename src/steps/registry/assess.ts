@@ -1,6 +1,7 @@
 // The first steps of a Schema Registry recovery. kdr decides once what it is about: the instances, the schemas that
 // must be there at the end, and the manifest that they come from. Then it saves evidence and checks for lost schemas.
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
+import { compact, unique } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import {
   type ChoicePart,
@@ -15,12 +16,13 @@ import {
   applySoftDeletes,
   diagnoseRegistry,
   getRegistryView,
+  listLostSchemas,
   listUnexpectedSchemas,
   OTHER_REGISTRY_ADVICE,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { isKnownAs, isKnownFalse, known, listKnownValues, valueOr } from '../../model/known.ts'
+import { isKnownAs, listKnownValues, mapKnown, valueOr } from '../../model/known.ts'
 import {
   describeSchemaVersion,
   GLOBAL_SUBJECT,
@@ -28,12 +30,15 @@ import {
   type SchemaKey,
   type SchemaManifest,
   toSchemaIdentity,
-  toSchemaKey,
 } from '../../model/schema-registry.ts'
-import { isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
+import { listManifestRecords, SchemasTopicState, toSchemaKey } from '../../model/schemas/records.ts'
+import { findNodeByName, isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { readSchemaRecords } from '../../survey/read-schemas.ts'
+import { sampleSchemaUse } from '../../survey/schema-use.ts'
+import { hours, minutes, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 
@@ -52,8 +57,10 @@ interface RegistryIncident {
   /** The same schemas, as far as a manifest has them. */
   readonly safe: readonly SchemaKey[]
   readonly raw: boolean
-  /** Versions that were soft-deleted after the manifest was written. */
-  readonly deletedSince: readonly string[]
+  /** Uids of the instances that had schemas only in memory. They may not follow a topic that was recreated. */
+  readonly stale: readonly string[]
+  /** The parts that a manifest without records lacks. */
+  readonly incomplete: readonly string[]
   /** The global mode before the run; null: not known, or IMPORT, which an interrupted import leaves. */
   readonly mode: string | null
 }
@@ -81,11 +88,23 @@ export const reloadSchemaManifest = async (world: ReadWorld, file: SchemaManifes
   return manifest
 }
 
-/** The survey as it will be when the topic has the schemas of the manifest. */
+/** Without a manifest there are no records, but kdr still reserves the ids in use. */
+export const loadManifestRecords = async (world: ReadWorld, { manifest }: RegistryDecision) => {
+  const view = getRegistryView(await world.survey(['members', 'registry']))
+  if (view === null) throw new Error('the registry could not be read')
+  return {
+    topic: view.topic,
+    records: manifest === null ? [] : listManifestRecords(await reloadSchemaManifest(world, manifest)),
+  }
+}
+
+/** The survey as it will be when the topic has the schemas of the manifest, and the instances have read them. */
 export const withSchemasRestored = (now: Survey, { value }: RegistryDecision): Survey =>
-  projectRegistry(now, (view) =>
-    view.stored.known ? { ...view, stored: known({ ...view.stored.value, keys: value().safe }, 'projected') } : view,
-  )
+  projectRegistry(now, (view) => ({
+    ...view,
+    stored: mapKnown(view.stored, (stored) => ({ ...stored, keys: value().safe })),
+    instances: view.instances.map((each) => ({ ...each, held: mapKnown(each.held, () => value().safe) })),
+  }))
 
 const formatSubjectCommands = (now: Survey | null): readonly string[] =>
   ((now === null ? null : getRegistryView(now))?.instances ?? []).map(
@@ -115,6 +134,16 @@ const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(
 
 const describeSchemas = (keys: readonly SchemaKey[]): string => joinTruncatedBy(keys, describeSchemaVersion, 3)
 
+/** Says which records have ids that the registry would give to new schemas; null: none. */
+const findUnreservedIds = async (world: ReadWorld, { topic, stored }: RegistryView): Promise<string | null> => {
+  if (!stored.known || stored.value.isDenied) return null
+  const signal = world.clock.deadline(hours(1))
+  const { uses } = await sampleSchemaUse(world, stored.value.keys, null, signal)
+  const highest = new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId()
+  const topics = unique(uses.filter(({ id }) => id > highest).map((use) => use.topic))
+  return topics.length === 0 ? null : `records of ${joinTruncated(topics)} have ids that ${topic} has lost`
+}
+
 const resolveRegistryIncident = async (
   world: ReadWorld,
   now: Survey,
@@ -135,7 +164,10 @@ const resolveRegistryIncident = async (
       hint: 'set schemaRegistry.urls of the cluster',
     }
   if (view.standalone === true)
-    return { blocked: 'kdr can recover only the Schema Registry of Confluent', hint: OTHER_REGISTRY_ADVICE }
+    return {
+      blocked: 'kdr can recover only the Schema Registry of Confluent, and Karapace',
+      hint: OTHER_REGISTRY_ADVICE,
+    }
   const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
   const manifestKeys = manifest?.versions.map(toSchemaKey) ?? []
@@ -153,7 +185,8 @@ const resolveRegistryIncident = async (
   const row = diagnoseRegistry(now)
   const missing = listMissingSchemas(view, safe)
   const importing = manifest !== null && isLeftInImportMode(view)
-  if (row.holds === false && missing.length === 0 && !importing) {
+  const unreserved = row.holds === false && missing.length === 0 ? await findUnreservedIds(world, view) : null
+  if (row.holds === false && missing.length === 0 && !importing && unreserved === null) {
     if (manifest !== null)
       return {
         blocked:
@@ -172,7 +205,7 @@ const resolveRegistryIncident = async (
   const lost =
     missing.length > 0
       ? `${missing.length} schemas of the manifest are missing (${describeSchemas(missing)})`
-      : 'the registry was left in mode IMPORT'
+      : (unreserved ?? 'the registry was left in mode IMPORT')
   return {
     target: {
       members: view.instances.flatMap(({ member }) => member ?? []),
@@ -180,7 +213,10 @@ const resolveRegistryIncident = async (
       expected: manifest === null ? listExistingSchemas(view) : safe,
       safe,
       raw: manifest?.raw != null,
-      deletedSince: subtractSchemas(safe, manifestKeys).map(describeSchemaVersion),
+      stale: view.instances
+        .filter(({ held }) => listLostSchemas(view, valueOr(held, [])).length > 0)
+        .flatMap(({ member }) => compact(listKnownValues(compact([findNodeByName(now, member ?? '')?.uid])))),
+      incomplete: manifest?.raw === null ? manifest.missing : [],
       mode: findOriginalMode(view),
     },
   }
@@ -196,6 +232,9 @@ export const identifyRegistryFailure = ({
     title: 'Check the Schema Registry',
     why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
     budget: { expected: seconds(5), deadline: minutes(3) },
+    migrate: (journalled) => ({ stale: [], incomplete: [], ...journalled }),
+    shortfalls: (_, { incomplete }) =>
+      incomplete.map((what) => shortfall('backup-gap', `the export is incomplete: ${what}`)),
     judge: (now, world) => resolveRegistryIncident(world, now, schemas),
     preview: ({ members, because }, commands) => ({
       sentence: `the registry of ${members.join(', ')}: ${because}`,
@@ -223,8 +262,8 @@ export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<S
     listNodes: () => value().members,
   })
 
-// Finds out whether schemas are lost, and how to restore them. A schema is lost if the manifest has it, but neither
-// `_schemas` nor any instance does. Schemas that could not be read do not count as lost.
+// Finds out whether schemas are lost, and how to restore them. A schema is lost if the manifest has it, but
+// `_schemas` does not. Schemas that could not be read do not count as lost.
 
 export interface SchemaLoss {
   readonly how: 'none' | 'replay' | 'import'
@@ -232,89 +271,46 @@ export interface SchemaLoss {
   readonly because: string
 }
 
-const describeImportAlternative = (canStopInstances: boolean): string => {
-  const alternative = canStopInstances
-    ? 'use a manifest that also has the records of the topic, which kdr can write again'
-    : 'compare the registry with the manifest by hand'
-  return `the registry refuses mode IMPORT (42205), and kdr never forces it: ${alternative}`
+const mayUseTopic = async ({ backup, clock }: ReadWorld, topic: string): Promise<boolean> => {
+  const allowed = (await backup.authorizedOperations([topic], [], clock.deadline(minutes(1)))).topics.get(topic)
+  return allowed?.known !== true || (allowed.value.has('READ') && allowed.value.has('WRITE'))
 }
 
-const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolution<SchemaLoss> => {
-  const { safe, expected, raw, deletedSince } = value()
-  const view = getRegistryView(now)
+const resolveSchemaLoss = async (
+  world: ReadWorld,
+  { value }: RegistryDecision,
+): Promise<StepResolution<SchemaLoss>> => {
+  const { safe, expected, raw, stale } = value()
+  const view = getRegistryView(await world.survey())
   if (view === null) return { unknown: 'the registry could not be read' }
   if (!view.stored.known) return { unknown: `the schemas in ${view.topic} could not be read: ${view.stored.why}` }
-  const missing = subtractSchemas(expected, view.stored.value.keys)
-  if (missing.length === 0 && safe.length > 0 && isLeftInImportMode(view))
-    return {
-      target: {
-        how: 'import',
-        lost: 0,
-        because: `${view.topic} has all ${expected.length} schemas, but the registry was left in mode IMPORT`,
-      },
-    }
+  const { keys, modes, isDenied } = view.stored.value
+  const missing = subtractSchemas(expected, keys)
+  const toLoss = (how: SchemaLoss['how'], because: string) => ({ target: { how, lost: missing.length, because } })
+  const complete = `${view.topic} has all ${expected.length} expected schemas`
+  const isImporting = modes[GLOBAL_SUBJECT] === 'IMPORT' || isLeftInImportMode(view)
+  const mayAppend = !isDenied && (await mayUseTopic(world, view.topic))
   if (missing.length === 0) {
-    const because =
-      expected.length === 0
-        ? 'not checked: kdr has no earlier list of schemas'
-        : `${view.topic} has all ${expected.length} expected schemas`
-    return { target: { how: 'none', lost: 0, because } }
+    if (safe.length > 0 && isImporting) return toLoss('import', `${complete}, but the registry was left in mode IMPORT`)
+    const unreserved = mayAppend ? await findUnreservedIds(world, view) : null
+    if (unreserved !== null) return toLoss('replay', unreserved)
+    return toLoss('none', expected.length === 0 ? 'not checked: kdr has no earlier list of schemas' : complete)
   }
-  const names = describeSchemas(missing)
-  const absent = `${missing.length} schemas are not in ${view.topic}: ${names}`
+  const lost = `${missing.length} of ${expected.length} schemas are lost from ${view.topic}: ${describeSchemas(missing)}`
   if (safe.length === 0)
     return {
-      blocked: `${absent}; without a manifest kdr cannot restore them`,
+      blocked: `${lost}; without a manifest kdr cannot restore them`,
       hint:
         'if an instance still has them in its memory, run kdr schemas export <file>, ' +
         'then run this again with --schemas <file>',
     }
-  // An instance that does not answer has no schemas that could still be saved.
-  const unreadable = view.instances.find(({ held, reads }) => !held.known && !isKnownFalse(reads))
-  if (unreadable !== undefined && !unreadable.held.known)
-    return { unknown: `the schemas of ${unreadable.url} could not be read: ${unreadable.held.why}` }
-  const held = listHeldSchemas(view)
-  const alive = missing.filter((key) => held.some((keys) => subtractSchemas([key], keys).length === 0))
-  const foreign = listUnexpectedSchemas(safe, view.stored.value.keys)
-  if (foreign.length > 0)
-    return {
-      blocked:
-        `${missing.length} schemas are lost (${names}), but the registry is not empty: ` +
-        `it has ${foreign.length} schemas that are not in the manifest (${describeSchemas(foreign)})`,
-      hint:
-        'a registry that is not empty refuses mode IMPORT (42205), and kdr never forces it: ' +
-        'compare the registry with the manifest by hand',
-    }
-  // A platform that restarts pods at once keeps the registries running, so kdr cannot write the topic while they are
-  // stopped.
-  const stoppable =
-    now.members.known &&
-    now.members.value.every(({ roles, revives }) => !roles.includes('schema-registry') || revives !== 'always')
-  const how = raw && stoppable ? 'replay' : 'import'
-  if (how === 'replay' && deletedSince.length > 0)
-    return {
-      blocked:
-        `${missing.length} schemas are lost (${names}), and the manifest is older than the soft deletion of ` +
-        `${joinTruncated(deletedSince, 3)}: its records would undo that deletion`,
-      hint: 'use a manifest from after the deletion, or restore the lost schemas by hand',
-    }
-  const { keys, modes } = view.stored.value
-  // An interrupted import has left the registry in the right mode already.
-  if (how === 'import' && keys.length > 0 && modes[GLOBAL_SUBJECT] !== 'IMPORT' && !isLeftInImportMode(view))
-    return {
-      blocked:
-        `${missing.length} schemas are lost (${names}), but ${keys.length} are still there, ` +
-        'and only an empty registry accepts an import',
-      hint: describeImportAlternative(stoppable),
-    }
-  const where =
-    alive.length === 0 ? 'from every instance and' : `(an instance still has ${alive.length} of them in its memory)`
+  const isEmpty = keys.length === 0 || (isImporting && listUnexpectedSchemas(safe, keys).length === 0)
+  const canImport = isEmpty && valueOr(view.identities, []).some(({ isKarapace }) => !isKarapace)
+  if (mayAppend) return toLoss(!raw && canImport && stale.length === 0 ? 'import' : 'replay', lost)
+  if (isEmpty && !valueOr(view.identities, []).some(({ isKarapace }) => isKarapace)) return toLoss('import', lost)
   return {
-    target: {
-      how,
-      lost: missing.length,
-      because: `${missing.length} of ${safe.length} schemas are lost ${where} from ${view.topic}: ${names}`,
-    },
+    blocked: `${lost}. kdr may not write the topic, and only an empty registry of Confluent accepts an import`,
+    hint: `allow kdr to read and write ${view.topic}`,
   }
 }
 
@@ -325,7 +321,7 @@ export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss
     why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
     aspects: ['members', 'registry', 'schemas'],
     budget: { expected: seconds(3), deadline: minutes(3) },
-    resolve: async (world) => resolveSchemaLoss(await world.survey(), incident),
+    resolve: (world) => resolveSchemaLoss(world, incident),
     summary: ({ because }) => because,
   })
 
@@ -336,6 +332,7 @@ export const chooseSchemaRestore = (
   choose({
     id: 'restore',
     title: 'Bring back every instance and lost schemas',
+    isDecidedEarly: true,
     pick: () => {
       const found = loss.valueOrNull()
       return found === null
@@ -346,12 +343,12 @@ export const chooseSchemaRestore = (
       { id: 'none', when: 'no schema is lost (a restart is enough)', parts: parts.none },
       {
         id: 'replay',
-        when: 'the manifest has the records of the topic, and the registries can be stopped',
+        when: 'schemas are lost, and kdr may write the topic of the registry',
         parts: parts.replay,
       },
       {
         id: 'import',
-        when: 'the manifest has schemas only, or the platform restarts every stopped registry',
+        when: 'the registry is empty, and the manifest has no records or kdr may not write the topic',
         parts: parts.import,
       },
     ],

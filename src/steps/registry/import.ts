@@ -1,11 +1,12 @@
+// For a manifest without records, or a topic that kdr may not use.
 // Imports schemas into an empty registry in mode IMPORT: every version with its old id (referenced schemas first), then
 // deletions and settings. The registry must never stay in that mode: clients could not register schemas.
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
 import { noUnexpectedSchemasGuard, registryDependencyGuard } from '../../judgement/guards/registry.ts'
-import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
-import { isKnownTrue, known, valueOr } from '../../model/known.ts'
+import { getRegistryView, listAnsweringUrls, subtractSchemas } from '../../judgement/schema-registry.ts'
+import { known, valueOr } from '../../model/known.ts'
 import {
   GLOBAL_SUBJECT,
   getSubjectContext,
@@ -13,9 +14,12 @@ import {
   type SchemaManifest,
   type SettingsBySubject,
 } from '../../model/schema-registry.ts'
+import { buildIdPlaceholder, RESERVED_IDS } from '../../model/schemas/merge.ts'
+import { findHighestId, listManifestRecords, SchemasTopicState } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
+import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { minutes, seconds } from '../../units.ts'
 import {
   loadSchemaManifest,
@@ -25,10 +29,6 @@ import {
   type SchemaLoss,
   withSchemasRestored,
 } from './assess.ts'
-
-/** Any instance that answers forwards requests to the leader. */
-const findAnsweringUrl = (now: Survey): string | undefined =>
-  getRegistryView(now)?.instances.find(({ reads }) => isKnownTrue(reads))?.url
 
 const listInstanceModes = (now: Survey): readonly (string | null)[] =>
   (getRegistryView(now)?.instances ?? []).map(({ mode }) => valueOr(mode, null))
@@ -84,7 +84,7 @@ const enterImportMode = (incident: RegistryDecision): Step =>
     resolve: async (world) => {
       if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
       const now = await world.survey()
-      const url = findAnsweringUrl(now)
+      const [url] = listAnsweringUrls(now)
       if (url === undefined) return NO_INSTANCE_ANSWERS
       return listInstanceModes(now).every((mode) => mode === 'IMPORT')
         ? { nothing: 'the mode is already IMPORT' }
@@ -132,7 +132,7 @@ export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<
         const current = unique(modes).map((each) => each ?? 'not known')
         return { nothing: `the mode is ${current.join(', ')}` }
       }
-      const url = findAnsweringUrl(now)
+      const [url] = listAnsweringUrls(now)
       return url === undefined ? NO_INSTANCE_ANSWERS : { target: { url, mode } }
     },
   })
@@ -168,7 +168,7 @@ const importMissing = async (
   const { registry } = world.change
   const view = getRegistryView(await world.survey())
   if (view === null || !view.stored.known) throw new Error('the schemas of the registry could not be read')
-  const { keys, configs, modes } = view.stored.value
+  const { keys, modes } = view.stored.value
   const findVersion = (list: readonly SchemaKey[], { subject, version }: SchemaKey) =>
     list.find((key) => key.subject === subject && key.version === version)
   const order = sortSchemasForImport(manifest.versions, path)
@@ -176,14 +176,26 @@ const importMissing = async (
   // A context that already has all its schemas refuses mode IMPORT (42205).
   const contexts = listSchemaContexts(missing)
   for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
+  const { uses } = await sampleSchemaUse(world, order, null, signal)
+  if (findHighestId(uses) > findHighestId(order))
+    for (const context of ['', ...contexts]) {
+      const placeholder = buildIdPlaceholder(context, findHighestId(uses) + RESERVED_IDS)
+      await registry.importVersion(url, placeholder, signal)
+      await registry.deleteVersion(url, placeholder.subject, placeholder.version, signal)
+    }
   for (const version of missing) await registry.importVersion(url, version, signal)
   // Schemas that refer to others are deleted first, because a referenced schema cannot be deleted.
   for (const version of [...order].reverse()) {
     if (version.deleted && findVersion(keys, version)?.deleted !== true)
       await registry.deleteVersion(url, version.subject, version.version, signal)
   }
-  for (const [subject, level] of listMissingSettings(manifest.configs, configs))
-    await registry.setConfig(url, subject === GLOBAL_SUBJECT ? null : subject, level, signal)
+  const { configs } = new SchemasTopicState(listManifestRecords(manifest))
+  for (const subject of unique([...configs.keys(), ...Object.keys(manifest.configs)])) {
+    const config = { compatibilityLevel: manifest.configs[subject], ...configs.get(subject) }
+    // A resumed import may have made the subject read-only, after its configuration.
+    if (!(modes[subject] ?? modes[getSubjectContext(subject)])?.startsWith('READONLY'))
+      await registry.setConfig(url, subject || null, config, signal)
+  }
   const currentModes = { ...modes, ...Object.fromEntries(contexts.map((context) => [context, 'IMPORT'])) }
   for (const [subject, mode] of listMissingModes(computeFinalModes(manifest), currentModes))
     await registry.setMode(url, subject, mode, signal)
@@ -209,7 +221,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
     guards: [registryDependencyGuard(), noUnexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
       if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
-      const url = findAnsweringUrl(await world.survey())
+      const [url] = listAnsweringUrls(await world.survey())
       if (url === undefined) return NO_INSTANCE_ANSWERS
       const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) return manifest
@@ -241,10 +253,18 @@ const importSchemas = (incident: RegistryDecision): Step =>
       const { safe } = incident.value()
       const stored = view.stored.value
       const missing = subtractSchemas(safe, stored.keys).length
-      const unset = listMissingSettings(configs, stored.configs).length + listMissingModes(modes, stored.modes).length
+      // Without the topic, kdr reads only the settings of subjects that have versions.
+      const subjects = new Set([GLOBAL_SUBJECT, ...safe.map(({ subject }) => subject)])
+      const unset = [...listMissingSettings(configs, stored.configs), ...listMissingModes(modes, stored.modes)].filter(
+        ([subject]) => !stored.isDenied || subjects.has(subject),
+      ).length
       const measure = { done: safe.length - missing, total: safe.length, unit: 'versions' }
       if (missing + unset === 0)
-        return { state: 'done', detail: `all ${safe.length} versions and their settings are registered`, measure }
+        return {
+          state: 'done',
+          detail: `all ${safe.length} versions are registered, with the settings that the manifest has`,
+          measure,
+        }
       return {
         state: 'not-started',
         detail: `${missing} of ${safe.length} versions and ${unset} settings are missing`,

@@ -1,178 +1,177 @@
-// Replays a manifest: while every registry is stopped, kdr writes the records of the manifest unchanged into
-// `_schemas`. Subjects, versions, ids and deletions come back exactly as they were.
-import { inChunksBySize } from '../../collections.ts'
-import { act, type ForEachPart, forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
-import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
-import {
-  noUnexpectedSchemasGuard,
-  registryDependencyGuard,
-  registryStoppedGuard,
-} from '../../judgement/guards/registry.ts'
-import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
-import { filterNodesByRole } from '../../model/node.ts'
-import type { RawSchemaRecord, SchemaKey } from '../../model/schema-registry.ts'
-import { findNodeByName, type Survey } from '../../model/survey.ts'
-import type { RecordInput } from '../../ports/kafka.ts'
-import { KIB, minutes, seconds } from '../../units.ts'
-import { buildStopStep, type NodeTarget } from '../nodes.ts'
-import {
-  loadSchemaManifest,
-  NO_SCHEMA_MANIFEST,
-  type RegistryDecision,
-  reloadSchemaManifest,
-  withSchemasRestored,
-} from './assess.ts'
-import { buildInstanceStep, REGISTRY_STOP_GRACE_MS } from './restart.ts'
+// Puts schemas back, for a recovery, a restore and a failover: kdr appends the saved records that the registry's topic
+// lacks. Running instances read them at once. An id with two meanings needs the operator's decision.
+import { compact, omitUndefined } from '../../collections.ts'
+import { type Decision, decide, type Guard, perform } from '../../engine/step.ts'
+import { joinTruncatedBy } from '../../judgement/findings.ts'
+import { type AmbiguousId, describeAmbiguousId, listClashingIds, listReusedIds } from '../../judgement/schema-ids.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
+import { planSchemaMerge } from '../../model/schemas/merge.ts'
+import { findHighestId, replaySchemaRecords, type SchemaRecord, toSchemaKey } from '../../model/schemas/records.ts'
+import type { Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import { readSchemaRecords } from '../../survey/read-schemas.ts'
+import { sampleSchemaUse } from '../../survey/schema-use.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { appendToCompactedTopic } from '../compacted-topic.ts'
 
-const listRegistryNodes = ({ members }: Survey, which: 'running' | 'stopped') =>
-  filterNodesByRole(members, 'schema-registry').filter(
-    ({ state }) => state.known && (state.value === 'stopped') === (which === 'stopped'),
-  )
+/** The saved records, and the topic of the registry that gets them; null: this run has nothing to do with schemas. */
+export type SavedSchemasLoader = (
+  world: ReadWorld,
+  signal: AbortSignal,
+) => Promise<{ readonly topic: string; readonly records: readonly SchemaRecord[] } | null>
 
-/**
- * Every schema is already in the topic. Registries that run read it, for example after a crash while they were
- * starting.
- */
-const hasAllSchemas = (now: Survey, expected: readonly SchemaKey[]): boolean => {
-  const stored = getRegistryView(now)?.stored
-  return stored?.known === true && subtractSchemas(expected, stored.value.keys).length === 0
+interface SchemaReplaySpec {
+  /** Of the step that appends. */
+  readonly id: string
+  readonly title: string
+  readonly optional?: true
+  /** `--accept-loss all` does not decide a clash. */
+  readonly needsNamedLoss?: true
+  readonly guards?: readonly Guard<unknown>[]
+  readonly expect?: (now: Survey) => Survey
+  readonly load: SavedSchemasLoader
 }
 
-const stopInstance = (name: string, incident: RegistryDecision): Step =>
-  buildStopStep<NodeTarget>({
-    id: 'stop-registry',
-    title: `Stop ${name}`,
-    why: 'A registry that runs while kdr writes its topic would keep its old schemas in memory.',
-    aspects: ['members'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
-    guards: [noToolManagesNodeGuard(), registryDependencyGuard()],
-    stop: { grace: REGISTRY_STOP_GRACE_MS },
-    resolve: async (world) => {
-      const now = await world.survey()
-      const uid = findNodeByName(now, name)?.uid
-      if (uid?.known !== true) return { unknown: `${name} could not be read` }
-      if (uid.value === null) return { nothing: `${name} does not run` }
-      return hasAllSchemas(now, incident.value().safe)
-        ? { nothing: 'every schema is already in the topic' }
-        : { target: { member: name, uid: uid.value } }
-    },
-    describe: ({ member }) => ({
-      sentence: `stop ${member}`,
-      changes: [`clients cannot read schemas from ${member} until it runs again`],
-    }),
-    done: (now, { member }) => {
-      const uid = findNodeByName(now, member)?.uid
-      if (uid?.known !== true) return { state: 'unknown', detail: `${member} could not be read` }
-      return uid.value !== null
-        ? { state: 'not-started', detail: `${member} still runs` }
-        : { state: 'done', detail: `${member} no longer runs` }
-    },
-  })
+const REPLAY_BUDGET = { expected: seconds(10), deadline: minutes(10) } as const
+const NOTHING_MISSING = { nothing: 'no schema is known to be missing' }
 
-const stopAllInstances = (incident: RegistryDecision): ForEachPart =>
-  forEach({
-    id: 'stop-registries',
-    title: 'Every instance',
-    sample: () => [stopInstance(SAMPLE_NAME, incident)],
-    readsSurvey: true,
-    items: (now) =>
-      incident.manifest === null
-        ? []
-        : listRegistryNodes(now, 'running').map(({ name }) => ({
-            key: name,
-            title: name,
-            parts: [stopInstance(name, incident)],
-          })),
-  })
-
-/** For one request, well below max.message.bytes (1 MiB). */
-const MAX_BATCH_BYTES = 512 * KIB
-
-const toRecordInput = ({ key, value }: RawSchemaRecord): RecordInput => ({
-  key: key === null ? null : Buffer.from(key, 'base64'),
-  value: value === null ? null : Buffer.from(value, 'base64'),
-})
-
-const estimateRecordBytes = ({ key, value }: RecordInput): number => (key?.length ?? 0) + (value?.length ?? 0) + 64
-
-interface ReplaySchemasTarget {
-  readonly topic: string
-  readonly records: number
-  readonly manifest: string
+/** Reads the topic at each call, and the records of other topics only once. */
+const createComparer = ({ load }: SchemaReplaySpec) => {
+  let sample: Awaited<ReturnType<typeof sampleSchemaUse>> | undefined
+  return async (world: ReadWorld, savedWins: boolean, signal = world.clock.deadline(hours(1))) => {
+    const source = await load(world, signal)
+    if (source === null) return null
+    const { topic, records } = source
+    const live = await readSchemaRecords(world, topic, signal)
+    const saved = replaySchemaRecords(records).versions
+    sample ??= await sampleSchemaUse(world, [...saved, ...replaySchemaRecords(live).versions], null, signal)
+    const merge = planSchemaMerge(live, records, { highestUsed: findHighestId(sample.uses), savedWins })
+    return { ...merge, ...sample, topic, live, saved }
+  }
 }
 
-const replayRecords = (incident: RegistryDecision): Step =>
-  act<ReplaySchemasTarget>({
-    id: 'replay-schemas',
-    title: 'Write the records of the manifest into the topic',
-    why:
-      'kdr writes the records unchanged, with deletions and settings. ' +
-      'Each schema then has the id that records refer to.',
+type SchemaComparer = ReturnType<typeof createComparer>
+
+/** Compares again, because producers may have registered schemas while kdr waited for the approval. */
+const appendMerge = async (world: WriteWorld, compare: SchemaComparer, savedWins: boolean, signal: AbortSignal) => {
+  const merge = await compare(world, savedWins, signal)
+  if (merge !== null) await appendToCompactedTopic(world, merge.topic, merge.records, signal)
+  return { versions: merge?.restored.length ?? 0, nextId: merge?.nextId ?? null }
+}
+
+type AppendReceipt = Awaited<ReturnType<typeof appendMerge>>
+
+const describeAppended = ({ versions, nextId }: AppendReceipt): string =>
+  `${plural(versions, 'version')} appended${nextId === null ? '' : `; new schemas get ids from ${nextId} on`}`
+
+const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaReplaySpec, compare: SchemaComparer) =>
+  perform<{ topic: string; records: number; changes: readonly string[] }, AppendReceipt>({
+    id,
+    title,
+    why: 'Records have the ids of their schemas in them. A registry learns them with the same ids from its topic.',
     effect: 'change',
-    aspects: ['members', 'partitions', 'registry', 'schemas'],
-    budget: { expected: seconds(10), deadline: minutes(10) },
-    guards: [registryStoppedGuard(), registryDependencyGuard(), noUnexpectedSchemasGuard(() => incident.value().safe)],
+    budget: REPLAY_BUDGET,
+    guards,
     resolve: async (world) => {
-      if (incident.manifest === null) return { nothing: NO_SCHEMA_MANIFEST }
-      const view = getRegistryView(await world.survey())
-      if (view === null) return { unknown: 'the registry could not be read' }
-      const manifest = await loadSchemaManifest(world, incident.manifest)
-      if ('blocked' in manifest) return manifest
-      if (manifest.raw === null) return { blocked: `${incident.manifest.path} has no records of the topic` }
-      return { target: { topic: view.topic, records: manifest.raw.records.length, manifest: incident.manifest.path } }
+      const merge = await compare(world, false)
+      if (merge === null || merge.records.length === 0) return NOTHING_MISSING
+      const { topic, records, restored, moves, nextId } = merge
+      const changes = compact([
+        restored.length > 0 && `these versions come back: ${joinTruncatedBy(restored, describeSchemaVersion, 3)}`,
+        ...moves.map(
+          ({ from, to }) => `${describeSchemaVersion(from)} keeps its id, and becomes version ${to.version}`,
+        ),
+        nextId !== null && 'new schemas get ids above every id that kdr has seen in use',
+      ])
+      return { target: { topic, records: records.length, changes } }
     },
-    preview: ({ topic, records, manifest }) => ({
-      sentence: `write ${records} records of ${manifest} into ${topic}`,
-      changes: [`${topic} has every schema of the manifest again, with its old id`],
+    preview: ({ topic, records, changes }) => ({
+      sentence: `append ${plural(records, 'record')} to ${topic}`,
+      changes,
     }),
-    act: async (world, { topic }, signal) => {
-      if (incident.manifest === null) return
-      const records = (await reloadSchemaManifest(world, incident.manifest)).raw?.records.map(toRecordInput) ?? []
-      for (const batch of inChunksBySize(records, estimateRecordBytes, MAX_BATCH_BYTES))
-        await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
-    },
-    expect: (now) => withSchemasRestored(now, incident),
-    done: (now) => {
-      const view = getRegistryView(now)
-      if (view === null || !view.stored.known)
-        return { state: 'unknown', detail: 'the schemas in the topic could not be read' }
-      const { safe } = incident.value()
-      const missing = subtractSchemas(safe, view.stored.value.keys).length
-      // Writing the same records again changes nothing: the last record of each key counts, and the order is the same.
-      return missing === 0
-        ? { state: 'done', detail: `${view.topic} has all ${safe.length} schemas` }
-        : { state: 'not-started', detail: `${view.topic} lacks ${missing} of ${safe.length}` }
-    },
+    act: (world, _, signal) => appendMerge(world, compare, false, signal),
+    ...omitUndefined({ expect, optional }),
+    summary: describeAppended,
   })
 
-const startInstance = (name: string): Step =>
-  buildInstanceStep({
-    id: 'start-registry',
-    title: `Start ${name}`,
-    why: 'The registry reads its topic from the beginning and serves the schemas in it.',
-    budget: { expected: seconds(15), deadline: minutes(4) },
-    guards: [noToolManagesNodeGuard(), registryDependencyGuard()],
+interface SchemaClashes {
+  readonly clashing: readonly AmbiguousId[]
+  readonly reused: readonly AmbiguousId[]
+  /** Saved versions that come back only if their meaning wins. */
+  readonly withheld: readonly SchemaKey[]
+  /** Those of the registry's topic and of the topics with a clashing id. */
+  readonly partitions: readonly string[]
+}
+
+const describeClashes = ({ clashing, reused }: SchemaClashes) => [...clashing, ...reused].map(describeAmbiguousId)
+
+/** After the append: the id counter is high then, so that no further clash can arise. */
+const findClashes = (compare: SchemaComparer): Decision<SchemaClashes> =>
+  decide<SchemaClashes>({
+    id: 'find-schema-clashes',
+    title: 'Look for schema ids with two meanings',
+    why: 'A registry that has lost schemas gives their ids to new ones. Old records then decode as something else.',
+    budget: REPLAY_BUDGET,
     resolve: async (world) => {
-      const uid = findNodeByName(await world.survey(), name)?.uid
-      if (uid?.known !== true) return { unknown: `${name} could not be read` }
-      return uid.value === null
-        ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } }
-        : { nothing: `${name} runs` }
+      const merge = await compare(world, false)
+      if (merge === null) return { target: { clashing: [], reused: [], withheld: [], partitions: [] } }
+      const clashing = listClashingIds(merge.clashes, merge.uses, new Set(merge.topics.map(({ name }) => name)))
+      const affected = new Set([merge.topic, ...clashing.flatMap(({ topics }) => topics)])
+      const partitions = merge.topics
+        .filter(({ name }) => affected.has(name))
+        .flatMap(({ name: topic, partitions }) =>
+          partitions.map((_, partition) => formatPartition({ topic, partition })),
+        )
+      const reused = listReusedIds(merge.live, merge.saved, merge.uses)
+      return { target: { clashing, reused, withheld: merge.withheld.map(toSchemaKey), partitions } }
     },
-    describe: () => `start ${name}`,
+    isRoutine: (found) => describeClashes(found).length === 0,
+    summary: (found) => describeClashes(found).join('; ') || 'kdr has found none',
+    shortfalls: (_, found) => describeClashes(found).map((what) => shortfall('inconsistent', what)),
   })
 
-const START_ALL_INSTANCES: ForEachPart = forEach({
-  id: 'start-registries',
-  title: 'Every instance',
-  sample: () => [startInstance(SAMPLE_NAME)],
-  readsSurvey: true,
-  items: (now) =>
-    listRegistryNodes(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startInstance(name)] })),
-})
+const overwriteClashes = (
+  { guards = [], needsNamedLoss }: SchemaReplaySpec,
+  compare: SchemaComparer,
+  found: Decision<SchemaClashes>,
+) =>
+  perform<SchemaClashes, AppendReceipt>({
+    id: 'overwrite-schema-ids',
+    title: 'Give the ids their old meaning back',
+    why: 'An id can mean only one schema. Either the old records or the new ones with that id decode wrongly.',
+    effect: 'lose-data',
+    optional: true,
+    budget: REPLAY_BUDGET,
+    guards,
+    resolve: async (world) => {
+      const shown = new Set(found.value().clashing.map(({ id }) => id))
+      const clashes = shown.size === 0 ? [] : ((await compare(world, false))?.clashes ?? [])
+      if (clashes.length === 0) return { nothing: 'no saved id has another meaning' }
+      if (clashes.every(({ live }) => shown.has(live.id))) return { target: found.value() }
+      return { blocked: 'more ids have got a second meaning since kdr listed them: start a new run' }
+    },
+    preview: ({ clashing }) => ({
+      sentence: `give ${plural(clashing.length, 'schema id')} the old meaning back`,
+      changes: [
+        'if you agree, old records decode again, and those written with these ids since the loss do not',
+        'the new schemas get other ids: restart their producers and consumers, which cache ids',
+        'if you decline, the new meaning stays, and the run continues',
+      ],
+    }),
+    losses: ({ clashing, partitions }) => ({
+      partitions,
+      ...(!needsNamedLoss && { allPartitions: true }),
+      statement: clashing.map(describeAmbiguousId),
+      challenge: `${clashing.length}`,
+    }),
+    act: (world, _, signal) => appendMerge(world, compare, true, signal),
+    summary: describeAppended,
+  })
 
-export const replaySchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [
-  stopAllInstances(incident),
-  replayRecords(incident),
-  START_ALL_INSTANCES,
-]
+export const replaySchemas = (spec: SchemaReplaySpec) => {
+  const compare = createComparer(spec)
+  const clashes = findClashes(compare)
+  return { clashes, steps: [appendSchemas(spec, compare), clashes.step, overwriteClashes(spec, compare, clashes)] }
+}

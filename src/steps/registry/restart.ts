@@ -8,7 +8,6 @@ import {
   SAMPLE_NAME,
   type Step,
   type StepProgress,
-  type WriteStep,
 } from '../../engine/step.ts'
 import { disruptionBudgetGuard, noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
@@ -28,9 +27,10 @@ import {
 } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatKdrCommand } from '../../model/kdr-command.ts'
-import { isKnownTrue, known, mapKnown } from '../../model/known.ts'
+import { isKnownTrue, known, mapKnown, valueOr } from '../../model/known.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
+import { poll } from '../../ports/retry.ts'
 import { projectNode, projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { NodeTarget } from '../nodes.ts'
@@ -118,7 +118,7 @@ interface RegistryRestartTarget extends NodeTarget {
 }
 
 /** A registry stops within seconds, because it has nothing to hand over. */
-export const REGISTRY_STOP_GRACE_MS = seconds(30)
+const REGISTRY_STOP_GRACE_MS = seconds(30)
 
 const listSilentUrls = ({ instances }: RegistryView): readonly string[] =>
   instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
@@ -175,54 +175,21 @@ const withInstanceServing = (now: Survey, name: string): Survey =>
 export const withAllInstancesServing = (now: Survey): Survey =>
   (getRegistryView(now)?.instances ?? []).flatMap(({ member }) => member ?? []).reduce(withInstanceServing, now)
 
-interface InstanceStepSpec
-  extends Pick<WriteStep<RegistryRestartTarget>, 'id' | 'title' | 'why' | 'budget' | 'guards' | 'resolve'> {
-  readonly describe: (target: RegistryRestartTarget) => string
-}
-
-/** Stops the instance if it runs, and starts it unless the platform does. */
-export const buildInstanceStep = ({ describe, ...spec }: InstanceStepSpec): Step =>
-  act<RegistryRestartTarget>({
-    ...spec,
-    effect: 'restart',
-    aspects: ['members', 'partitions', 'registry', 'schemas'],
-    preview: (target, commands) => {
-      const { member, uid } = target
-      if (uid === null)
-        return { sentence: describe(target), changes: [`${member} serves again`], commands: [commands.start(member)] }
-      return {
-        sentence: describe(target),
-        changes: [`${member} serves no reads for a few seconds`],
-        commands: [commands.restart(member, REGISTRY_STOP_GRACE_MS)],
-      }
-    },
-    act: async ({ change: { platform } }, { member: name, uid, revives }, signal) => {
-      if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
-      if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
-    },
-    expect: (now, { member }) => withInstanceServing(now, member),
-    done: checkInstanceRestarted,
-  })
-
 /**
- * An instance refuses mode IMPORT while its memory has schemas that the topic has lost (KafkaSchemaRegistry.setMode).
- * Only schemas of the manifest count: newer ones are not lost.
+ * An instance whose topic was recreated keeps its old position in it. It may miss records, and it refuses mode IMPORT
+ * (KafkaSchemaRegistry.setMode). Only schemas of the manifest count: newer ones may be on their way.
  */
 const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
   const view = getRegistryView(now)
-  const safe = incident.valueOrNull()?.safe ?? []
+  const { safe = [], stale = [] } = incident.valueOrNull() ?? {}
   if (view === null || !view.stored.known) return []
-  const lost = subtractSchemas(safe, view.stored.value.keys)
+  const lost = subtractSchemas(safe, view.stored.value.keys).length
   return view.instances.flatMap((instance): readonly RegistryRestartNeed[] => {
-    const member = instance.member === null ? undefined : findNodeByName(now, instance.member)
-    if (
-      member === undefined ||
-      !instance.held.known ||
-      subtractSchemas(lost, instance.held.value).length === lost.length
-    )
-      return []
-    const because = `its memory has schemas that ${view.topic} has lost, so it would refuse their import`
-    return [{ instance, member, because }]
+    const member = findNodeByName(now, instance.member ?? '')
+    if (member === undefined || !instance.held.known) return []
+    const behind = subtractSchemas(safe, instance.held.value).length - lost
+    if (behind === 0 && !stale.includes(valueOr(member.uid, null) ?? '')) return []
+    return [{ instance, member, isBehind: behind > 0, because: `it must read ${view.topic} from the beginning again` }]
   })
 }
 
@@ -232,7 +199,7 @@ const listNeededRestarts = (now: Survey, incident: RegistryDecision): readonly R
 }
 
 const buildRestartStep = (id: string, name: string, incident: RegistryDecision): Step =>
-  buildInstanceStep({
+  act<RegistryRestartTarget>({
     id,
     title: `Restart ${name}`,
     why: 'kdr restarts only instances that do not work, one at a time. The others still serve reads.',
@@ -246,7 +213,14 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       noMemoryOnlySchemasGuard(() => incident.value().safe),
     ],
     resolve: async (world) => {
-      const need = listNeededRestarts(await world.survey(), incident).find(({ member }) => member.name === name)
+      const findNeed = async () =>
+        listNeededRestarts(await world.survey(), incident).find(({ member }) => member.name === name)
+      // An instance that serves may need a moment to read what kdr has appended.
+      const need = await poll(world.clock, findNeed, {
+        until: (found) => found?.isBehind !== true,
+        every: seconds(1),
+        attempts: 10,
+      })
       if (need === undefined) return { nothing: `${name} needs no restart` }
       const { member, because } = need
       if (!member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${member.uid.why}` }
@@ -256,7 +230,19 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
         target: { member: name, uid: member.uid.value, revives: member.revives === 'always' || renamed, because },
       }
     },
-    describe: ({ uid, member, because }) => `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,
+    effect: 'restart',
+    aspects: ['members', 'partitions', 'registry', 'schemas'],
+    preview: ({ member, uid, because }, commands) => ({
+      sentence: `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,
+      changes: [uid === null ? `${member} serves again` : `${member} serves no reads for a few seconds`],
+      commands: [uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP_GRACE_MS)],
+    }),
+    act: async ({ change: { platform } }, { member: name, uid, revives }, signal) => {
+      if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
+      if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
+    },
+    expect: (now, { member }) => withInstanceServing(now, member),
+    done: checkInstanceRestarted,
   })
 
 /** `id` is part of the ids of its steps. */

@@ -3,6 +3,7 @@
 // kdr refuses every obstacle here, before it creates anything.
 import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
+import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { countRecordsUpTo, describeZstdFallback } from '../../backup/restore/batch-feed.ts'
 import {
   isSameRecordContent,
@@ -48,6 +49,7 @@ import {
   TOPICS_UNREADABLE,
 } from './context.ts'
 import { describeTargetLimits, fitToTarget } from './fit-target.ts'
+import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
 import type { TargetTrial } from './trial.ts'
 
 const formatShowCommand = ({ name, store }: RestoreOptions): string =>
@@ -338,7 +340,17 @@ export const resolveRestorePlan = async (
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
   const writtenSince =
     rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
-  const selected = chosen.filter(({ name }) => !writtenSince.has(name))
+  const emptyTopics = rebuilt === null ? new Set<string>() : findEmptySchemaTopics(now)
+  const schemasTopic = getBackupSchemasTopic(metadata)
+  const overrides = contents.topics.get(schemasTopic)?.overrides
+  const hasSchemasTopic =
+    restoresSchemas({ options }, metadata) && overrides?.known && !hasLoadModeConfigs(overrides.value)
+  const running = hasSchemasTopic && rebuilt === null ? refuseRegistryTopic(now, schemasTopic, options.name) : null
+  if (running !== null && chosen.length === 1) return running
+  const isForeign = partitions.get(schemasTopic)?.[0]?.checkpoint?.state === 'foreign' && !emptyTopics.has(schemasTopic)
+  // A registry has used its topic: `restoreSchemas` adds to it.
+  const isMerged = running !== null || (hasSchemasTopic && isForeign && chosen.length > 1)
+  const selected = chosen.filter(({ name }) => !writtenSince.has(name) && !(isMerged && name === schemasTopic))
   const inherited = applyInheritedConfigs(selected, {
     inherited: metadata.inheritedSettings ?? {},
     defaults: predictBrokerDefaults(contents, rebuilt === null ? null : metadata.brokerSettings),
@@ -358,7 +370,7 @@ export const resolveRestorePlan = async (
     disks: listBrokerDisks(now),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
-    emptyTopics: rebuilt === null ? new Set<string>() : findEmptySchemaTopics(now),
+    emptyTopics,
     keepOld: rebuilt !== null,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }

@@ -57,6 +57,7 @@ import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
 import type { LoadSource, LoadWorld } from './loader.ts'
 import { explainNoAcls, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
+import { restoresSchemas } from './schemas.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
 
@@ -343,14 +344,14 @@ const listUnrestoredMetadata = (
   const quotas =
     metadata.quotas.length - (noQuotas === null ? selectQuotasToRestore(restore, metadata.quotas).length : 0)
   const partly = 'only part of the backup was restored, or the topics have new names'
-  const schemas = metadata.schemas != null && !restore.plan.value().topics.some(({ topic }) => topic === '_schemas')
+  const schemas = metadata.schemas != null && !restoresSchemas(restore, metadata)
   return compact([
     acls > 0 && { what: plural(acls, 'ACL'), why: noAcls ?? partly },
     quotas > 0 && { what: plural(quotas, 'quota'), why: noQuotas ?? partly },
     ...listUnrestored(metadata, now),
     schemas && {
       what: 'schemas',
-      why: 'restore them with kdr recover schema-registry --schemas, or with the topic _schemas',
+      why: 'restore them with kdr recover schema-registry --backup NAME',
     },
   ])
 }

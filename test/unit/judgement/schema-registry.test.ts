@@ -6,11 +6,10 @@ import {
   noUnexpectedSchemasGuard,
   registryDependencyGuard,
   registryReadsGuard,
-  registryStoppedGuard,
   uniqueUrlsGuard,
 } from '../../../src/judgement/guards/registry.ts'
+import { checkRegistryHealth } from '../../../src/judgement/registry-health.ts'
 import {
-  checkRegistryHealth,
   findDependencyProblem,
   listDuplicateUrls,
   listRegistryRestarts,
@@ -220,17 +219,6 @@ describe('guards', () => {
     })
     expect(check(foreign, {})).toMatchObject({ guard: 'EMPTY', force: null, protects: ['other 1 (id 7)'] })
     expect(check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), {})).toMatchObject({ lacksData: true, force: null })
-  })
-
-  it('write the topic only with every registry seen stopped', () => {
-    const stopped = changeNode(changeNode(makeRegistrySurvey(), 'sr1', { state: asKnown('stopped') }), 'sr2', {
-      state: asKnown('stopped'),
-    })
-    expect(registryStoppedGuard().check(stopped, {})).toBeNull()
-    expect(registryStoppedGuard().check(changeNode(stopped, 'sr2', { state: UNKNOWN_VALUE }), {})).toMatchObject({
-      protects: ['sr2'],
-      force: null,
-    })
   })
 
   it('refuse where URLs are advertised twice', () => {

@@ -1,6 +1,6 @@
 // What the records of a registry's topic mean together, as its own cache has it after a restart.
 import { expect, it } from 'vitest'
-import { SchemasTopicState } from '../../../src/model/schema-records.ts'
+import { SchemasTopicState } from '../../../src/model/schemas/records.ts'
 
 const bytes = (value: object): Buffer => Buffer.from(JSON.stringify(value))
 const schema = (subject: string, id: number, deleted: boolean) => ({

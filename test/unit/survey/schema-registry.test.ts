@@ -35,7 +35,7 @@ const look = async (
   const members: readonly ClusterNode[] = addresses.map((address, at) =>
     makeNode(`registry-${at}`, ['schema-registry'], at, { addresses: [address], ...more }),
   )
-  const stage = { clock, surveySignal: new AbortController().signal, timeout: 1000, readsSchemas: false }
+  const stage = { clock, surveySignal: new AbortController().signal, timeout: 1000, schemasTimeout: null }
   const found = await readRegistryView(
     { ...stage, ports, settings: { ...DEFAULT_REGISTRY_SURVEY_SETTINGS, urls } },
     asKnown(members),

@@ -6,6 +6,7 @@ import { type ExitName, errorMessage } from '../../../errors.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { listDataNodes } from '../../../judgement/loss/complete-loss.ts'
+import { getRegistryView } from '../../../judgement/schema-registry.ts'
 import { addSelection } from '../../../model/kdr-command.ts'
 import { isKnownAs, known, valueOr } from '../../../model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
@@ -17,7 +18,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { type RunHistory, type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
-import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { type ChosenStore, findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -126,6 +127,12 @@ const WATCH_INTERVAL_MS: Millis = seconds(5)
 /** `slow`: the store has not sent its runs in time either. */
 const STORE_TIMEOUT_MS = { usual: seconds(3), slow: seconds(1) } as const
 
+const findLostSchemas = async (chosen: ChosenStore, survey: Survey, signal: AbortSignal) => {
+  if (getRegistryView(survey)?.stored.known !== true) return undefined
+  const { compareWithBackups } = await import('../../wiring/backup-schemas.ts')
+  return raceAbort(compareWithBackups(chosen, survey, signal), signal)
+}
+
 /**
  * A cluster that forgot everything looks like a new one, so `healthy` is compared with the configured store. A store
  * that cannot be read says nothing about the cluster.
@@ -142,7 +149,7 @@ const diagnoseWithStore = async (
   // Without a login, the first undecided rule says nothing about the cause.
   if (diagnosis.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known)
     return { ...diagnosis, brokers: [], because: problem.message, instead: problem.hint ?? diagnosis.instead }
-  if (diagnosis.verdict !== 'healthy') return diagnosis
+  if (diagnosis.verdict !== 'healthy' && diagnosis.verdict !== 'schema-registry') return diagnosis
   try {
     const chosen = findBackupStore(invocation)
     if (chosen === null) return diagnosis
@@ -153,11 +160,18 @@ const diagnoseWithStore = async (
       clock.deadline(STORE_TIMEOUT_MS.slow, signal),
     ]
     const reading = withStore(chosen, (store) => readEarlierTopics(store, world.name, survey, timeout))
+    const comparing = findLostSchemas(chosen, survey, timeout).catch(errorMessage)
     const earlier = await raceAbort(reading, short).catch(async (error: unknown) => {
       if ((await history).views.some(({ problem }) => problem !== null)) throw error
       return raceAbort(reading, timeout)
     })
-    return diagnoseCluster(survey, { earlier })
+    const lostSchemas = await comparing
+    if (typeof lostSchemas !== 'string') return diagnoseCluster(survey, { earlier, lostSchemas })
+    const found = diagnoseCluster(survey, { earlier })
+    return {
+      ...found,
+      notSeen: [...found.notSeen, `whether the registry has the schemas of the backups: ${lostSchemas}`],
+    }
   } catch (error) {
     signal.throwIfAborted()
     const open = `whether saved surveys know topics that the cluster lacks: ${errorMessage(error)}`

@@ -47,7 +47,7 @@ const readSnapshotFlag = async (named: string | undefined): Promise<RecoveryOpti
 }
 
 export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
-  const { dryRun = false, schemas, snapshot } = invocation.options
+  const { dryRun = false, schemas, snapshot, backup } = invocation.options
   const entry = resolveScenario(invocation.args[0])
   // Checks the flags before the survey, so that a typing error fails at once.
   validateScenarioFlags(entry, invocation.options)
@@ -62,6 +62,8 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
   const data = entry.subject && {
     data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, entry),
   }
+  if (schemas !== undefined && backup !== undefined)
+    throw usageError('--schemas and --backup contradict each other', 'use one of them')
   parseForcedGuards(invocation)
   parseGrants(invocation)
   const files = {
@@ -74,6 +76,10 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
   const report = await openScenarioReport(invocation, entry)
   const session = await openRunSession(invocation, world, dryRun, report)
   try {
+    if (backup !== undefined && 'schemas' in entry.flags) {
+      const { extractBackupSchemas } = await import('../../wiring/backup-schemas.ts')
+      files.schemas = await readSchemasFlag(await extractBackupSchemas(invocation, world, backup), invocation.terminal)
+    }
     const rebuild =
       entry.rebuilds === true
         ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) }

@@ -78,8 +78,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
         missing,
       })
     else terminal.out(path)
-    const withoutRecords = manifest.raw === null ? ', without the records of the topic' : ''
-    terminal.err(`${versions.length} versions of ${subjects} subjects${withoutRecords}`)
+    terminal.err(`${versions.length} versions of ${subjects} subjects`)
     for (const what of missing) terminal.err(`incomplete: ${what}`)
     return status === 'complete' ? 'ok' : 'backupIncomplete'
   })

@@ -95,7 +95,7 @@ const baselineFileSchema = v.object({
   bytesPerSecond: v.pipe(v.number(), v.minValue(1)),
   p99Millis: v.pipe(v.number(), v.minValue(0)),
   schemas: v.nullable(
-    v.array(v.object({ subject: v.string(), version: v.number(), id: v.number(), deleted: v.boolean() })),
+    v.array(v.looseObject({ subject: v.string(), version: v.number(), id: v.number(), deleted: v.boolean() })),
   ),
   connectors: v.nullable(v.array(v.string())),
 })

@@ -52,7 +52,7 @@ describe('all versions of a registry', () => {
     const all = await registry.list(await listening(pages(most)), { deleted: true }, soon())
     expect(all?.map(({ id }) => id)).toEqual(versions.map(({ id }) => id))
     expect(all?.[0]).toEqual({ subject: 's0', version: 1, id: 1, type: 'AVRO', schema: '"string"', references: [] })
-    expect(asked[0]).toBe('GET /schemas?deleted=true&latestOnly=false&offset=0&limit=500')
+    expect(asked[0]).toBe('GET /schemas?deleted=true&subjectPrefix=:*:&latestOnly=false&offset=0&limit=500')
     expect(asked).toHaveLength(Math.ceil(versions.length / Math.min(most, 500)) + 1)
   })
 

@@ -12,7 +12,6 @@ import {
   noUnexpectedSchemasGuard,
   registryDependencyGuard,
   registryReadsGuard,
-  registryStoppedGuard,
   uniqueUrlsGuard,
 } from '../../../../src/judgement/guards/registry.ts'
 import {
@@ -57,7 +56,7 @@ const restartRegistry = by(
   [registryDependencyGuard(), uniqueUrlsGuard(), registryReadsGuard(), noMemoryOnlySchemasGuard(() => [])],
   { member: 'sr1' },
 )
-const restoreSchemas = by([registryStoppedGuard(), noUnexpectedSchemasGuard(() => [])], {})
+const restoreSchemas = by([noUnexpectedSchemasGuard(() => [])], {})
 const build = applyDeployment([], { gone: [], goneNodes: [] })
 const rebuild = by(isWriteStep(build) ? build.guards : [], { source: '', digest: '', changes: [] })
 const clearing = deleteBrokerLeftovers({ from: { taken: () => null } as never }).step
@@ -118,12 +117,6 @@ const CASES: readonly (readonly [
     makeHealthySurvey(),
   ],
   ['RUNNING', 'whether the broker runs', clear, with2({ state: UNKNOWN_VALUE })],
-  [
-    'STOPPED',
-    'whether a registry runs',
-    restoreSchemas,
-    ['sr1', 'sr2'].reduce((now, name) => changeNode(now, name, { state: UNKNOWN_VALUE }), makeRegistrySurvey()),
-  ],
 ]
 
 describe('a guard', () => {

@@ -76,10 +76,10 @@ describe('ids and versions', () => {
     await registry.register('b', avro('string'))
     await registry.deleteVersion('a', 1, false)
     await registry.deleteSubject('b', false)
-    await registry.setLevel('a', 'FULL')
+    await registry.setConfig('a', { compatibilityLevel: 'FULL' })
     const again = fresh(topic).memory
     expect(again.all('with')).toEqual(memory.all('with'))
-    expect([again.maxId, again.level('a')]).toEqual([3, 'FULL'])
+    expect([again.maxId('a'), again.level('a')]).toEqual([3, 'FULL'])
   })
 })
 
@@ -109,7 +109,7 @@ describe('deleting', () => {
   it('a soft-deleted subject loses its own settings', async () => {
     const { registry, memory } = fresh()
     await registry.register('a', avro('int'))
-    await registry.setLevel('a', 'NONE')
+    await registry.setConfig('a', { compatibilityLevel: 'NONE' })
     await registry.setMode('a', 'READWRITE', false)
     await registry.deleteSubject('a', false)
     expect([memory.level('a'), memory.mode('a')]).toEqual([null, null])
@@ -153,7 +153,7 @@ describe('modes', () => {
     for (const write of [
       registry.register('a', avro('long')),
       registry.deleteSubject('a', false),
-      registry.setLevel('a', 'FULL'),
+      registry.setConfig('a', { compatibilityLevel: 'FULL' }),
     ])
       await expect(write).rejects.toEqual(refused(42205))
     await registry.setMode(null, 'READWRITE', false)
@@ -161,13 +161,13 @@ describe('modes', () => {
   })
 })
 
-it('refuses incompatible schemas, invalid ones, and types other than Avro', async () => {
+it('refuses incompatible schemas, invalid ones, and unknown types', async () => {
   const { registry } = fresh()
   await registry.register('a', avro('long'))
   await expect(registry.register('a', avro('string'))).rejects.toEqual(refused(409))
   await expect(registry.register('a', { ...avro(''), schema: '{oops' })).rejects.toEqual(refused(42201))
-  await expect(registry.register('a', { ...avro('int'), schemaType: 'PROTOBUF' })).rejects.toEqual(refused(42201))
-  await registry.setLevel('a', 'NONE')
+  await expect(registry.register('a', { ...avro('int'), schemaType: 'THRIFT' })).rejects.toEqual(refused(42201))
+  await registry.setConfig('a', { compatibilityLevel: 'NONE' })
   expect(await registry.register('a', avro('string'))).toBe(2)
 })
 

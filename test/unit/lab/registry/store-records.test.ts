@@ -43,19 +43,19 @@ const SHAPES: readonly (readonly [what: string, entry: StoreEntry, key: string, 
   ],
   [
     'the global level',
-    { type: 'config', subject: null, level: 'FULL' },
+    { type: 'config', subject: null, config: { compatibilityLevel: 'FULL' } },
     '{"keytype":"CONFIG","subject":null,"magic":0}',
     '{"compatibilityLevel":"FULL"}',
   ],
   [
     "a subject's level",
-    { type: 'config', subject: 'u', level: 'NONE' },
+    { type: 'config', subject: 'u', config: { compatibilityLevel: 'NONE' } },
     '{"keytype":"CONFIG","subject":"u","magic":0}',
     '{"subject":"u","compatibilityLevel":"NONE"}',
   ],
   [
     'a removed level',
-    { type: 'config', subject: 'u', level: null },
+    { type: 'config', subject: 'u', config: null },
     '{"keytype":"CONFIG","subject":"u","magic":0}',
     null,
   ],
@@ -93,7 +93,7 @@ describe('a record of _schemas', () => {
         key: key === null ? null : Buffer.from(key),
         value: value === null ? null : Buffer.from(value),
       })
-    expect(of('{"keytype":"CONTEXT","tenant":"t","context":".","magic":0}', '{}')).toBeNull()
+    expect(of('{"keytype":"OTHER","tenant":"t","context":".","magic":0}', '{}')).toBeNull()
     expect(of(null)).toBeNull()
     expect(of('{"keytype":')).toBeNull()
     // Without a value this is a tombstone, not a deletion of the subject.

@@ -1,0 +1,48 @@
+// Compares the Schema Registry with the backups, for `kdr diagnose` and `kdr recover schema-registry --backup`.
+import fs from 'node:fs'
+import { join } from 'node:path'
+import { serializeSchemaManifest } from '../../backup/format/schema-manifest.ts'
+import { findSchemaBackup, readBackupSchemas } from '../../backup/read/saved-schemas.ts'
+import type { OpenedStore } from '../../backup/recover/incarnations.ts'
+import { resolveStateDir } from '../../config/load.ts'
+import { usageError } from '../../errors.ts'
+import { listLostSince } from '../../judgement/schema-registry.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import type { Invocation } from '../invocation.ts'
+import { writeOutputFile } from '../output/atomic-file.ts'
+import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, toBackupName, withStore } from './backup-store.ts'
+import type { World } from './world-type.ts'
+
+const withKeys = async <T>(chosen: ChosenStore, use: (opened: OpenedStore) => Promise<T>): Promise<T> => {
+  const keyring = await loadDecryptionKeys(chosen)
+  return withStore(chosen, (store) => use({ store, keyring }))
+}
+
+export const compareWithBackups = (chosen: ChosenStore, now: Survey, signal: AbortSignal) =>
+  withKeys(chosen, (opened) =>
+    findSchemaBackup(opened, now, (saved, isNewest) => listLostSince(now, saved, isNewest), signal),
+  )
+
+/** Writes the export of a backup to the state folder, where a resumed run finds it again. Returns its path. */
+export const extractBackupSchemas = async (invocation: Invocation, world: World, given: string): Promise<string> => {
+  const { signal } = invocation.interruption
+  const chosen = chooseBackupStore(invocation, given)
+  const name =
+    given === 'latest'
+      ? (await compareWithBackups(chosen, await world.observe([...STANDARD_ASPECTS, 'schemas'], null, signal), signal))
+          ?.backup
+      : toBackupName(given)
+  const manifest =
+    name === undefined ? null : await withKeys(chosen, (opened) => readBackupSchemas(opened, name, signal))
+  if (manifest === null)
+    throw usageError(
+      name === undefined ? `${chosen.where} has no backup of this cluster` : `${name} has no export of the schemas`,
+      `give --backup the name of another one: ${kdr('backup', 'list')}`,
+    )
+  const folder = join(resolveStateDir(invocation.env), 'schemas')
+  fs.mkdirSync(folder, { recursive: true, mode: 0o700 })
+  const path = join(folder, `${name}.json`)
+  writeOutputFile(path, serializeSchemaManifest(manifest), true)
+  return path
+}

@@ -1,0 +1,142 @@
+// Checks whether the schema registry is healthy, in addition to the checks of every cluster. UNKNOWN never becomes
+// PASS.
+
+import { compact } from '../collections.ts'
+import { toEvidence } from '../model/evidence.ts'
+import {
+  describeSchemaVersion,
+  type RecordSchemaCheck,
+  type RegistryProbeResult,
+  type SchemaKey,
+} from '../model/schema-registry.ts'
+import type { Survey } from '../model/survey.ts'
+import { plural } from '../units.ts'
+import {
+  type CheckOutcome,
+  failCheck,
+  type HealthCheck,
+  joinTruncated,
+  passCheck,
+  skipCheck,
+  unknownCheck,
+} from './findings.ts'
+import {
+  findDependencyProblem,
+  findRegistryLeaderProblem,
+  getRegistryView,
+  subtractSchemas,
+} from './schema-registry.ts'
+
+const checkInstancesAnswer = (now: Survey): CheckOutcome => {
+  const view = getRegistryView(now)
+  if (view === null) return unknownCheck(now.registry.known ? 'no registry' : now.registry.why)
+  const down = view.instances.filter(({ reads }) => reads.known && !reads.value).map(({ url }) => url)
+  if (down.length > 0) return failCheck(`${joinTruncated(down)} does not answer`)
+  const unreadable = view.instances.filter(({ reads }) => !reads.known).map(({ url }) => url)
+  if (unreadable.length > 0 || view.instances.length === 0)
+    return unknownCheck(joinTruncated(unreadable) || 'no instance')
+  const problem = findRegistryLeaderProblem(view)
+  if (problem === undefined) return unknownCheck('the leader of the registry')
+  if (problem !== null) return failCheck(problem)
+  return passCheck(
+    toEvidence(view.instances.length, 'instance'),
+    `${view.instances.length} instances answer, one of them leads`,
+  )
+}
+
+const checkRegistryDependencies = (now: Survey): CheckOutcome => {
+  const problem = findDependencyProblem(now)
+  if (problem !== null) return problem.lacksData ? unknownCheck(problem.because) : failCheck(problem.because)
+  const topic = getRegistryView(now)?.topic
+  const rows = now.partitions.known && topic !== undefined ? [...now.partitions.value.rowsOf(topic)] : []
+  const none = skipCheck('this registry has no topic that kdr knows')
+  return passCheck(toEvidence(rows.length, 'partition'), 'the topic and the group of the registry are healthy', none)
+}
+
+/** Every instance and the topic have the same schemas, and all expected ones. Schemas registered since are no error. */
+const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): CheckOutcome => {
+  const view = getRegistryView(now)
+  if (view === null) return unknownCheck('the registry')
+  if (!view.stored.known) return unknownCheck(`${view.topic}: ${view.stored.why}`)
+  const stored = view.stored.value.keys
+  for (const { url, held } of view.instances) {
+    if (!held.known) return unknownCheck(`the schemas of ${url}: ${held.why}`)
+    const differing = [...subtractSchemas(stored, held.value), ...subtractSchemas(held.value, stored)]
+    if (differing.length > 0)
+      return failCheck(`${url} and ${view.topic} differ in ${joinTruncated(differing.map(describeSchemaVersion), 3)}`)
+  }
+  const missing = subtractSchemas(expected, stored)
+  if (missing.length > 0)
+    return failCheck(
+      `${missing.length} of ${expected.length} are missing or have another text: ${joinTruncated(missing.map(describeSchemaVersion), 3)}`,
+    )
+  const same = `the same on ${view.instances.length} instances`
+  const text =
+    expected.length > 0
+      ? `all ${expected.length} expected schemas are there, ${same}`
+      : `${plural(stored.length, 'schema')}${view.stored.value.isDenied ? '' : ` in ${view.topic}`}, ${same}; ` +
+        'kdr has no earlier list that shows whether one is missing'
+  return passCheck(
+    toEvidence(stored.length, 'schema'),
+    text,
+    skipCheck('the registry has no schemas, and kdr has no earlier list of them'),
+  )
+}
+
+export const describeRecordCheck = ({ decoded, undecoded, undecodable, unread, skipped }: RecordSchemaCheck): string =>
+  compact([
+    ...undecodable,
+    ...unread,
+    decoded.length === 0 ? 'kdr decoded no record' : `sampled records of ${plural(decoded.length, 'topic')} decode`,
+    undecoded.length > 0 && `NOT decoded, only their schema ids were checked: ${joinTruncated(undecoded)}`,
+    skipped.length > 0 && `not read: ${joinTruncated(skipped)}`,
+  ]).join('; ')
+
+export const describeRegistryProbe = (result: RegistryProbeResult): string =>
+  `${describeRecordCheck(result)}; ${result.hasWritten ? 'a write succeeded' : 'kdr tested no write'}`
+
+const checkRegistryProbe = ({ schemas }: Survey, judgesRecords: boolean): CheckOutcome => {
+  if (!schemas.known) return unknownCheck(schemas.why)
+  const { problems, decoded, undecodable, unread } = schemas.value
+  const text = describeRegistryProbe(schemas.value)
+  if (problems.length > 0) return failCheck([...undecodable, joinTruncated(problems, 3)].join('; '))
+  if (undecodable.length + unread.length === 0)
+    return passCheck(toEvidence(decoded.length, 'topic'), text, skipCheck(text))
+  if (!judgesRecords) return skipCheck('some records do not decode, or were not read')
+  return undecodable.length > 0 ? failCheck(text) : unknownCheck(text)
+}
+
+/**
+ * `expected`: the schemas of the manifest, or those that kdr found before. Without `judgesRecords`, records that do not
+ * decode fail no check: a recovery cannot wait for them, and reports them as a shortfall.
+ */
+export const checkRegistryHealth = (
+  now: Survey,
+  expected: readonly SchemaKey[],
+  { judgesRecords = false } = {},
+): readonly HealthCheck[] => [
+  {
+    id: 'registry-answers',
+    title: 'Every registry instance answers and one leads',
+    source: 'Schema Registry',
+    ...checkInstancesAnswer(now),
+  },
+  {
+    id: 'registry-dependencies',
+    title: 'The topic and the group of the registry work',
+    source: 'Metadata',
+    ...checkRegistryDependencies(now),
+  },
+  {
+    id: 'registry-schemas',
+    title: 'Every subject, version and id is there',
+    source: 'Schema Registry, its topic',
+    ...checkSchemasComplete(now, expected),
+  },
+  {
+    id: 'registry-proof',
+    title: 'The registry decodes, checks and writes schemas',
+    source: 'probe',
+    ...checkRegistryProbe(now, judgesRecords),
+  },
+]

@@ -1,0 +1,92 @@
+// Judges the schema ids that records have: which schema a consumer gets for one, and which ids have two meanings.
+import { groupBy, unique } from '../collections.ts'
+import {
+  getSubjectContext,
+  type SchemaUse,
+  type SchemaVersion,
+  toIdKey,
+  toPlainSubject,
+} from '../model/schema-registry.ts'
+import type { SchemaClash } from '../model/schemas/merge.ts'
+import { parseSchemaRecord, SchemasTopicState } from '../model/schemas/records.ts'
+import type { KafkaRecord } from '../ports/kafka.ts'
+import { joinTruncated } from './findings.ts'
+
+const getSubjectTopic = (version: SchemaVersion): string | undefined =>
+  /^(.+)-(?:key|value)$/.exec(toPlainSubject(version))?.[1]
+
+/** Also for a copy of the topic that a mirror or a restore has given a prefix. */
+const isNamedAfter = (version: SchemaVersion, { topic, of }: SchemaUse) =>
+  `${topic}-${of}`.endsWith(toPlainSubject(version))
+
+/** Each context counts its own ids: the topic's subject comes first, as in KafkaSchemaRegistry.get. */
+export const createSchemaFinder = (versions: readonly SchemaVersion[]) => {
+  const byId = groupBy(versions, ({ id }) => id)
+  return (use: SchemaUse): SchemaVersion | undefined => {
+    const all = byId.get(use.id) ?? []
+    return (
+      all.find((each) => isNamedAfter(each, use)) ??
+      all.find(({ subject }) => getSubjectContext(subject) === '') ??
+      all.find((each) => getSubjectTopic(each) === undefined)
+    )
+  }
+}
+
+export interface AmbiguousId {
+  readonly id: number
+  /** Subjects and versions. `saved` is empty if the first meaning is lost. */
+  readonly saved: readonly string[]
+  readonly live: readonly string[]
+  readonly topics: readonly string[]
+}
+
+const nameVersions = (all: readonly SchemaVersion[]) =>
+  unique(all.map(({ subject, version }) => `${subject} ${version}`))
+
+/** With the topics whose sampled records have the id, and those of its subjects: a sample may miss records. */
+export const listClashingIds = (
+  clashes: readonly SchemaClash[],
+  uses: readonly SchemaUse[],
+  existing: ReadonlySet<string>,
+): readonly AmbiguousId[] =>
+  [...groupBy(clashes, ({ live }) => live.id)].map(([id, all]) => {
+    const [saved, live] = [all.map((clash) => clash.saved), all.map((clash) => clash.live)]
+    const named = [...saved, ...live]
+      .flatMap((each) => getSubjectTopic(each) ?? [])
+      .filter((name) => existing.has(name))
+    const topics = unique([...named, ...uses.flatMap((use) => (use.id === id ? [use.topic] : []))]).sort()
+    return { id, saved: nameVersions(saved), live: nameVersions(live), topics }
+  })
+
+/**
+ * Ids that no copy has, and that a new schema seems to have taken: a record is older than the schema, or belongs to
+ * another topic. One of these signs is enough if the registry gave the id while it lacked saved schemas.
+ */
+export const listReusedIds = (
+  liveRecords: readonly KafkaRecord[],
+  saved: readonly SchemaVersion[],
+  uses: readonly SchemaUse[],
+): readonly AmbiguousId[] => {
+  const first = new Map<string, KafkaRecord>()
+  for (const record of liveRecords.toReversed()) {
+    const { type, subject, value } = parseSchemaRecord(record)
+    if (type === 'SCHEMA' && value !== null) first.set(toIdKey({ subject, id: Number(value['id']) }), record)
+  }
+  const savedIds = new Set(saved.map(toIdKey))
+  const completeAt = [...savedIds].reduce((at, id) => Math.max(at, Number(first.get(id)?.offset ?? Infinity)), 0)
+  const findSchema = createSchemaFinder(new SchemasTopicState(liveRecords).toSchemaSet().versions)
+  return uses.flatMap((use) => {
+    const schema = findSchema(use)
+    const registered = schema && first.get(toIdKey(schema))
+    if (schema === undefined || registered === undefined || savedIds.has(toIdKey(schema))) return []
+    const isOlder = use.since < registered.timestamp
+    const isForeign = getSubjectTopic(schema) !== undefined && !isNamedAfter(schema, use)
+    const isReused = registered.offset < completeAt ? isOlder || isForeign : isOlder && isForeign
+    return isReused ? [{ id: use.id, saved: [], live: nameVersions([schema]), topics: [use.topic] }] : []
+  })
+}
+
+export const describeAmbiguousId = ({ id, saved, live, topics }: AmbiguousId): string =>
+  `id ${id} ${saved.length === 0 ? 'may have meant a lost schema' : `meant ${joinTruncated(saved, 3)}`}, ` +
+  `and was given again to ${joinTruncated(live, 3)}: ` +
+  (topics.length === 0 ? 'no sampled record has it' : `records of ${topics.join(', ')} may decode wrongly`)

@@ -1,0 +1,197 @@
+// Computes the records that give a registry's topic the saved schemas that it lacks. They are the saved bytes in their
+// order, without the history that would harm newer schemas. A second merge of the same records adds nothing.
+import { groupBy, unique } from '../../collections.ts'
+import {
+  getSubjectContext,
+  isOwnSubject,
+  qualifyReference,
+  RESERVED_IDS_SUBJECT,
+  type SchemaReference,
+  type SchemaVersion,
+  toIdKey,
+  toVersionKey,
+} from '../schema-registry.ts'
+import {
+  canonicalizeJson,
+  digestSchema,
+  encodeSchemaRecord,
+  encodeSchemaTombstone,
+  findHighestId,
+  parseSchemaRecord,
+  type SchemaRecord,
+  SchemasTopicState,
+} from './records.ts'
+
+/** Ids that kdr skips after a loss: producers and unsampled records may have ids that kdr has not seen. */
+export const RESERVED_IDS = 1000
+
+/** One id with two meanings. */
+export interface SchemaClash {
+  readonly saved: SchemaVersion
+  readonly live: SchemaVersion
+}
+
+/** A soft-deleted version that only raises the id counter. No record is long enough to decode with it. */
+export const buildIdPlaceholder = (context: string, id: number): SchemaVersion => ({
+  subject: `${context}${RESERVED_IDS_SUBJECT}`,
+  version: id,
+  id,
+  deleted: true,
+  type: 'AVRO',
+  schema: JSON.stringify({ type: 'fixed', name: `KdrReservedId${id}`, size: 2 ** 24 }),
+  references: [],
+})
+
+const isSameText = (a: SchemaVersion, b: SchemaVersion) => a.schema === b.schema || digestSchema(a) === digestSchema(b)
+const isSame = (a: SchemaVersion, b?: SchemaVersion) => a.id === b?.id && isSameText(a, b)
+const indexByVersion = (all: readonly SchemaVersion[]) => new Map(all.map((each) => [toVersionKey(each), each]))
+const toReferredKey = (parent: SchemaVersion, { subject, version }: SchemaReference): string =>
+  toVersionKey({ subject: qualifyReference(subject, parent.subject), version })
+
+/** `some`, and every version that needs one of them through references. */
+const addReferrers = (some: readonly SchemaVersion[], all: readonly SchemaVersion[]): readonly SchemaVersion[] => {
+  const keys = indexByVersion(some)
+  const more = all.filter(
+    (each) => !keys.has(toVersionKey(each)) && each.references.some((to) => keys.has(toReferredKey(each, to))),
+  )
+  return more.length === 0 ? some : addReferrers([...some, ...more], all)
+}
+
+/** The saved records of the `wanted` versions, and the last one of every setting or unknown key that `live` lacks. */
+const selectRecords = (
+  saved: readonly SchemaRecord[],
+  live: readonly SchemaRecord[],
+  wanted: readonly SchemaVersion[],
+  liveSubjects: ReadonlySet<string>,
+): readonly SchemaRecord[] => {
+  const toName = ({ key }: SchemaRecord) => canonicalizeJson(key?.toString('latin1') ?? '')
+  const [liveKeys, last] = [new Set(live.map(toName)), new Map(saved.map((record) => [toName(record), record]))]
+  const [versions, subjects] = [indexByVersion(wanted), new Set(wanted.map(({ subject }) => subject))]
+  return saved.flatMap((record) => {
+    const { type, subject, version, value } = parseSchemaRecord(record)
+    if (record.key === null || record.value === null || type === 'CLEAR_SUBJECT' || isOwnSubject({ subject })) return []
+    // It would also delete the versions that the subject has now.
+    if (type === 'DELETE_SUBJECT') return subjects.has(subject) && !liveSubjects.has(subject) ? [record] : []
+    if (type !== 'SCHEMA') {
+      const name = toName(record)
+      return last.get(name) === record && !liveKeys.has(name) && value?.['mode'] !== 'IMPORT' ? [record] : []
+    }
+    const final = versions.get(toVersionKey({ subject, version }))
+    if (final === undefined || value?.['id'] !== final.id || value['schema'] !== final.schema) return []
+    if (!final.deleted || !liveSubjects.has(subject)) return [record]
+    return [{ key: record.key, value: Buffer.from(JSON.stringify({ ...value, deleted: true })) }]
+  })
+}
+
+/**
+ * Gives displaced versions the next free numbers of their subjects, and those in `newIds` another id. A version that
+ * only repeats a `restored` one (its twin) is removed, or soft-deleted while records may need its id.
+ */
+const relocateVersions = (
+  displaced: readonly SchemaVersion[],
+  restored: readonly SchemaVersion[],
+  all: readonly SchemaVersion[],
+  newIds: ReadonlyMap<string, number>,
+) =>
+  [...groupBy(displaced, ({ subject }) => subject)].flatMap(([subject, versions]) => {
+    const last = all.reduce((most, each) => (each.subject === subject ? Math.max(most, each.version) : most), 0)
+    return versions.map((from, at) => {
+      const twin = restored.find((each) => each.subject === subject && !each.deleted && isSameText(each, from))
+      const id = newIds.get(toIdKey(from)) ?? from.id
+      if (twin !== undefined && (id !== from.id || id === twin.id)) return { from, to: twin, twin }
+      return { from, to: { ...from, id, version: last + at + 1, deleted: from.deleted || twin !== undefined }, twin }
+    })
+  })
+
+/** Copies come before tombstones, so that an interrupted append loses nothing. References follow what has moved. */
+const encodeMoves = (moves: ReturnType<typeof relocateVersions>, staying: readonly SchemaVersion[]) => {
+  const numbers = new Map(moves.map(({ from, to, twin = to }) => [toVersionKey(from), twin.version]))
+  const referrers = staying.filter((each) => each.references.some((to) => numbers.has(toReferredKey(each, to))))
+  const copies = [...moves.flatMap(({ to, twin }) => (to === twin ? [] : [to])), ...referrers].map((each) => ({
+    ...each,
+    references: each.references.map((to) => ({ ...to, version: numbers.get(toReferredKey(each, to)) ?? to.version })),
+  }))
+  return [...copies.map(encodeSchemaRecord), ...moves.map(({ from }) => encodeSchemaTombstone(from))]
+}
+
+/** `newcomers`: live versions that were not saved. `lacking`: saved versions and soft deletions that `live` lacks. */
+const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaVersion[]) => {
+  const [liveByVersion, savedByVersion] = [indexByVersion(live), indexByVersion(saved)]
+  const savedById = groupBy(saved, toIdKey)
+  const newcomers = live.filter((each) => !isOwnSubject(each) && !isSame(each, savedByVersion.get(toVersionKey(each))))
+  const clashes = newcomers.flatMap((each): readonly SchemaClash[] =>
+    (savedById.get(toIdKey(each)) ?? [])
+      .filter((old) => !isSameText(old, each))
+      .map((old) => ({ saved: old, live: each })),
+  )
+  const lacking = saved.filter((each) => {
+    const found = liveByVersion.get(toVersionKey(each))
+    return !isSame(each, found) || (each.deleted && found?.deleted === false)
+  })
+  const obsolete = live.filter((each) => isOwnSubject(each) && savedById.has(toIdKey(each)))
+  return { newcomers, clashes, lacking, obsolete }
+}
+
+/**
+ * `highestUsed`: the highest id that records have. `savedWins`: a clashing id gets its saved meaning back. Otherwise
+ * such versions, and those that refer to them, are `withheld`.
+ */
+export const planSchemaMerge = (
+  liveRecords: readonly SchemaRecord[],
+  savedRecords: readonly SchemaRecord[],
+  { highestUsed = 0, savedWins = false } = {},
+) => {
+  const [liveState, savedState] = [new SchemasTopicState(liveRecords), new SchemasTopicState(savedRecords)]
+  const live = liveState.toSchemaSet().versions
+  const saved = savedState.toSchemaSet().versions.filter((each) => !isOwnSubject(each))
+  const { newcomers, clashes, lacking, obsolete } = compareVersions(live, saved)
+  const withheld = new Set(
+    savedWins
+      ? []
+      : addReferrers(
+          clashes.map((clash) => clash.saved),
+          lacking,
+        ),
+  )
+  const restored = lacking.filter((each) => !withheld.has(each))
+  const top =
+    Math.max(highestUsed, liveState.findHighestId(), savedState.findHighestId()) +
+    RESERVED_IDS +
+    (savedWins ? clashes.length : 0)
+  const newIds = new Map(savedWins ? clashes.map((clash, at) => [toIdKey(clash.live), top - clashes.length + at]) : [])
+  const needed = indexByVersion(restored)
+  const crowded = new Set(
+    newcomers
+      .filter((each) => needed.has(toVersionKey(each)) || newIds.has(toIdKey(each)))
+      .map(({ subject }) => subject),
+  )
+  const byFate = groupBy(newcomers, ({ subject }) => (crowded.has(subject) ? 'moves' : 'stays'))
+  const [present, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
+  const moves = relocateVersions(byFate.get('moves') ?? [], present, all, newIds)
+  // Compaction forgets a deleted placeholder. It stays only where an id in use has no schema above it.
+  const mustLast =
+    Math.max(highestUsed, findHighestId(savedState.toSchemaSet().versions)) > findHighestId([...live, ...restored])
+  const contexts =
+    mustLast || lacking.length > withheld.size
+      ? unique(['', ...all.map(({ subject }) => getSubjectContext(subject))])
+      : []
+  const placeholders = contexts.map((context) => buildIdPlaceholder(context, top))
+  // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.
+  const rewritten = [...restored, ...moves.flatMap(({ twin }) => twin ?? [])]
+  const records = [
+    ...placeholders.map(encodeSchemaRecord),
+    ...[...obsolete, ...(mustLast ? [] : placeholders)].map(encodeSchemaTombstone),
+    ...encodeMoves(moves, byFate.get('stays') ?? []),
+    ...selectRecords(savedRecords, liveRecords, rewritten, new Set(live.map(({ subject }) => subject))),
+  ]
+  return { records, restored, moves, clashes, withheld: [...withheld], nextId: contexts.length > 0 ? top + 1 : null }
+}
+
+/** Two copies of one topic, from different times, as one list that ends with the newer copy. */
+export const joinSchemaRecords = (a: readonly SchemaRecord[], b: readonly SchemaRecord[]): readonly SchemaRecord[] => {
+  const toText = ({ key, value }: SchemaRecord) => `${key} ${value}`
+  const last = b.findLast((record) => record.value !== null && !isOwnSubject(parseSchemaRecord(record)))
+  const [older, newer] = last === undefined || a.map(toText).includes(toText(last)) ? [b, a] : [a, b]
+  const repeated = new Set(newer.map(toText))
+  return [...older.filter((record) => !repeated.has(toText(record))), ...newer]
+}

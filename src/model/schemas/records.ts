@@ -1,0 +1,217 @@
+// Reads and writes the records of `_schemas`, in the format of Karapace and of Confluent's registry
+// (io.confluent.kafka.schemaregistry.storage: SchemaKey, SchemaValue, ConfigKey, ModeKey, DeleteSubjectKey, NoopKey).
+import { hash } from 'node:crypto'
+import { isPlainObject, parseJsonObject, pushToGroup, unique } from '../../collections.ts'
+import {
+  compareSchemaVersions,
+  GLOBAL_SUBJECT,
+  getSubjectContext,
+  isOwnSubject,
+  type SchemaKey,
+  type SchemaManifest,
+  type SchemaReference,
+  type SchemaSet,
+  type SchemaVersion,
+  type SettingsBySubject,
+  type SubjectConfig,
+  toIdKey,
+  toVersionKey,
+} from '../schema-registry.ts'
+
+export type SchemaRecord = Readonly<Record<'key' | 'value', Buffer | null>>
+type SchemaRecordJson = Readonly<Record<string, unknown>>
+
+const stringOr = (value: unknown, fallback: string): string => (typeof value === 'string' ? value : fallback)
+const numberOr = (value: unknown, fallback: number): number => (typeof value === 'number' ? value : fallback)
+
+/** Fields that newer registries store in addition to the schema text. */
+export const pickSchemaExtras = (value: SchemaRecordJson): Pick<SchemaVersion, 'metadata' | 'ruleSet'> => ({
+  ...(value['metadata'] == null ? {} : { metadata: value['metadata'] }),
+  ...(value['ruleSet'] == null ? {} : { ruleSet: value['ruleSet'] }),
+})
+
+const toSchemaVersion = (value: SchemaRecordJson): SchemaVersion => ({
+  subject: stringOr(value['subject'], ''),
+  version: numberOr(value['version'], -1),
+  id: numberOr(value['id'], -1),
+  deleted: value['deleted'] === true,
+  type: stringOr(value['schemaType'], 'AVRO'),
+  schema: stringOr(value['schema'], ''),
+  references: Array.isArray(value['references']) ? (value['references'] as SchemaReference[]) : [],
+  ...pickSchemaExtras(value),
+})
+
+/** Registries skip a record that is no JSON. It has no `type` here. */
+export const parseSchemaRecord = (record: SchemaRecord) => {
+  try {
+    const { keytype: type, subject, version } = parseJsonObject(record.key) ?? {}
+    const value = record.value?.length === 0 ? null : parseJsonObject(record.value)
+    return { type, subject: stringOr(subject, GLOBAL_SUBJECT), version: numberOr(version, -1), value }
+  } catch {
+    return { type: undefined, subject: GLOBAL_SUBJECT, version: -1, value: null }
+  }
+}
+
+/** With sorted keys, as Karapace serves a schema. Other text loses its white space. */
+export const canonicalizeJson = (text: string): string => {
+  try {
+    return JSON.stringify(JSON.parse(text), (_, value: unknown) =>
+      isPlainObject(value) ? toSortedRecord(Object.entries(value)) : value,
+    )
+  } catch {
+    return text.replaceAll(/\s+/g, '')
+  }
+}
+
+export const digestSchema = ({ schema }: Pick<SchemaVersion, 'schema'>): string =>
+  hash('sha256', canonicalizeJson(schema)).slice(0, 16)
+
+export const toSchemaKey = ({ subject, version, id, deleted, schema }: SchemaVersion): SchemaKey => ({
+  subject,
+  version,
+  id,
+  deleted,
+  digest: digestSchema({ schema }),
+})
+
+/** The fields of a key are in Confluent's order, because compaction compares its bytes. */
+const encodeRecord = (key: object, value: object | null): SchemaRecord => ({
+  key: Buffer.from(JSON.stringify(key)),
+  value: value && Buffer.from(JSON.stringify(value)),
+})
+
+export const encodeSchemaTombstone = ({ subject, version }: SchemaVersion): SchemaRecord =>
+  encodeRecord({ keytype: 'SCHEMA', subject, version, magic: 1 }, null)
+
+export const encodeSchemaRecord = ({ type, references, ...rest }: SchemaVersion): SchemaRecord =>
+  encodeRecord(
+    { keytype: 'SCHEMA', subject: rest.subject, version: rest.version, magic: 1 },
+    { ...rest, ...(type !== 'AVRO' && { schemaType: type }), ...(references.length > 0 && { references }) },
+  )
+
+export const encodeSubjectRecord = (keytype: string, subject: string | null, value: object | null): SchemaRecord =>
+  encodeRecord({ keytype, subject: subject || null, magic: 0 }, value)
+
+/** The records that a registry would have written. In the order of their ids, referenced schemas come first. */
+export const encodeSchemaSet = (
+  { versions, configs, modes }: SchemaSet,
+  fields: ReadonlyMap<string, SubjectConfig> = new Map(),
+): readonly SchemaRecord[] => [
+  ...unique(versions.map(({ subject }) => getSubjectContext(subject).slice(1, -1)))
+    .filter((context) => context !== '')
+    .map((context) => ({ tenant: 'default', context }))
+    .map((name) => encodeRecord({ keytype: 'CONTEXT', ...name, magic: 0 }, name)),
+  ...versions.toSorted((a, b) => a.id - b.id).map(encodeSchemaRecord),
+  ...unique([...Object.keys(configs), ...fields.keys()]).map((subject) =>
+    encodeSubjectRecord('CONFIG', subject, fields.get(subject) ?? { compatibilityLevel: configs[subject] }),
+  ),
+  ...Object.entries(modes).map(([subject, mode]) => encodeSubjectRecord('MODE', subject, { mode })),
+]
+
+const fromBase64 = (text: string | null) => (text === null ? null : Buffer.from(text, 'base64'))
+
+export const listManifestRecords = (manifest: SchemaManifest): readonly SchemaRecord[] =>
+  manifest.raw?.records.map(({ key, value }) => ({ key: fromBase64(key), value: fromBase64(value) })) ??
+  encodeSchemaSet(manifest)
+
+export const toCompatibilityLevels = (configs: ReadonlyMap<string, SubjectConfig>): SettingsBySubject =>
+  toSortedRecord(
+    [...configs].flatMap(([subject, { compatibilityLevel: level }]) =>
+      typeof level === 'string' ? [[subject, level] as const] : [],
+    ),
+  )
+
+/** Takes the records one after the other. The state after the last one is the current content of `_schemas`. */
+export class SchemasTopicState {
+  readonly #versions = new Map<string, Map<number, SchemaVersion>>()
+  /** Every version that was ever registered, by `toIdKey`. */
+  readonly #history = new Map<string, SchemaVersion[]>()
+  readonly #modes = new Map<string, string>()
+  readonly configs = new Map<string, SubjectConfig>()
+  /** Versions with a tombstone, by `toVersionKey`. */
+  readonly removed = new Set<string>()
+
+  constructor(records: readonly SchemaRecord[] = []) {
+    for (const record of records) this.apply(record)
+  }
+
+  apply(record: SchemaRecord): void {
+    const { type, subject, version, value } = parseSchemaRecord(record)
+    if (type === 'SCHEMA') this.#applySchema(subject, version, value)
+    if (type === 'CONFIG') setOrDelete(this.configs, subject, value)
+    if (type === 'MODE') setOrDelete(this.#modes, subject, stringOr(value?.['mode'], '') || null)
+    if (type === 'DELETE_SUBJECT' && value !== null) this.#deleteUpTo(subject, numberOr(value['version'], -1))
+    if (type === 'CLEAR_SUBJECT' && value !== null) this.#clear(subject)
+  }
+
+  /** The highest id that was ever assigned, including deleted schemas; without a context, in any. */
+  findHighestId(context?: string): number {
+    const all = [...this.#history.values()].flat()
+    return findHighestId(all.filter(({ subject }) => context === undefined || getSubjectContext(subject) === context))
+  }
+
+  /** Confluent's registry ignores a record whose id has another schema (KafkaStoreMessageHandler.validateUpdate). */
+  #isIdTaken(next: SchemaVersion): boolean {
+    const owner = this.#history
+      .get(toIdKey(next))
+      ?.findLast(({ subject, version, id }) => this.#versions.get(subject)?.get(version)?.id === id)
+    return owner !== undefined && owner.schema !== next.schema && digestSchema(owner) !== digestSchema(next)
+  }
+
+  #applySchema(subject: string, version: number, value: SchemaRecordJson | null): void {
+    const versions = this.#versions.get(subject) ?? new Map<number, SchemaVersion>()
+    if (value === null) {
+      versions.delete(version)
+      this.removed.add(toVersionKey({ subject, version }))
+    } else {
+      const registered = toSchemaVersion(value)
+      if (this.#isIdTaken(registered)) return
+      versions.set(version, registered)
+      pushToGroup(this.#history, toIdKey(registered), registered)
+    }
+    if (versions.size === 0) this.#versions.delete(subject)
+    else this.#versions.set(subject, versions)
+  }
+
+  #deleteUpTo(subject: string, last: number): void {
+    const versions = this.#versions.get(subject)
+    for (const [version, registered] of versions ?? [])
+      if (version <= last) versions?.set(version, { ...registered, deleted: true })
+  }
+
+  /**
+   * Written before mode IMPORT: removes soft-deleted versions of the subject, of all subjects of a context, or of all
+   * subjects (InMemoryCache.clearSubjects).
+   */
+  #clear(cleared: string): void {
+    for (const [subject, versions] of this.#versions) {
+      if (cleared !== GLOBAL_SUBJECT && cleared !== subject && cleared !== getSubjectContext(subject)) continue
+      for (const [version, { deleted }] of versions) if (deleted) versions.delete(version)
+      if (versions.size === 0) this.#versions.delete(subject)
+    }
+  }
+
+  /** Sorted by subject and version. */
+  toSchemaSet(): SchemaSet {
+    const versions = [...this.#versions.values()].flatMap((each) => [...each.values()])
+    versions.sort(compareSchemaVersions)
+    return { versions, configs: toCompatibilityLevels(this.configs), modes: toSortedRecord(this.#modes) }
+  }
+}
+
+const setOrDelete = <T>(map: Map<string, T>, subject: string, value: T | null): void => {
+  if (value === null) map.delete(subject)
+  else map.set(subject, value)
+}
+
+const toSortedRecord = <T>(entries: Iterable<readonly [string, T]>): Readonly<Record<string, T>> =>
+  Object.fromEntries([...entries].sort(([a], [b]) => (a < b ? -1 : 1)))
+
+export const findHighestId = (all: readonly { readonly id: number }[]): number =>
+  all.reduce((highest, { id }) => Math.max(highest, id), 0)
+
+/** The contents of a topic with these records, without kdr's own subjects. */
+export const replaySchemaRecords = (records: readonly SchemaRecord[]) => {
+  const state = new SchemasTopicState(records.filter((record) => !isOwnSubject(parseSchemaRecord(record))))
+  return { ...state.toSchemaSet(), removed: [...state.removed] }
+}

@@ -1,0 +1,40 @@
+// Writes the small compacted topics in which a registry, a mirror and a pair keep their state.
+
+import { partitionByMurmur2 } from '../backup/recover/route-records.ts'
+import { groupBy, inChunksBySize } from '../collections.ts'
+import { SIZE_LIMIT_KEY } from '../judgement/pair.ts'
+import { PAIR_RECORD_TOPIC } from '../model/pair/pair.ts'
+import type { RecordInput } from '../ports/kafka.ts'
+import { retry } from '../ports/retry.ts'
+import type { WriteWorld } from '../ports/world.ts'
+import { MIB, seconds } from '../units.ts'
+
+/** Appends each record where Kafka's own producer would. Creates the topic, compacted, if it is missing. */
+export const appendToCompactedTopic = async (
+  { clock, backup, change: { kafka, restore } }: Pick<WriteWorld, 'clock' | 'backup' | 'change'>,
+  topic: string,
+  records: readonly RecordInput[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const { topics, brokers } = await backup.topics([topic], signal)
+  if (topics.length === 0) {
+    const configs = {
+      'cleanup.policy': 'compact',
+      ...(topic === PAIR_RECORD_TOPIC && { [SIZE_LIMIT_KEY]: `${8 * MIB}` }),
+    }
+    const fresh = { name: topic, partitions: 1, replicationFactor: Math.min(3, brokers.length), configs }
+    const refused = (await restore.createTopics([fresh], signal)).get(topic)
+    if (refused !== undefined) throw new Error(`the cluster refuses to create ${topic}: ${refused}`)
+  }
+  const count = topics[0]?.partitions.length ?? 1
+  const toSize = ({ key, value }: RecordInput) => (key?.length ?? 0) + (value?.length ?? 0) + 64
+  // A record that arrives twice does no harm: the last one of its key counts.
+  for (const [partition, all] of groupBy(records, ({ key }) => partitionByMurmur2(key ?? Buffer.alloc(0), count)))
+    for (const some of inChunksBySize(all, toSize, MIB / 2))
+      await retry(clock, () => kafka.append({ topic, partition }, some, signal), {
+        when: () => true,
+        every: seconds(1),
+        attempts: 5,
+        signal,
+      })
+}

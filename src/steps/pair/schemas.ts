@@ -1,0 +1,45 @@
+// Gives the registry of the target the schemas of the source: from the source or its backup, and from the mirror's copy.
+
+import { onCode } from '../../errors.ts'
+import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import { toTargetTopic } from '../../model/pair/mirror.ts'
+import { joinSchemaRecords } from '../../model/schemas/merge.ts'
+import { readSchemaRecords, TOPIC_DENIED_CODE } from '../../survey/read-schemas.ts'
+import { checkRestoredSchemas } from '../registry/check-records.ts'
+import { replaySchemas, type SavedSchemasLoader } from '../registry/replay.ts'
+import { beforeSwitch, type PairMove, surveyPair } from './context.ts'
+import type { SourceSettingsReader } from './settings.ts'
+
+export const moveSchemas = (move: PairMove, read: SourceSettingsReader) => {
+  const topic = move.target.schemasTopic
+  const load: SavedSchemasLoader = async (world, signal) => {
+    const copy = toTargetTopic(getPair(await surveyPair(world)).incoming.route, move.source.schemasTopic)
+    const mirrored = await readSchemaRecords(world, copy, signal).catch(onCode([], TOPIC_DENIED_CODE))
+    const { schemas } = await read(world)
+    if (schemas.length + mirrored.length === 0) return null
+    if (copy !== topic) return { topic, records: joinSchemaRecords(schemas, mirrored) }
+    // The mirror writes the registry's own topic. A version that it has deleted since must not come back.
+    const last = new Map(mirrored.map((record) => [`${record.key}`, record.value]))
+    return { topic, records: schemas.filter(({ key }) => last.get(`${key}`) !== null) }
+  }
+  const { steps } = replaySchemas({
+    id: 'copy-schemas',
+    title: 'Give the Schema Registry the schemas that it lacks',
+    // Every unattended failover has --accept-loss all, and the target's own schemas are no part of that loss.
+    needsNamedLoss: true,
+    load: async (world, signal) => {
+      const now = await surveyPair(world)
+      const { isPlanned, incoming } = getPair(now)
+      const isDrained = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
+      return isDrained ? null : load(world, signal)
+    },
+  })
+  const check = checkRestoredSchemas(
+    async (world, signal) => {
+      const hasRegistry = listTopicsOf(await surveyPair(world)).has(topic)
+      return (await load(world, signal)) ?? (hasRegistry ? { topic, records: [] } : null)
+    },
+    () => null,
+  )
+  return { copy: steps.map(beforeSwitch), check }
+}

@@ -1,0 +1,172 @@
+// The records judge the registry: kdr asks it for every schema id in a sample of each topic, and decodes one record of
+// each id. A recovery, a verification, a restore and a failover all use this check.
+import { groupBy, unique } from '../../collections.ts'
+import { act, type Step } from '../../engine/step.ts'
+import { errorMessage, onCode, unlessAborted } from '../../errors.ts'
+import { joinTruncatedIds } from '../../judgement/findings.ts'
+import { describeRecordCheck } from '../../judgement/registry-health.ts'
+import { createSchemaFinder } from '../../judgement/schema-ids.ts'
+import { listAnsweringUrls } from '../../judgement/schema-registry.ts'
+import { known, valueOr } from '../../model/known.ts'
+import {
+  getSubjectContext,
+  qualifyReference,
+  type RecordSchemaCheck,
+  type SchemaUse,
+  type SchemaVersion,
+  toIdKey,
+  toVersionKey,
+} from '../../model/schema-registry.ts'
+import { digestSchema, replaySchemaRecords } from '../../model/schemas/records.ts'
+import type { Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import { poll } from '../../ports/retry.ts'
+import type { SchemaText } from '../../ports/services.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { readSchemaRecords, readSchemaVersions, TOPIC_DENIED_CODE } from '../../survey/read-schemas.ts'
+import { sampleSchemaUse } from '../../survey/schema-use.ts'
+import { minutes, seconds } from '../../units.ts'
+import type { SavedSchemasLoader } from './replay.ts'
+
+/** `undecoded`: kdr cannot decode this schema. `versions`: by `toVersionKey`, for references. */
+const decode = async (schema: SchemaVersion, versions: ReadonlyMap<string, SchemaVersion>, { of, data }: SchemaUse) => {
+  if (schema.type !== 'AVRO') return 'undecoded'
+  // biome-ignore lint/correctness/noUnresolvedImports: its main is a folder, which Node resolves and Biome does not.
+  const { default: avro } = await import('avsc')
+  const [registry, seen] = [{}, new Set<SchemaVersion>()]
+  // Avro needs the names of referenced schemas first.
+  const compile = (one: SchemaVersion) => {
+    seen.add(one)
+    for (const { subject, version } of one.references) {
+      const found = versions.get(toVersionKey({ subject: qualifyReference(subject, one.subject), version }))
+      if (found !== undefined && !seen.has(found)) compile(found)
+    }
+    return avro.Type.forSchema(JSON.parse(one.schema), { registry })
+  }
+  let type: ReturnType<typeof compile> | undefined
+  try {
+    type = compile(schema)
+    const { offset } = type.decode(data)
+    // Kafka Streams appends the time of a window to its keys.
+    return offset === data.length || (of === 'key' && offset >= 0) ? 'decoded' : 'misfit'
+  } catch (error) {
+    // avsc refuses some schemas that Java accepts, and longs beyond 2^53.
+    return type === undefined || errorMessage(error).includes('precision loss') ? 'undecoded' : 'misfit'
+  }
+}
+
+/** Asks each instance once for an id, and waits for one that has not read the last records of its topic yet. */
+const createIdChecker = ({ registry, clock }: WriteWorld, urls: readonly string[], signal: AbortSignal) => {
+  const answers = new Map<string, boolean>()
+  let attempts = 20
+  return async (schema: SchemaVersion): Promise<boolean> => {
+    const isSame = (text: SchemaText | null) =>
+      text !== null && (text.type === 'PROTOBUF' || digestSchema(text) === digestSchema(schema))
+    const ask = async () =>
+      (
+        await Promise.all(urls.map((url) => registry.byId(url, schema.id, signal, getSubjectContext(schema.subject))))
+      ).every(isSame)
+    const isServed =
+      answers.get(toIdKey(schema)) ??
+      (await poll(clock, ask, { until: Boolean, every: seconds(0.5), attempts, signal }))
+    if (!isServed) attempts = 1
+    answers.set(toIdKey(schema), isServed)
+    return isServed
+  }
+}
+
+interface RecordCheckRequest {
+  /** The instances to ask. Without one, `versions` stand for the registry. */
+  readonly urls: readonly string[]
+  readonly versions: readonly SchemaVersion[]
+  /** The schemas of an export or a backup. */
+  readonly saved: readonly SchemaVersion[]
+  /** null: all. */
+  readonly topics: readonly string[] | null
+}
+
+export const checkRecordSchemas = async (
+  world: WriteWorld,
+  { urls, versions, saved, topics }: RecordCheckRequest,
+  signal: AbortSignal,
+): Promise<RecordSchemaCheck> => {
+  const { uses, unread } = await sampleSchemaUse(world, [...versions, ...saved], topics, signal)
+  const [findLive, findSaved] = [createSchemaFinder(versions), createSchemaFinder(saved)]
+  const byVersion = new Map(versions.map((each) => [toVersionKey(each), each]))
+  const isServed = createIdChecker(world, urls, signal)
+  const judge = async (use: SchemaUse) => {
+    const [schema, before] = [findLive(use), findSaved(use)]
+    if (schema === undefined || !(await isServed(schema))) return 'unknown'
+    if (before !== undefined && toIdKey(before) === toIdKey(schema) && digestSchema(before) !== digestSchema(schema))
+      return 'changed'
+    const result = await decode(schema, byVersion, use)
+    // Without a subject of its own, the data may only look as if it had this id.
+    return result === 'misfit' && !use.hasSubject ? 'undecoded' : result
+  }
+  const judged = await mapConcurrently(uses, 4, async (use) => ({ ...use, result: await judge(use) }))
+  const byResult = groupBy(judged, ({ result }) => result)
+  const listTopics = (result: 'decoded' | 'undecoded') => unique(byResult.get(result)?.map(({ topic }) => topic) ?? [])
+  const describe = (result: 'unknown' | 'changed' | 'misfit', why: string) =>
+    [...groupBy(byResult.get(result) ?? [], ({ topic }) => topic)].map(
+      ([topic, all]) => `records of ${topic} do not decode: ${why} id ${joinTruncatedIds(all)}`,
+    )
+  return {
+    decoded: listTopics('decoded'),
+    undecoded: listTopics('undecoded'),
+    undecodable: [
+      ...describe('unknown', 'the registry lacks the schema with'),
+      ...describe('changed', 'the saved copy has another schema under'),
+      ...describe('misfit', 'they do not fit the schema with'),
+    ],
+    unread: unread.flatMap(({ topic, hasSubject, why }) => (hasSubject ? [`kdr could not read ${topic}: ${why}`] : [])),
+    skipped: unread.flatMap(({ topic, hasSubject }) => (hasSubject ? [] : [topic])),
+  }
+}
+
+export const listRecordShortfalls = ({ schemas }: Survey) => [
+  ...(valueOr(schemas, null)?.undecodable ?? []).map((what) => shortfall('not-restored', what)),
+  ...(valueOr(schemas, null)?.unread ?? []).map((what) => shortfall('doubt', what)),
+]
+
+/** For a run that does not recover the registry itself: its instances may be stopped, or unknown to kdr. */
+export const checkRestoredSchemas = (
+  load: SavedSchemasLoader,
+  listTopics: (schemasTopic: string) => readonly string[] | null,
+): Step =>
+  act<{ readonly topic: string }>({
+    id: 'check-schema-ids',
+    title: 'Check that the schemas of the records exist',
+    why: 'A consumer cannot decode a record whose schema id the registry does not know.',
+    effect: 'probe',
+    guards: [],
+    budget: { expected: seconds(5), deadline: minutes(10) },
+    resolve: async (world) => {
+      const source = await load(world, world.clock.deadline(minutes(10)))
+      return source === null ? { nothing: 'there are no schemas to check' } : { target: { topic: source.topic } }
+    },
+    preview: () => 'look up the schema ids in the oldest and newest records of each topic',
+    act: async (world, { topic }, signal) => {
+      const check = async () => {
+        const urls = listAnsweringUrls(await world.survey(['members', 'registry']))
+        const served = urls[0] === undefined ? null : await readSchemaVersions(world.registry, urls[0], signal)
+        const reading = readSchemaRecords(world, topic, signal)
+        // An instance may not have read the end of its topic yet.
+        const stored = replaySchemaRecords(await (served ? reading.catch(onCode([], TOPIC_DENIED_CODE)) : reading))
+        const versions = [...stored.versions, ...(served ?? [])]
+        const saved = replaySchemaRecords((await load(world, signal))?.records ?? []).versions
+        return checkRecordSchemas(world, { urls, versions, saved, topics: listTopics(topic) }, signal)
+      }
+      const nothing = { decoded: [], undecoded: [], undecodable: [], skipped: [] }
+      const result = await check().catch(
+        unlessAborted(signal, (error) => ({ ...nothing, unread: [`schema ids not checked: ${errorMessage(error)}`] })),
+      )
+      return { schemas: known({ ...result, problems: [], hasWritten: false }, topic) }
+    },
+    expect: (now) => now,
+    done: ({ schemas }) =>
+      schemas.known
+        ? { state: 'done', detail: describeRecordCheck(schemas.value) }
+        : { state: 'not-started', detail: 'not checked' },
+    shortfalls: listRecordShortfalls,
+  })

@@ -1,0 +1,70 @@
+// The schemas in a restore. A registry's topic that is already in use is not loaded like other topics: it gets the
+// records that it lacks.
+
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
+import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
+import { createTopicMatcher } from '../../backup/topic-selection.ts'
+import type { Step } from '../../engine/step.ts'
+import { getRegistryView, listAnsweringUrls } from '../../judgement/schema-registry.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { joinSchemaRecords } from '../../model/schemas/merge.ts'
+import type { Survey } from '../../model/survey.ts'
+import { PROJECTED_SOURCE } from '../../survey/projection.ts'
+import { checkRestoredSchemas } from '../registry/check-records.ts'
+import { replaySchemas, type SavedSchemasLoader } from '../registry/replay.ts'
+import { openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
+
+/** Whether the restore brings the schemas back. Under another name, no registry would read them. */
+export const restoresSchemas = ({ options }: Pick<RestoreContext, 'options'>, metadata: BackupMetadata): boolean => {
+  const topic = getBackupSchemasTopic(metadata)
+  return (
+    !options.topicPrefix && createTopicMatcher(options)(topic) && metadata.topics.some(({ name }) => name === topic)
+  )
+}
+
+/** For a run that would replace only this topic; null: no registry reads it now. */
+export const refuseRegistryTopic = (now: Survey, topic: string, backup: string) =>
+  getRegistryView(now)?.topic === topic && listAnsweringUrls(now).length > 0
+    ? {
+        blocked: `a running Schema Registry uses ${topic}: if kdr replaced the topic, one id could mean two schemas`,
+        hint: kdr('recover', 'schema-registry', '--backup', backup),
+      }
+    : null
+
+/** After the verification of the loaded topics, whose end offsets it may change. That proof stays valid. */
+export const restoreSchemas = (restore: RestoreContext): readonly Step[] => {
+  const load: SavedSchemasLoader = async (world, signal) => {
+    const metadata = await readChosenMetadata(restore, world, signal)
+    if (!restoresData(restore) || !restoresSchemas(restore, metadata)) return null
+    const topic = getBackupSchemasTopic(metadata)
+    const isLoaded = restore.plan.value().topics.some(({ target }) => target === topic)
+    if (isLoaded && (await world.survey([])).contents.by === PROJECTED_SOURCE) return null
+    const { archives } = await openChosenChain(restore, world, signal)
+    const stored = await readStoredRecords(listStoredPartitions(archives, [topic]), signal)
+    return { topic, records: joinSchemaRecords(stored, listExportedRecords(metadata)) }
+  }
+  return replaySchemas({
+    id: 'restore-schemas',
+    title: 'Give the Schema Registry the schemas that it lacks',
+    optional: true,
+    load,
+  }).steps
+}
+
+/** `isProbed`: the test of the registry has done the same. */
+export const checkSchemasOfRestore = (restore: RestoreContext, isProbed = () => false): Step =>
+  checkRestoredSchemas(
+    async (world, signal) => {
+      const metadata = await readChosenMetadata(restore, world, signal)
+      const [records, view] = [listExportedRecords(metadata), getRegistryView(await world.survey([]))]
+      const hasSchemas = records.length > 0 || view !== null || restoresSchemas(restore, metadata)
+      return hasSchemas && restoresData(restore) && !isProbed()
+        ? { topic: view?.topic ?? getBackupSchemasTopic(metadata), records }
+        : null
+    },
+    (topic) => {
+      const restored = restore.plan.value().topics.map(({ target }) => target)
+      return restored.includes(topic) ? null : restored
+    },
+  )

@@ -1,0 +1,132 @@
+// All schemas of a registry, read version by version from an instance, and record by record from `_schemas`. Both must
+// match. If one lacks a schema, this shows where it was lost.
+
+import { unique } from '../collections.ts'
+import { KdrError } from '../errors.ts'
+import { formatPartition } from '../model/partitions.ts'
+import {
+  compareSchemaVersions,
+  GLOBAL_SUBJECT,
+  getSubjectContext,
+  isOwnSubject,
+  type SchemaKey,
+  type SchemaVersion,
+  toVersionKey,
+} from '../model/schema-registry.ts'
+import { toCompatibilityLevels } from '../model/schemas/records.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import type { KafkaReader, KafkaRecord, TopicPartition } from '../ports/kafka.ts'
+import type { SchemaRegistryReader } from '../ports/services.ts'
+import type { ReadWorld } from '../ports/world.ts'
+import { MIB } from '../units.ts'
+
+/** Parallel requests to one instance. */
+const REGISTRY_CONCURRENCY = 8
+const FETCH_LIMITS = { maxBytes: 4 * MIB, maxWait: 500 } as const
+
+const readSubjectVersions = async (
+  registry: SchemaRegistryReader,
+  at: string,
+  subject: string,
+  signal: AbortSignal,
+): Promise<readonly SchemaVersion[]> => {
+  const all = await registry.versions(at, subject, { deleted: true }, signal)
+  const listed = new Set(await registry.versions(at, subject, { deleted: false }, signal))
+  return mapConcurrently(all, 2, async (version) => ({
+    ...(await registry.schema(at, subject, version, signal)),
+    deleted: !listed.has(version),
+  }))
+}
+
+/** Few requests for any number of versions; null if the registry cannot list them reliably. */
+const listVersionsInBulk = async (
+  registry: SchemaRegistryReader,
+  at: string,
+  signal: AbortSignal,
+): Promise<readonly SchemaVersion[] | null> => {
+  const all = await registry.list(at, { deleted: true }, signal)
+  const live = all === null ? null : await registry.list(at, { deleted: false }, signal)
+  // Karapace 3 inverts `deleted` in this request.
+  if (all === null || live === null || live.length > all.length) return null
+  const listed = new Set(live.map(toVersionKey))
+  return all.map((version) => ({ ...version, deleted: !listed.has(toVersionKey(version)) })).sort(compareSchemaVersions)
+}
+
+/** Every version that one instance serves, by subject and version, without kdr's own subjects. */
+export const readSchemaVersions = async (
+  registry: SchemaRegistryReader,
+  at: string,
+  signal: AbortSignal,
+): Promise<readonly SchemaVersion[]> => {
+  const whole = await listVersionsInBulk(registry, at, signal)
+  if (whole !== null) return whole.filter((version) => !isOwnSubject(version))
+  const subjects = (await registry.subjects(at, { deleted: true }, signal)).filter(
+    (subject) => !isOwnSubject({ subject }),
+  )
+  const found = await mapConcurrently([...subjects].sort(), REGISTRY_CONCURRENCY, (subject) =>
+    readSubjectVersions(registry, at, subject, signal),
+  )
+  return found.flat()
+}
+
+/** The settings of these versions' subjects and contexts, and the global ones that are in effect. */
+export const readSubjectSettings = async (
+  registry: SchemaRegistryReader,
+  at: string,
+  versions: readonly SchemaKey[],
+  signal: AbortSignal,
+) => {
+  const subjects = unique([GLOBAL_SUBJECT, ...versions.flatMap(({ subject }) => [getSubjectContext(subject), subject])])
+  const all = await mapConcurrently(subjects, REGISTRY_CONCURRENCY, async (subject) => ({
+    subject,
+    config: await registry.config(at, subject || null, signal),
+    mode: await registry.mode(at, subject || null, signal),
+  }))
+  const fields = new Map(all.flatMap(({ subject, config }) => (config === null ? [] : [[subject, config]])))
+  const modes = Object.fromEntries(all.flatMap(({ subject, mode }) => (mode === null ? [] : [[subject, mode]])))
+  return { configs: toCompatibilityLevels(fields), modes, fields }
+}
+
+type PartitionFetcher = Pick<KafkaReader, 'offsets' | 'fetch'>
+
+/** Log start offsets and high watermarks. Throws if a leader does not answer. */
+export const readPartitionExtents = async (
+  kafka: PartitionFetcher,
+  all: readonly TopicPartition[],
+  signal: AbortSignal,
+) => {
+  const read = async (kind: 'log-start' | 'high-watermark') =>
+    (await kafka.offsets({ kind }, all, signal)).map(({ offset, ...at }) => {
+      if (!offset.known) throw new Error(`${formatPartition(at)}: ${offset.why}`)
+      return offset.value
+    })
+  const [starts, ends] = await Promise.all([read('log-start'), read('high-watermark')])
+  return all.map((at, index) => ({ at, start: starts[index] ?? 0n, end: ends[index] ?? 0n }))
+}
+
+export const TOPIC_DENIED_CODE = 'kafka-topic-authorization-failed'
+
+/** Every record of the topic's only partition. Throws if the leader does not answer, and `TOPIC_DENIED_CODE`. */
+export const readPartitionRecords = async (kafka: PartitionFetcher, topic: string, signal: AbortSignal) => {
+  const pages: KafkaRecord[][] = []
+  for (const { at, start, end } of await readPartitionExtents(kafka, [{ topic, partition: 0 }], signal))
+    for (let next = start; next < end; ) {
+      const page = await kafka.fetch(at, next, FETCH_LIMITS, signal)
+      if (page.next <= next) throw new Error(`${formatPartition(at)} ends at ${next}, before its high watermark ${end}`)
+      pages.push(page.records.filter(({ offset }) => offset < end))
+      next = page.next
+    }
+  return pages.flat()
+}
+
+/** The same, and none if the topic does not exist. */
+export const readSchemaRecords = async (
+  { kafka, backup }: Pick<ReadWorld, 'kafka' | 'backup'>,
+  topic: string,
+  signal: AbortSignal,
+): Promise<readonly KafkaRecord[]> => {
+  const [missing] = (await backup.topics([topic], signal)).missing
+  if (missing?.error === 'TOPIC_AUTHORIZATION_FAILED')
+    throw new KdrError(`kdr may not read ${topic}`, { code: TOPIC_DENIED_CODE })
+  return missing?.error === 'UNKNOWN_TOPIC_OR_PARTITION' ? [] : readPartitionRecords(kafka, topic, signal)
+}

@@ -1,0 +1,102 @@
+// Finds the schema ids that records have, in the oldest and newest keys and values of every topic.
+// Confluent's wire format is a zero byte, the schema id in four bytes, then the data.
+import { groupBy } from '../collections.ts'
+import { errorMessage, unlessAborted } from '../errors.ts'
+import { isMirrorStateTopic } from '../model/pair/mirror.ts'
+import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
+import { type SchemaKey, type SchemaUse, toPlainSubject } from '../model/schema-registry.ts'
+import { RESERVED_IDS } from '../model/schemas/merge.ts'
+import { findHighestId } from '../model/schemas/records.ts'
+import { mapConcurrently } from '../ports/async.ts'
+import type { KafkaRecord, TopicPartition } from '../ports/kafka.ts'
+import type { ReadWorld } from '../ports/world.ts'
+import { KIB } from '../units.ts'
+import { readPartitionExtents } from './read-schemas.ts'
+
+const HEADER_BYTES = 5
+const FETCH_LIMITS = { maxBytes: 64 * KIB, maxWait: 100 } as const
+/** Where fetches begin, before the end of a partition. The last offsets may be transaction markers. */
+const TAIL_OFFSETS = [100n, 10n, 2n, 1n]
+/** In a larger cluster, each topic gets its share of `all`. */
+const SAMPLED_PARTITIONS = { all: 5000, minPerTopic: 3 } as const
+
+/** MirrorMaker's heartbeats, a version and a time, look like records with id 1. */
+const HEARTBEATS_PATTERN = /(?:^|[._-])heartbeats$/
+
+type SamplingWorld = Pick<ReadWorld, 'kafka' | 'backup' | 'reportProgress'>
+
+const sampleTopic = async (
+  { kafka }: SamplingWorld,
+  all: readonly TopicPartition[],
+  limit: number,
+  signal: AbortSignal,
+) => {
+  const filled = (await readPartitionExtents(kafka, all, signal)).filter(({ start, end }) => start < end)
+  const pages: (readonly KafkaRecord[])[] = []
+  for (const { at, start, end } of filled.slice(0, limit)) {
+    let next = start
+    for (const from of [start, ...TAIL_OFFSETS.map((back) => end - back)]) {
+      if (from < next) continue
+      const page = await kafka.fetch(at, from, FETCH_LIMITS, signal)
+      pages.push(page.records)
+      next = page.next
+    }
+  }
+  return pages.flat()
+}
+
+/** A big-endian long from 2^24 on looks like an id with three bytes of data. A string of two letters is no number. */
+const looksLikeLong = (bytes: Buffer): boolean =>
+  bytes.length === 8 && !(bytes[HEADER_BYTES] === 4 && /^\w\w$/.test(bytes.toString('latin1', HEADER_BYTES + 1)))
+
+/**
+ * Other binary data may begin with a zero byte too. So unless a subject is named after the topic, all such data of the
+ * sample must have an id that this registry can have given, and must not be numbers, lengths or a counter.
+ */
+const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubject: boolean, highestId: number) => {
+  const candidates = records.flatMap(({ [of]: bytes, timestamp }) =>
+    bytes?.[0] === 0 ? [{ bytes, timestamp, id: bytes.length < HEADER_BYTES ? 0 : bytes.readInt32BE(1) }] : [],
+  )
+  const framed = candidates.filter(({ id }) => id > 0 && id <= highestId + RESERVED_IDS * (hasSubject ? 1000 : 3))
+  const isNumbers = framed.every(({ bytes }) => bytes.length === 8) && framed.some(({ bytes }) => looksLikeLong(bytes))
+  const isSized = framed.every(({ bytes }) => bytes.readInt32BE(0) === bytes.length - 4)
+  const byId = groupBy(framed, ({ id }) => id)
+  const isCounter = byId.size >= 10 && byId.size === framed.length
+  if (!hasSubject && (framed.length < candidates.length || isNumbers || isSized || isCounter)) return []
+  return [...byId].map(([id, all]) => {
+    const oldest = all.reduce((a, b) => (b.timestamp < a.timestamp ? b : a))
+    return { of, id, hasSubject, since: oldest.timestamp, data: Buffer.from(oldest.bytes.subarray(HEADER_BYTES)) }
+  })
+}
+
+/** `versions`: all that the registry has or had. `names`: the topics to read; null: all. */
+export const sampleSchemaUse = async (
+  world: SamplingWorld,
+  versions: readonly SchemaKey[],
+  names: readonly string[] | null,
+  signal: AbortSignal,
+) => {
+  const [subjects, highestId] = [new Set(versions.map(toPlainSubject)), findHighestId(versions)]
+  const topics = (await world.backup.topics(names, signal)).topics.filter(
+    ({ name }) => !KAFKA_STATE_TOPICS.has(name) && !isMirrorStateTopic(name) && !HEARTBEATS_PATTERN.test(name),
+  )
+  const limit = Math.max(SAMPLED_PARTITIONS.minPerTopic, Math.floor(SAMPLED_PARTITIONS.all / topics.length))
+  const unread: { topic: string; hasSubject: boolean; why: string }[] = []
+  let done = 0
+  const uses = await mapConcurrently(topics, 8, async ({ name: topic, partitions }): Promise<readonly SchemaUse[]> => {
+    const sides = (['key', 'value'] as const).map((of) => ({ of, hasSubject: subjects.has(`${topic}-${of}`) }))
+    const all = partitions.map((_, partition) => ({ topic, partition }))
+    const records = await sampleTopic(world, all, limit, signal).catch(unlessAborted(signal, errorMessage))
+    world.reportProgress({
+      detail: 'reading schema ids',
+      measure: { done: ++done, total: topics.length, unit: 'topics' },
+    })
+    if (typeof records !== 'string')
+      return sides
+        .flatMap(({ of, hasSubject }) => findUses(records, of, hasSubject, highestId))
+        .map((use) => ({ topic, ...use }))
+    unread.push({ topic, hasSubject: sides.some(({ hasSubject }) => hasSubject), why: records })
+    return []
+  })
+  return { uses: uses.flat(), unread, topics }
+}

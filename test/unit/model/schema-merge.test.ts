@@ -1,0 +1,95 @@
+// The merge of saved records into a registry's topic.
+import { expect, it } from 'vitest'
+import { unique } from '../../../src/collections.ts'
+import { isOwnSubject } from '../../../src/model/schema-registry.ts'
+import { joinSchemaRecords, planSchemaMerge } from '../../../src/model/schemas/merge.ts'
+import {
+  encodeSchemaRecord,
+  encodeSubjectRecord,
+  parseSchemaRecord,
+  replaySchemaRecords,
+  type SchemaRecord,
+  SchemasTopicState,
+} from '../../../src/model/schemas/records.ts'
+import { formatSchemaVersions } from '../../helpers/sample-schemas.ts'
+
+const toVersion = (subject: string, version: number, id: number, name: string, ...references: readonly string[]) => ({
+  subject,
+  version,
+  id,
+  deleted: false,
+  type: 'AVRO',
+  schema: `"${name}"`,
+  references: references.map((to) => ({ name: to, subject: to, version: 1 })),
+})
+const put = (...args: Parameters<typeof toVersion>) => encodeSchemaRecord(toVersion(...args))
+const merge = (...args: Parameters<typeof planSchemaMerge>) => [...args[0], ...planSchemaMerge(...args).records]
+const list = (records: readonly SchemaRecord[]) => formatSchemaVersions(replaySchemaRecords(records).versions)
+
+it('writes the saved bytes in their order, whatever they hold', () => {
+  const saved = [
+    { key: Buffer.from([255, 0]), value: Buffer.from([254]) },
+    put('a', 1, 1, 'A'),
+    encodeSubjectRecord('NEW_KIND', 'a', { any: 'thing' }),
+    encodeSubjectRecord('DELETE_SUBJECT', 'a', { subject: 'a', version: 1 }),
+  ]
+  expect(merge([], saved).filter((record) => !isOwnSubject(parseSchemaRecord(record)))).toEqual(saved)
+})
+
+it('keeps a newer setting, and applies no old deletion to a new version', () => {
+  const level = (compatibilityLevel: string) => encodeSubjectRecord('CONFIG', null, { compatibilityLevel })
+  const saved = [level('FULL'), put('a', 2, 5, 'A'), encodeSubjectRecord('DELETE_SUBJECT', 'a', { version: 2 })]
+  const merged = merge([level('NONE'), put('a', 1, 1, 'N')], saved)
+  expect(list(merged)).toEqual(['a 1 1', 'a 2 5 deleted'])
+  expect(replaySchemaRecords(merged).configs).toEqual({ '': 'NONE' })
+})
+
+it('withholds what refers to a clash, and sees none between contexts', () => {
+  const saved = [put('a', 1, 1, 'A'), put('b', 1, 2, 'B', 'a'), put(':.t:c', 1, 1, 'C')]
+  expect(list(merge([put('a', 1, 1, 'N')], saved))).toEqual([':.t:c 1 1', 'a 1 1'])
+})
+
+it('lets references follow a version that gets another number', () => {
+  const merged = merge([put('a', 1, 1, 'N'), put('b', 1, 2, 'B', 'a')], [put('a', 1, 5, 'A')])
+  expect(list(merged)).toEqual(['a 1 5', 'a 2 1', 'b 1 2'])
+  expect(replaySchemaRecords(merged).versions[2]?.references).toMatchObject([{ subject: 'a', version: 2 }])
+})
+
+it('ends with the newer of two copies', () => {
+  const older = [put('a', 1, 1, 'A')]
+  const newer = [...older, encodeSubjectRecord('DELETE_SUBJECT', 'a', { version: 1 })]
+  expect([joinSchemaRecords(older, newer), joinSchemaRecords(newer, older)]).toEqual([newer, newer])
+})
+
+it('changes the meaning of no id unasked, from whichever record an interrupted append goes on', () => {
+  let seed = 1
+  const random = (below: number) => {
+    seed = (seed * 48_271) % 2_147_483_647
+    return seed % below
+  }
+  const register = (count: number) => {
+    const all = unique(Array.from({ length: count }, () => `${random(3)}${random(6)}`))
+    const texts = unique(all.map(([, text]) => text))
+    return all.map(([subject = '', text = ''], at) =>
+      put(subject, all.slice(0, at + 1).filter(([other]) => other === subject).length, texts.indexOf(text) + 1, text),
+    )
+  }
+  const toMeanings = (records: readonly SchemaRecord[]) =>
+    Object.fromEntries(replaySchemaRecords(records).versions.map(({ id, schema }) => [id, schema]))
+  for (let round = 0; round < 500; round += 1) {
+    const [live, saved] = [register(random(5)), register(7)]
+    const mergeTwice = (into: readonly SchemaRecord[], savedWins: boolean) => {
+      const options = { savedWins, highestUsed: 8 }
+      const merged = merge(merge(into, saved, options).slice(0, into.length + random(12)), saved, options)
+      expect(planSchemaMerge(merged, saved, options).records).toEqual([])
+      return merged
+    }
+    const kept = mergeTwice(live, false)
+    expect(toMeanings(kept)).toEqual({ ...toMeanings(saved), ...toMeanings(live) })
+    expect(new SchemasTopicState(kept).findHighestId('')).toBeGreaterThan(8)
+    const overwritten = mergeTwice(kept, true)
+    expect(toMeanings(overwritten)).toMatchObject({ ...toMeanings(live), ...toMeanings(saved) })
+    expect(list(overwritten)).toEqual(expect.arrayContaining([...list(saved)]))
+    expect(Object.values(toMeanings(overwritten))).toEqual(expect.arrayContaining(Object.values(toMeanings(live))))
+  }
+})

@@ -39,7 +39,7 @@ describe('the interactive flow at a terminal', () => {
     const before = await clients.uids()
     const { code, screen } = await typing(recover, [
       [QUESTION, 'maybe\r'],
-      ['Type y to do it', '\u0004'],
+      ['y: yes', '\u0004'],
     ])
     expectExit({ code, screen }, 3)
     expect(await clients.uids()).toEqual(before)

@@ -99,6 +99,17 @@ export class Checklist {
     }
   }
 
+  /** The same for a line of a journal, which lacks the start and the preview of a step. */
+  formatJournalled(line: RunEvent): readonly string[] {
+    if (line.type === 'step.intent')
+      return this.announce(line.key, this.#formatItem(`${this.#options.style.busy} ${line.preview.sentence}`))
+    if (line.type === 'gate.asked') return this.announce(line.key, this.#formatItem(`? asks: ${line.gate.text[0]}`))
+    if ((line.type === 'step.settled' || line.type === 'step.failed') && line.title)
+      this.#titles.set(line.key, line.title)
+    if (line.type === 'step.settled' && line.routine) this.#routine.add(line.key)
+    return this.format(line)
+  }
+
   /** What a step would do. Commands are never wrapped, so that they can be copied. */
   formatPreview({ preview }: RunEventOfType<'step.preview'>): readonly string[] {
     const { style, columns } = this.#options

@@ -168,12 +168,12 @@ const openGateQuestion = (dialog: GateDialog, message: string) => {
 
 const formatYesNoAdvice = (dialog: GateDialog): string => {
   const later = listLaterYesNo(dialog.plan)
-  if (later.length === 0) return 'Type y to do it; Enter declines.'
-  const forAll = `Type y to do it, a for all ${later.length + 1} y/N changes that are left; Enter declines.`
+  if (later.length === 0) return 'y: yes, Enter: no'
+  const forAll = `y: yes, a: yes to ${later.length === 1 ? 'both' : `all ${later.length + 1}`} that ask y/N, Enter: no`
   const onScreen = new Set(formatGateScreen(dialog.layout, { ...dialog, hint: dialog.prompt.wrap(forAll) }).listed)
   return later.every((change) => onScreen.has(change) || dialog.listed.has(change))
     ? forAll
-    : 'Type y to do it, a for the y/N changes that kdr has listed; Enter declines.'
+    : 'y: yes, a: yes to the listed ones that ask y/N, Enter: no'
 }
 
 const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {

@@ -2,6 +2,7 @@
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'
+import type { RunEvent } from '../../../engine/events.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { readRunEnd } from '../../../engine/old-journals.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
@@ -20,6 +21,7 @@ import {
 import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'
 import { STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
+import { Checklist } from '../../output/checklist.ts'
 import {
   formatClusterSample,
   formatDurationSeconds,
@@ -123,14 +125,26 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
   }
 }
 
-const printTimeline = (terminal: Terminal, lines: readonly JournalLine[], from = 0): void => {
+const printTimeline = (terminal: Terminal, lines: readonly JournalLine[]): void => {
   const start = Date.parse(lines[0]?.at ?? '')
-  for (const line of lines.slice(from)) {
+  for (const line of lines) {
     const text = formatJournalLine(lines, line)
     if (text === null) continue
     const stamp = `${line.at.slice(11, 19)} +${formatDuration(Date.parse(line.at) - start).padStart(11)}  `
     terminal.out(...wrapText(text, terminal.columns, stamp, ' '.repeat(stamp.length)))
   }
+}
+
+/** What the operator of the run sees, from this line on. */
+const printChecklist = (terminal: Terminal, style: TextStyle, lines: readonly JournalLine[], from = 0): void => {
+  const checklist = new Checklist({ columns: () => terminal.columns, style, verbose: terminal.verbose, asks: false })
+  printLines(
+    terminal,
+    lines
+      .map((line) => checklist.formatJournalled(line as RunEvent))
+      .slice(from)
+      .flat(),
+  )
 }
 
 const describeRunPlace = ({ path, shared }: RunSummary): string =>
@@ -148,7 +162,8 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
   const { started, finished, torn, broken } = summary
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
-  printTimeline(terminal, summary.lines)
+  if (following) printChecklist(terminal, style, summary.lines, 1)
+  else printTimeline(terminal, summary.lines)
   if (torn)
     terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
   if (broken !== null) terminal.out(style.red(`The journal is damaged from here on: ${broken}.`))
@@ -198,7 +213,7 @@ const followJournal = async (
     // After a take-over, other lines may follow than those of the former holder.
     const printed = lines.findLastIndex(({ prev, at }, seq) => before[seq]?.prev === prev && before[seq].at === at) + 1
     if (terminal.format === 'ndjson') for (const line of lines.slice(printed)) terminal.json(line)
-    else printTimeline(terminal, lines, printed)
+    else printChecklist(terminal, await loadTextStyle(terminal), lines, printed)
     const isSilent = shared?.lock?.alive === 'unknown'
     if (isSilent && !wasSilent)
       printWrapped(terminal, `note: ${shared.copy?.by} is silent: its kdr may have stopped, or work without the store`)

@@ -122,7 +122,7 @@ describe('the questions of a plan', () => {
   ])('%s', async (_, typed, approved) => {
     const { approver, interruption, shown } = atTerminal(typed)
     await approver.ask(yes, interruption.signal, planOf([yes, ...starts]))
-    expect(shown()).toContain('a for the y/N changes that kdr has listed')
+    expect(shown()).toContain('a: yes to the listed ones that ask y/N')
     expect(await approver.ask(starts[0] as Gate, interruption.signal)).toMatchObject({ answer: 'a' })
     expect(await approver.ask(starts[29] as Gate, interruption.signal)).toMatchObject({ approved })
   })

@@ -146,6 +146,12 @@ export const kdr = (...command: KdrCommand): string => formatKdrCommand(command.
 /** The same for a cluster that need not be the selected one, as a side of a pair. */
 export const kdrOn = (name: string, ...command: KdrCommand): string => formatKdrCommand(command.map(String), { name })
 
+/** After a timeout. Beyond 2 min, more time is no longer the likely cure. */
+export const adviseLongerTimeout = (): string => {
+  const longer = [seconds(30), minutes(2)].find((each) => each > (selection?.timeout ?? 0))
+  return longer === undefined ? kdr('doctor') : kdr('diagnose', '--timeout', formatTimeout(longer))
+}
+
 /** For a text that speaks of a command and does not advise it. */
 export const nameCommand = (path: CommandPath): string => `kdr ${path}`
 

@@ -41,6 +41,8 @@ export interface BrokerPing {
   readonly answer: 'ready' | 'refused' | 'silent'
   /** The broker id in its answer, if there is one. */
   readonly id: number | null
+  /** `silent` because the time ran out, not because the connection failed. */
+  readonly timedOut?: true
   /** The broker answered but refused this login or listener: it runs, and kdr cannot tell whether it serves. */
   readonly loginRefused?: true
   /** The broker knows neither brokers nor a controller: no controller has reached it since its start. */

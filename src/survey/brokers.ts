@@ -203,8 +203,10 @@ export const hasUnlistedLiveBroker = (
 const unknownAfterRefusedLogin = ({ endpoint, detail }: BrokerPing, hint?: string): Known<never> =>
   unknown(`the broker answers at ${endpoint} but refuses this login: ${detail}`, `ApiVersions from ${endpoint}`, hint)
 
-const unknownAfterSilence = ({ endpoint, detail }: BrokerPing): Known<never> =>
-  unknown(`${endpoint} does not answer: ${detail}`, `ApiVersions from ${endpoint}`)
+const unknownAfterSilence = ({ endpoint, detail, timedOut }: BrokerPing): Known<never> => ({
+  ...unknown(`${endpoint} does not answer: ${detail}`, `ApiVersions from ${endpoint}`),
+  ...(timedOut && { code: 'timeout' }),
+})
 
 /** `own`: the broker's own answers. `other`: that of another broker at one of its addresses. */
 const checkReachable = (own: readonly BrokerPing[], other: BrokerPing | undefined): Known<boolean> => {

@@ -130,7 +130,15 @@ const readPings = async (
   if (endpoints.length === 0 || !context.wants('brokers')) return []
   const pings = await readInWave(context, wave, 'ApiVersions', (signal) => context.ports.kafka.ping(endpoints, signal))
   if (pings.known) return pings.value
-  return endpoints.map((endpoint): BrokerPing => ({ endpoint, answer: 'silent', id: null, detail: pings.why }))
+  return endpoints.map(
+    (endpoint): BrokerPing => ({
+      endpoint,
+      answer: 'silent',
+      id: null,
+      detail: pings.why,
+      ...(pings.code === 'timeout' && { timedOut: true }),
+    }),
+  )
 }
 
 /** Asked as soon as Metadata has named the brokers. */

@@ -182,7 +182,7 @@ const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSi
   if (node.refusing?.cause === 'open-files' && node.state === 'running') appendLog(cluster, node, OPEN_FILES_LOG)
   if (node.state === 'paused' || node.refusing !== undefined || cluster.hooks.pingIsLost()) {
     await waitForClientTimeout(cluster, signal)
-    return { endpoint, answer: 'silent', id: null, detail: 'no answer to ApiVersions in time' }
+    return { endpoint, answer: 'silent', id: null, detail: 'no answer to ApiVersions in time', timedOut: true }
   }
   return { endpoint, answer: 'ready', id: node.id, detail: 'answered ApiVersions' }
 }

@@ -29,6 +29,7 @@ import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
 import { createSurveyTaker } from '../../survey/observe.ts'
+import { withWaitForSlowBrokers } from '../../survey/slow-brokers.ts'
 import { type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
@@ -309,11 +310,15 @@ export const composeWorld = async (
   }
   // The first survey gets less time: the search for addresses is part of the same wait.
   const firstDeadline = surveyTimeout - Math.max(0, clock.monotonic() - began - ADDRESS_LOOKUP_TIME.usual)
-  const observe: SurveyTaker = createSurveyTaker(withoutStoppedMirrors(ports, settings), {
-    ...surveySettings,
-    deadline: surveyTimeout,
-    firstDeadline,
-  })
+  const observeWith = (reader: ReadPorts['kafka'], more = {}): SurveyTaker =>
+    createSurveyTaker(withoutStoppedMirrors({ ...ports, kafka: reader }, settings), {
+      ...surveySettings,
+      deadline: surveyTimeout,
+      ...more,
+    })
+  const slowReader = pickKafkaReader(backupKafka)
+  const slow = { clock, kafka: slowReader, observe: observeWith(slowReader) }
+  const observe = withWaitForSlowBrokers(observeWith(ports.kafka, { firstDeadline }), slow, surveyTimeout)
   const write =
     access === 'read'
       ? null

@@ -2,7 +2,7 @@
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Everything else is unknown.
 import { isFullVolume } from '../../model/disks.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, type ManualRepair, type NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
 import {
@@ -201,6 +201,8 @@ const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNod
     const unreadable = describeMissingNodeState(broker, node)
     if (isUnregistered(survey, broker) && !isKnownTrue(broker.reachable))
       return { status: 'down', because: `${name} is not registered and does not answer` }
+    if (isKnownTrue(broker.registered) && isUnknownBecause(broker.reachable, 'timeout'))
+      return { status: 'unknown', because: `${name} is registered, but gave no answer before the timeout` }
     return { status: 'unknown', because: `${name}: the platform does not report its state (${unreadable})` }
   }
   if (node.state.value === 'paused')

@@ -1,6 +1,7 @@
 // The diagnosis `unknown`: why kdr cannot judge a cluster, and how to make the missing information readable.
 import { DOCTOR_HINT } from '../../engine/approval.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseLongerTimeout, kdr } from '../../model/kdr-command.ts'
+import { isUnknownBecause } from '../../model/known.ts'
 import type { Diagnosis, DiagnosisClue, Survey } from '../../model/survey.ts'
 import type { DiagnosisFacts } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
@@ -70,8 +71,6 @@ const findAccessHint = ({
   transactions,
 }: Survey): string => {
   if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return adviseWithoutNodes()
-  if (!brokers.known && brokers.hint === undefined && brokers.code === 'timeout')
-    return `on a busy machine or platform, add --timeout 1m; ${DOCTOR_HINT}`
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
     : []
@@ -91,7 +90,8 @@ const findAccessHint = ({
     connect,
     transactions,
   ]
-  return readings.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? DOCTOR_HINT
+  const hint = readings.flatMap((each) => (each.known ? [] : [each.hint])).find((each) => each !== undefined)
+  return hint ?? (readings.some((each) => isUnknownBecause(each, 'timeout')) ? adviseLongerTimeout() : DOCTOR_HINT)
 }
 
 /** Why kdr cannot judge anything; null: it can. */

@@ -687,7 +687,7 @@ it('names the recovery for a namespace without nodes, but leaves the verdict unk
 
 it('names --timeout if the time ran out before the brokers were listed', () => {
   const brokers = unknownBecause('timeout', 'no answer within 1.3 s', 'test')
-  expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toContain('--timeout 1m')
+  expect(diagnoseCluster({ ...makeHealthySurvey('kraft'), brokers }).instead).toBe('kdr diagnose --timeout 30s')
 })
 
 it('names the cluster in a recovery also if the survey has no name, as for a deleted namespace', () => {

@@ -22,6 +22,7 @@ const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   if (code === 'closed') throw error
   if (code === 'authentication-failed' || lacksCredentials(error))
     return { endpoint, answer: 'ready', id: null, detail }
+  if (code === 'broker-silent') return { endpoint, answer: 'silent', id: null, detail, timedOut: true }
   return { endpoint, answer: code === 'broker-refused' ? 'refused' : 'silent', id: null, detail }
 }
 

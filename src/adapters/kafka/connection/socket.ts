@@ -2,7 +2,7 @@
 import type { Duplex } from 'node:stream'
 import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import { kdr } from '../../../model/kdr-command.ts'
+import { adviseLongerTimeout, kdr } from '../../../model/kdr-command.ts'
 import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
 import type { KafkajsSocketFactory } from './kafkajs.ts'
 
@@ -70,9 +70,10 @@ export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], prob
   const hint = problem?.hint ?? failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
   const why = failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)
   const parts = compact([problem?.message, problem?.exit !== 'usage' && `no broker answered: ${why}`])
+  const isSlow = failures.some(({ error }) => hasCode(error, 'broker-silent'))
   return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
-    hint: hint ?? `Check that the brokers run and can be reached: ${kdr('doctor')}`,
+    hint: hint ?? (isSlow ? adviseLongerTimeout() : `Check that the brokers run and can be reached: ${kdr('doctor')}`),
   })
 }
 

@@ -1,0 +1,58 @@
+// A broker that stands still for a few seconds is not dead.
+import { expect, it } from 'vitest'
+import { unknown } from '../../src/model/known.ts'
+import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import type { KafkaReader } from '../../src/ports/kafka.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
+import { projectNode } from '../../src/survey/projection.ts'
+import { withWaitForSlowBrokers } from '../../src/survey/slow-brokers.ts'
+import { type Millis, seconds } from '../../src/units.ts'
+import { openSimulation } from './harness.ts'
+import { signal } from './restore-setup.ts'
+
+const TIMEOUT_MS = seconds(8)
+
+/** Broker 2 answers no ping for so long. */
+const openPaused = (pause: Millis) => {
+  const { ports, endpoints, clock } = openSimulation({ mode: 'kraft' })
+  const resumesAt = clock.monotonic() + pause
+  const connect = (requestTimeout: Millis) => {
+    const ping: KafkaReader['ping'] = async (asked, limit) => {
+      const pings = await ports.kafka.ping(asked, limit)
+      const wait = pings.some(({ id }) => id === 2) ? Math.max(0, resumesAt - clock.monotonic()) : 0
+      await clock.sleep(Math.min(wait, requestTimeout), limit)
+      const silence = { answer: 'silent', id: null, timedOut: true } as const
+      return pings.map((each) => (each.id === 2 && wait > requestTimeout ? { ...each, ...silence } : each))
+    }
+    const kafka = { ...ports.kafka, ping }
+    return {
+      clock,
+      kafka,
+      observe: createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: TIMEOUT_MS }),
+    }
+  }
+  const observe = withWaitForSlowBrokers(connect(seconds(2)).observe, connect(seconds(6)), TIMEOUT_MS)
+  return async () => {
+    const began = clock.monotonic()
+    return { now: await observe(DIAGNOSIS_ASPECTS, null, signal), took: clock.monotonic() - began }
+  }
+}
+
+it.each([3, 5, 7])('a pause of %i s leaves the cluster healthy', async (length) => {
+  expect(diagnoseCluster((await openPaused(seconds(length))()).now).verdict).toBe('healthy')
+})
+
+it('waits once for a broker that stays silent, and advises a longer timeout', async () => {
+  const survey = openPaused(seconds(60))
+  const { now, took } = await survey()
+  expect(Math.round(took / 1000)).toBe(8)
+  expect((await survey()).took).toBeLessThan(seconds(3))
+  expect(diagnoseCluster(projectNode(now, 'kafka2', { state: unknown('there is no platform', 'test') }))).toMatchObject(
+    {
+      verdict: 'unknown',
+      because: expect.stringContaining('is registered, but gave no answer'),
+      instead: 'kdr diagnose --timeout 30s',
+    },
+  )
+})

@@ -26,7 +26,7 @@ const SLOW_FILES = take(
   // They start kdr or other programs many times.
   'bundle/*',
   'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion|*/policies)',
-  'unit/cli/commands/(config/command-config|config/own-steps|runs/simulated)',
+  'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
   'unit/model/memory-heap-growth',
   // They write or damage many archives.

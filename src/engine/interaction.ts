@@ -93,6 +93,8 @@ export type SurveyTaker = ReturnType<typeof createSurveyTaker>
 export interface RehearsalDeps<Options> {
   /** The operator reads the end of this rehearsal: after a refusal, the diagnosis gives the advice. */
   readonly isDryRun?: boolean
+  /** The failure in its surveys is only assumed: a refusal within the plan is part of the preview. */
+  readonly assumesFailure?: boolean
   readonly scenario: Runbook<Options>
   readonly options: Options
   readonly ports: ReadPorts

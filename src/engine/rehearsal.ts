@@ -7,7 +7,6 @@ import type { Survey } from '../model/survey.ts'
 import { buildVerdict } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
-import { isProjected } from '../survey/projection.ts'
 import { formatInstant } from '../units.ts'
 import { adviseAfterRefusal } from './advice.ts'
 import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
@@ -113,11 +112,11 @@ export const rehearse = async <Options>(
   )
   const parts = withOwnSteps(deps.scenario.steps(deps.options as never), deps.ownSteps)
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
-  const { halt, lacksData, changes, endsAt } = rehearsal
-  const { outcome, exit, message: why, hint: own, verdict } = halt ?? REHEARSED
+  const { lacksData, changes, endsAt } = rehearsal
+  const { outcome, exit, message: why, hint: own, verdict } = judgeRehearsal(rehearsal)
   // After an assumed failure, the diagnosis would name the recovery of nodes that are healthy.
-  const isAssumed = memory.last !== null && isProjected(memory.last)
-  const hint = deps.isDryRun && outcome === 'refused' && !isAssumed ? await adviseAfterRefusal(deps, live, own) : own
+  const hint =
+    deps.isDryRun && outcome === 'refused' && !deps.assumesFailure ? await adviseAfterRefusal(deps, live, own) : own
   if (deps.isDryRun) showSummary(rehearsal)
   show({
     type: 'run.finished',
@@ -146,11 +145,24 @@ export const rehearse = async <Options>(
   }
 }
 
+const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState) => {
+  if (halt === null) return REHEARSED
+  if (!deps.assumesFailure || isOver || halt.outcome !== 'refused') return halt
+  const detail = `in this failure, a person would have to help: ${halt.message}`
+  return { ...REHEARSED, message: `${REHEARSED.message}; ${detail}`, verdict: buildVerdict({ detail }) }
+}
+
 const showSummary = ({ deps, memory, changes, unlikely, endsAt, isOver, show }: RehearsalState): void => {
   const planned = changes.filter((change) => !unlikely.includes(change))
   if (planned.length > 0) show(toPlanEvent({ done: 0, changes: planned, endsAt }))
   const { id, isOwnCommand } = deps.scenario
-  if (!isOver || isOwnCommand === undefined || memory.last === null || deps.diagnose(memory.last).verdict !== 'healthy')
+  if (
+    !isOver ||
+    deps.assumesFailure ||
+    isOwnCommand === undefined ||
+    memory.last === null ||
+    deps.diagnose(memory.last).verdict !== 'healthy'
+  )
     return
   const text =
     `nothing is broken. Add --assume-failure to see the plan for this failure. ` +
@@ -189,10 +201,13 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
         branch: branch.id,
         when: branch.when,
       })
-      const count = rehearsal.changes.length
+      const [count, endsAt] = [rehearsal.changes.length, rehearsal.endsAt]
       await walkBranch(branch)
       if (taken) after = rehearsal.projected
-      else if ('branch' in picked) rehearsal.unlikely.push(...rehearsal.changes.slice(count))
+      else if ('branch' in picked) {
+        rehearsal.unlikely.push(...rehearsal.changes.slice(count))
+        if (rehearsal.halt === null) rehearsal.endsAt = endsAt
+      }
     }
     rehearsal.projected = after
   },

@@ -141,10 +141,10 @@ export interface Scenario {
   /** Its rules in the diagnosis table; empty: only the operator can choose this scenario. */
   readonly diagnosis: readonly DiagnosisRule[]
   /**
-   * The cluster with this disaster, for the printed page; null: too little of the cluster is known. `broker` is the one
-   * that fails.
+   * The cluster with this disaster, for the printed page and for --assume-failure; null: too little of the cluster is
+   * known. `broker` is the one that fails, and `name` that of the topic or group.
    */
-  readonly example: (now: Survey, broker: number | null) => ProjectedDisaster | null
+  readonly example: (now: Survey, broker: number | null, name?: string) => ProjectedDisaster | null
   /** The permissions on the platform that it may need, depending on the options. */
   readonly need: (options: RecoveryOptions) => PermissionScope
   /** It rebuilds the cluster: its options have `rebuild`, and `--gone` also names nodes. */

@@ -1,6 +1,6 @@
 // Projects a disaster, or the rebuild after one, onto the survey of a real cluster: for the rehearsal on a printed page
 // and for dry runs. kdr changes nothing on the cluster itself.
-import { unknown, valueOr } from '../model/known.ts'
+import { mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeRole } from '../model/node.ts'
 import { formatPartition, type PartitionRow, PartitionTable } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
@@ -14,10 +14,14 @@ import {
 import {
   asProjected,
   PROJECTED_SOURCE,
+  projectAccessAndGroups,
+  projectBroker,
   projectBrokerDown,
   projectNode,
   projectPart,
   projectQuorumNodeUp,
+  projectRegistry,
+  projectTopics,
   projectVolumes,
   RUNNING_NODE,
 } from './projection.ts'
@@ -35,6 +39,8 @@ const STOPPED_NODE: Partial<ClusterNode> = {
   uid: asProjected(null),
   startedAt: asProjected(null),
   waiting: asProjected(null),
+  lastExit: asProjected({ code: null, signal: 'SIGKILL', oomKilled: false }),
+  signals: asProjected([]),
 }
 
 const projectNodesStopped = (survey: Survey, names: readonly string[]): Survey =>
@@ -72,7 +78,9 @@ export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null => {
     view.kind === 'zookeeper'
       ? projectEnsembleLost(view)
       : { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
-  const now = projectPart(projectNodesStopped(survey, names), 'brokers', (all) =>
+  const combined = listSurveyedBrokerIds(survey).filter((id) => names.includes(findBrokerNode(survey, id)?.name ?? ''))
+  const silent = combined.reduce((each, id) => projectBroker(each, id, { reachable: asProjected(false) }), survey)
+  const now = projectPart(projectNodesStopped(silent, names), 'brokers', (all) =>
     all.map((broker) => ({ ...broker, registered: QUORUM_LOST })),
   )
   return { survey: { ...now, coordination: asProjected(lost) }, description: `as if ${names.join(', ')} had failed` }
@@ -115,10 +123,36 @@ export const projectThrottleLeft = (survey: Survey): ProjectedDisaster | null =>
 
 export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null => {
   const names = listNodeNames(survey, 'schema-registry')
-  return names.length === 0
-    ? null
-    : { survey: projectNodesStopped(survey, names), description: `as if ${names.join(', ')} had failed` }
+  const stopped = projectRegistry(projectNodesStopped(survey, names), (view) => ({
+    ...view,
+    instances: view.instances.map((instance) => ({ ...instance, reads: asProjected(false) })),
+    identities: asProjected([]),
+    leader: asProjected(null),
+  }))
+  return names.length === 0 ? null : { survey: stopped, description: `as if ${names.join(', ')} had failed` }
 }
+
+export const projectTopicDeleted = (survey: Survey, name = 'a topic'): ProjectedDisaster => ({
+  survey: projectTopics(
+    projectPart(survey, 'partitions', (table) =>
+      PartitionTable.of(
+        table.topics.filter((topic) => topic.name !== name),
+        [...table.rows()].filter(({ topic }) => topic !== name),
+      ),
+    ),
+    [{ name, partitions: 0, replicationFactor: 0 }],
+    () => null,
+  ),
+  description: `as if ${name} had been deleted`,
+})
+
+export const projectGroupDeleted = (survey: Survey, name = 'a group'): ProjectedDisaster => ({
+  survey: projectAccessAndGroups(survey, (rights) => ({
+    ...rights,
+    groups: mapKnown(rights.groups, (all) => new Map([...all].filter(([group]) => group !== name))),
+  })),
+  description: `as if ${name} had lost its offsets`,
+})
 
 /** All nodes with every disk. A disk that is not marked as lost could still have its data. */
 export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null => {
@@ -129,7 +163,11 @@ export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null 
     (now, node) => projectNode(now, node.name, { ...STOPPED_NODE, volumes: projectVolumes(node, 'gone') }),
     quorum.survey,
   )
-  return { survey: lost, description: 'as if every node were lost with its disk' }
+  const changes = nodes.map(({ name }) => ({ what: `node ${name}`, change: 'create' as const, diff: [] }))
+  return {
+    survey: projectPart(lost, 'deployment', (plan) => ({ ...plan, changes })),
+    description: 'as if every node were lost with its disk',
+  }
 }
 
 // The survey of a rebuilt cluster: every node runs, and there are no topics.

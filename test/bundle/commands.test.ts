@@ -107,6 +107,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['show partitions --offline', 0, '# Stuck partitions'],
   ['show zookeeper --offline', 0, '# ZooKeeper'],
   [`recover single-broker ${CONFIG} --cluster managed`, 5, 'do the steps by hand'],
+  [`recover complete-loss ${CONFIG} --cluster managed --dry-run --assume-failure`, 0, 'SIMULATED CLUSTER'],
   [`recover complete-loss ${CONFIG} --backup full_backup_20261226_022437 --dry-run`, 5, 'Complete cluster loss'],
   [`recover schema-registry ${CONFIG} --schemas survey.json --dry-run`, 21, 'is not a schema manifest'],
   [`verify ${CONFIG}`, 1, 'kafka1 is stopped'],

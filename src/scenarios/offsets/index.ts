@@ -1,6 +1,8 @@
 // The offsets of a consumer group were reset or deleted by mistake. Its topics are intact, and kdr does not touch them.
+
 import { phase } from '../../engine/step.ts'
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
+import { projectGroupDeleted } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 
@@ -26,7 +28,7 @@ export const offsetsScenario: Scenario = {
     '--group billing --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: [],
-  example: (survey) => ({ survey, description: 'as if the offsets of a group had been reset' }),
+  example: (now, _, name) => projectGroupDeleted(now, name),
   need: () => 'look',
   aspects: ['contents', 'rights', 'clients'],
   drill: { faults: { 'reset-offsets': { prepares: 'offsets' } }, usual: 'reset-offsets' },

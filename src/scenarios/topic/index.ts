@@ -1,4 +1,5 @@
 // One topic was deleted, deleted and created again by a client, or filled with bad records. The cluster is healthy.
+import { projectTopicDeleted } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
 
@@ -24,7 +25,7 @@ export const topicScenario: Scenario = {
     'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: [],
-  example: (survey) => ({ survey, description: 'as if a topic had been deleted' }),
+  example: (now, _, name) => projectTopicDeleted(now, name),
   need: () => 'look',
   aspects: ['contents', 'rights', 'clients', 'declarations'],
   drill: {

@@ -17,6 +17,7 @@ import {
 import { buildRehearsalDeps, buildRunDeps, openRunSession } from '../../run/session.ts'
 import type { Terminal } from '../../terminal.ts'
 import { openLocalFileReader, openWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
 import { spec } from './spec.ts'
 
 export { spec }
@@ -46,7 +47,8 @@ const readSnapshotFlag = async (named: string | undefined): Promise<RecoveryOpti
   return { paths, sha256 }
 }
 
-export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
+/** `assumed`: the world of --assume-failure. */
+const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<ExitName> => {
   const { dryRun = false, schemas, snapshot, backup } = invocation.options
   const entry = resolveScenario(invocation.args[0])
   // Checks the flags before the survey, so that a typing error fails at once.
@@ -70,7 +72,7 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     schemas: await readSchemasFlag(schemas, invocation.terminal),
     snapshot: await readSnapshotFlag(snapshot),
   }
-  const world = await openWorld(invocation, dryRun ? 'read' : 'write')
+  const world = assumed ?? (await openWorld(invocation, dryRun ? 'read' : 'write'))
   if (world.settings.platform.kind === 'none' && entry.subject === undefined)
     return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
   const report = await openScenarioReport(invocation, entry)
@@ -88,7 +90,8 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     return await withScenarioRunbook(invocation, world, { entry, options }, async (scenario) => {
       if (dryRun) {
         const { rehearse } = await import('../../../engine/rehearsal.ts')
-        return session.finish(await rehearse(buildRehearsalDeps(invocation, world, session, scenario, options)))
+        const deps = buildRehearsalDeps(invocation, world, session, scenario, options)
+        return session.finish(await rehearse({ ...deps, assumesFailure: assumed !== undefined }))
       }
       const { executeRun } = await import('../../../engine/runner.ts')
       const result = await executeRun(
@@ -100,4 +103,12 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
     session.close()
     await world.close()
   }
+}
+
+export const run = async (given: RecoverInvocation): Promise<ExitName> => {
+  if (!given.options.assumeFailure) return recover(given)
+  if (!given.options.dryRun) throw usageError('--assume-failure applies to a dry run only', 'add --dry-run')
+  const { assumeFailure } = await import('./assume-failure.ts')
+  const { invocation, world } = await assumeFailure(given, resolveScenario(given.args[0]))
+  return recover(invocation, { ...world, close: async () => {} }).finally(world.close)
 }

@@ -48,6 +48,7 @@ const SCENARIO_FLAGS = {
 
 const SHARED_FLAGS = {
   ...DRY_RUN_FLAG,
+  '--assume-failure': 'with --dry-run: show the plan as if this failure had happened',
   ...STORE_FLAG,
   ...groupFlags('Approvals and the journal:', APPROVAL_FLAGS),
   ...groupFlags('A cluster without a configuration:', CLUSTER_FLAGS),
@@ -96,6 +97,7 @@ export const spec = defineCommand({
     ].join('\n'),
   examples: [
     'kdr recover single-broker --cluster prod --dry-run',
+    'kdr recover multi-broker --cluster prod --dry-run --assume-failure',
     'kdr recover multi-broker --cluster prod',
     'kdr recover complete-loss --namespace kafka --store s3://backups/kafka',
     'kdr recover topic orders --cluster prod --to-time 2026-11-23T03:15:00Z',

@@ -1,0 +1,92 @@
+// kdr recover --dry-run --assume-failure: the world of a dry run on a day when nothing is broken. Its surveys are those
+// of the real cluster, with the scenario's example of a failure put in. A simulated cluster stands in where that cannot work.
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { unique } from '../../../collections.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
+import { kdr } from '../../../model/kdr-command.ts'
+import { isKnownAs } from '../../../model/known.ts'
+import { STANDARD_ASPECTS, type Survey } from '../../../model/survey.ts'
+import type { Scenario } from '../../../scenarios/scenario.ts'
+import { VERSION } from '../../../version.ts'
+import type { InvocationOf } from '../../invocation.ts'
+import { printWrapped } from '../../output/text.ts'
+import { chooseStoreByLocation, withStore } from '../../wiring/backup-store.ts'
+import { listAllClusters } from '../../wiring/cluster-discovery.ts'
+import { openSimulatedWorld } from '../../wiring/labs.ts'
+import { openLabLookup, openLocalState, openWorld } from '../../wiring/world.ts'
+import type { World } from '../../wiring/world-type.ts'
+import type { spec } from './spec.ts'
+
+interface AssumedFailure {
+  /** For the simulated cluster, it names the store of that cluster. */
+  readonly invocation: InvocationOf<typeof spec>
+  readonly world: World
+}
+
+const needsRegistry = ({ drill }: Scenario): boolean => drill.services?.includes('schema-registry') === true
+
+/** With a topic and a group under the names that the operator gave, and with a backup of them. */
+const openStandIn = async (given: AssumedFailure['invocation'], entry: Scenario): Promise<AssumedFailure> => {
+  const { clock, actor } = await openLocalState(given.env)
+  const { signal } = given.interruption
+  const options = { seed: 1, mode: 'zookeeper', cluster: 'simulated', begins: clock.now() } as const
+  const { world, write } = await openSimulatedWorld({ ...options, registries: needsRegistry(entry) ? 2 : 0 })
+  if (entry.rebuilds !== true && entry.subject === undefined) return { invocation: given, world }
+  const at = { topic: given.args[1] ?? 'payments', partition: 0 }
+  await write.restore.createTopics([{ name: at.topic, partitions: 1, replicationFactor: 3, configs: {} }], signal)
+  await write.kafka.append(at, [{ key: null, value: Buffer.from('example') }], signal)
+  const position = { ...at, offset: 1n, leaderEpoch: -1, metadata: '' }
+  await write.restore.commitOffsets(given.options.group ?? 'billing', [position], signal)
+  const { createDrillBackup } = await import('../../../drill/prepare.ts')
+  const folder = mkdtempSync(join(tmpdir(), 'kdr-simulated-'))
+  const invocation = { ...given, options: { ...given.options, store: folder } }
+  const deps = { ports: world.ports, interrupt: given.interruption, actor }
+  await withStore(chooseStoreByLocation(invocation, folder), (store) =>
+    createDrillBackup(deps, { kdrVersion: VERSION }, { type: 'full', topics: ['*'], store }),
+  )
+  return { invocation, world: { ...world, close: async () => rmSync(folder, { recursive: true, force: true }) } }
+}
+
+/** A string: why the simulated cluster stands in. */
+const openRealCluster = async (invocation: AssumedFailure['invocation'], entry: Scenario): Promise<World | string> => {
+  const world = await openWorld(invocation, 'read').catch(async (error: unknown) => {
+    if (!hasCode(error, 'no-cluster')) throw error
+    if ((await listAllClusters(invocation, await openLabLookup(invocation.env))).clusters.length > 0) throw error
+    return null
+  })
+  if (world === null) return 'kdr found no cluster'
+  const giveUp = (why: string) => world.close().then(() => why)
+  if (world.settings.platform.kind === 'none' && entry.subject === undefined)
+    return giveUp(`kdr knows no platform of ${world.name}, so it could not recover it`)
+  if (!needsRegistry(entry)) return world
+  const { registry } = await world.observe(STANDARD_ASPECTS, null, invocation.interruption.signal)
+  return isKnownAs(registry, null) ? giveUp(`${world.name} has no Schema Registry`) : world
+}
+
+/** Its surveys throw `nothing-seen` if the cluster does not show what would fail. */
+export const assumeFailure = async (given: AssumedFailure['invocation'], entry: Scenario): Promise<AssumedFailure> => {
+  const { terminal, options, args } = given
+  const announce = (text: string) => printWrapped(terminal, text, terminal.format === 'text' ? 'out' : 'err')
+  const real = await openRealCluster(given, entry)
+  if (typeof real === 'string') announce(`SIMULATED CLUSTER: ${real}.`)
+  const { invocation, world } =
+    typeof real === 'string' ? await openStandIn(given, entry) : { invocation: given, world: real }
+  let isAnnounced = false
+  const project = (now: Survey): Survey => {
+    const example = entry.example(now, options.broker ?? null, args[1] ?? options.group)
+    if (example === null)
+      throw new KdrError(`kdr could not see enough of ${world.name} to assume this failure`, {
+        code: 'nothing-seen',
+        exit: 'unknown',
+        hint: kdr('diagnose'),
+      })
+    if (!isAnnounced) announce(`ASSUMED FAILURE: this is the plan ${example.description}.`)
+    isAnnounced = true
+    return example.survey
+  }
+  const observe: World['observe'] = async (aspects, _base, ...rest) =>
+    project(await world.observe(unique([...STANDARD_ASPECTS, ...(entry.aspects ?? []), ...aspects]), null, ...rest))
+  return { invocation, world: { ...world, observe, write: null } }
+}

@@ -1,0 +1,29 @@
+// Dry runs on a day when nothing is broken, and on a machine without a cluster.
+import { afterAll, expect, it } from 'vitest'
+import { createKdrRunner } from '../../../../helpers/kdr.ts'
+
+const kdr = createKdrRunner()
+afterAll(kdr.remove)
+
+it.each([
+  ['single-broker --broker 2', /restart +start kafka2/],
+  ['multi-broker', /start kafka2.*start kafka3|start kafka3.*start kafka2/s],
+  ['zookeeper', /start zk1.*start zk3/s],
+  ['schema-registry', /start registry1/],
+  ['complete-loss', /lose-data +restore.*apply.*load/s],
+  ['disk-full', /a\sperson\s+would\s+have\s+to\s+help/],
+  ['partitions', /remove the replication throttle/],
+  ['topic invoices', /create 1 topic: invoices/],
+  ['offsets --group audit', /set 1 offset of group audit/],
+])('%s has a plan on the simulated cluster', async (words, plan) => {
+  const { code, out, err } = await kdr(['recover', ...words.split(' '), '--dry-run', '--assume-failure'])
+  expect(code, out + err).toBe(0)
+  expect(out).toMatch(/^SIMULATED CLUSTER.*ASSUMED FAILURE/s)
+  expect(out.split('\nPlan: ')[1]).toMatch(plan)
+  expect(out.includes('cannot plan further'), out).toBe(words === 'disk-full')
+})
+
+it('never assumes a failure in a real run, nor simulates a cluster whose name is mistyped', async () => {
+  for (const more of [[], ['--dry-run', '--cluster', 'prdo']])
+    expect(await kdr(['recover', 'single-broker', '--assume-failure', ...more])).toMatchObject({ code: 2, out: '' })
+})

@@ -94,12 +94,15 @@ const toTimeoutResult = (progress: StepProgress, deadline: Millis): StepWaitResu
   return { result: progress.state === 'unknown' ? 'unknown' : 'deadline', why }
 }
 
+const STALE_ESTIMATE_MS: Millis = 30_000
+
 /**
  * Estimates the remaining time from the rate since counting began; null before the first progress. The finer count
- * gives a better estimate.
+ * gives a better estimate. There is none while the count stands still.
  */
 const createEtaEstimator = (start: Millis) => {
   let first: { readonly done: number; readonly fine: boolean; readonly at: Millis } | null = null
+  let last = { done: 0, at: start }
   return ({ measure, left, remaining }: StepProgress, now: Millis): Millis | null => {
     if (remaining !== undefined) return remaining
     const fine = left !== undefined
@@ -107,6 +110,8 @@ const createEtaEstimator = (start: Millis) => {
     if (counted === undefined) return null
     if (first === null || fine !== first.fine || counted.done < first.done)
       first = { done: counted.done, fine, at: now }
+    if (counted.done !== last.done) last = { done: counted.done, at: now }
+    if (now - last.at > STALE_ESTIMATE_MS) return null
     const moved = counted.done - first.done
     const took = now - first.at
     return moved > 0 && took > 0 && now > start ? Math.round(((counted.total - counted.done) * took) / moved) : null

@@ -284,7 +284,13 @@ export const createStallDetector = (isSuspected: boolean): ((now: Survey) => rea
     const stalled = new Set(stalls)
     const waiting = all
       .filter((stall) => !stalled.has(stall) && stall.cause !== 'throttle' && standsStill(stall, slow))
-      .map((stall) => ({ ...stall, instead: stall.instead ?? `broker ${stall.broker} still copies other partitions` }))
+      .map(
+        (stall): ReplicaStall => ({
+          ...stall,
+          cause: isHopeless(stall) ? 'unexplained' : stall.cause,
+          instead: stall.instead ?? `broker ${stall.broker} still copies other partitions`,
+        }),
+      )
     last = { lagging: now.lagging, stalls: [...stalls, ...waiting] }
     return last.stalls
   }

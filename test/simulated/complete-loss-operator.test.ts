@@ -1,6 +1,7 @@
 // A cluster that an operator builds: it starts on kept volumes without a restore, and may come back with empty topics.
 import { expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
+import { known } from '../../src/model/known.ts'
 import type { DeploymentPlan } from '../../src/model/rebuild.ts'
 import type { RebuildReader } from '../../src/ports/platform.ts'
 import { seconds } from '../../src/units.ts'
@@ -76,3 +77,21 @@ it.each([
     expect(result.outcome, result.why).toBe(outcome)
   },
 )
+
+it.each([
+  [[], { outcome: 'refused', hint: expect.stringContaining('scale it') }],
+  [['OWNER'], { outcome: 'recovered' }],
+] as const)('with a Connect that only the operator scales, and forced guards %j', async (force, expected) => {
+  const setup = await openLostCluster(CLUSTER)
+  const reader = setup.simulation.ports.platform.rebuild as RebuildReader
+  const { applications } = reader
+  const owner = known({ name: 'Strimzi', minds: 'spec', instead: '', pause: 'scale it' } as const, 'test')
+  const connect = { name: 'kafkaconnect/c', version: '', replicas: 1, ready: known(1, 'test'), held: null, because: '' }
+  reader.applications = async (...given) => [
+    ...(await applications(...given)),
+    { ...connect, role: 'application', owner, isUnscalable: true },
+  ]
+  const { deps } = composeRebuild(setup, { applications: [] })
+  const { outcome, hint, why } = await startRun({ ...deps, force })
+  expect({ outcome, hint }, why).toMatchObject(expected)
+})

@@ -32,7 +32,11 @@ export interface FoundApplications {
 const findSurveyedApplication = ({ applications }: Survey, name: string): KafkaApplication | undefined =>
   valueOr(applications, []).find((each) => each.name === name)
 
-const isScaledUp = (now: Survey, name: string): boolean => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0
+/** If the guard is forced for an application that kdr cannot scale, it keeps running. */
+const isScalable = (now: Survey, name: string): boolean => findSurveyedApplication(now, name)?.isUnscalable !== true
+
+const isScaledUp = (now: Survey, name: string): boolean =>
+  isScalable(now, name) && (findSurveyedApplication(now, name)?.replicas ?? 0) > 0
 
 /** The count that kdr stored when it stopped the application takes precedence. */
 const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | null =>
@@ -101,6 +105,7 @@ export const findApplicationSkipReason = (now: Survey, found: Decision<FoundAppl
 
 interface StopApplicationsTarget {
   readonly applications: readonly Pick<KafkaApplication, 'name' | 'version' | 'replicas'>[]
+  readonly unscalable: readonly string[]
 }
 
 type ScaledApplications = readonly Pick<KafkaApplication, 'name' | 'replicas'>[]
@@ -140,10 +145,11 @@ const checkApplicationsStopped = (now: Survey, { applications }: StopApplication
     return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
   const running = applications.filter(({ name }) => {
     const ready = findSurveyedApplication(now, name)?.ready
-    return ready?.known === true && ready.value > 0
+    return isScalable(now, name) && ready?.known === true && ready.value > 0
   })
+  const stopped = applications.filter(({ name }) => isScalable(now, name))
   return running.length === 0
-    ? { state: 'done', detail: `${plural(applications.length, 'application')} stopped` }
+    ? { state: 'done', detail: `${plural(stopped.length, 'application')} stopped` }
     : { state: 'under-way', detail: `${joinTruncated(running.map(({ name }) => name))} is still stopping` }
 }
 
@@ -167,15 +173,24 @@ export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value
       // Producers stop first, and the applications that others need stop last.
       const running = applications.value.filter(({ name, replicas }) => names.has(name) && replicas > 0).reverse()
       if (running.length === 0) return { nothing: 'no application runs' }
-      return { target: { applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })) } }
+      return {
+        target: {
+          applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })),
+          unscalable: running.flatMap(({ name, isUnscalable }) => (isUnscalable ? [name] : [])),
+        },
+      }
     },
-    preview: ({ applications }) => ({
+    preview: ({ applications, unscalable }) => ({
       sentence: `stop ${describeReplicas(applications)}`,
-      changes: ['they start again once the records are back, with as many instances as now'],
+      changes: [
+        'they start again once the records are back, with as many instances as now',
+        ...unscalable.map((name) => `${name} keeps running: kdr cannot scale it`),
+      ],
     }),
-    act: async (world, { applications }, signal) => {
+    act: async (world, { applications, unscalable }, signal) => {
       const { builder } = world.change.platform
-      for (const application of applications) await builder?.hold(application, signal)
+      for (const application of applications)
+        if (!unscalable.includes(application.name)) await builder?.hold(application, signal)
     },
     expect: (now, { applications }) =>
       applications.reduce(

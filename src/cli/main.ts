@@ -98,7 +98,10 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
     terminal = openTerminal(globals, resolveOutputFormat(globals, formats, getCommandPath(command), host.env), host)
     const args = command.processedArgs.map(joinArgument)
     const invocation = { args, options, globals, terminal, env: host.env, interruption, program }
-    setCommandSelection({ ...pick(options, ['config', 'store', 'timeout']), cluster: readRequestedCluster(invocation) })
+    setCommandSelection({
+      ...pick(options, ['config', 'store', 'deployment', 'timeout']),
+      cluster: readRequestedCluster(invocation),
+    })
     exitCode = EXIT_CODES[await run(invocation)].code
   })
   // The subcommands of a group are made later, and inherit this.

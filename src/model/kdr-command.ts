@@ -8,7 +8,7 @@ import { shellQuote } from './escaping.ts'
  * `cluster`: all flags that name a cluster. `name`: only `--cluster`. `argument`: neither, if the command has an
  * argument, which names a run or a pair.
  */
-type Selector = 'cluster' | 'name' | 'argument' | 'config' | 'store' | 'timeout'
+type Selector = 'cluster' | 'name' | 'argument' | 'config' | 'store' | 'timeout' | 'deployment'
 
 const ON_CLUSTER: readonly Selector[] = ['cluster', 'config', 'store', 'timeout']
 const ON_STORE: readonly Selector[] = ['name', 'config', 'store']
@@ -16,8 +16,8 @@ const ON_PAIR: readonly Selector[] = ['argument', 'name', 'config', 'store', 'ti
 
 /** Every command, and the parts of the selection that it gets. */
 export const COMMAND_SELECTORS = {
-  diagnose: ON_CLUSTER,
-  recover: ON_CLUSTER,
+  diagnose: [...ON_CLUSTER, 'deployment'],
+  recover: [...ON_CLUSTER, 'deployment'],
   failover: ON_PAIR,
   failback: ON_PAIR,
   show: ['cluster', 'config', 'timeout'],
@@ -29,7 +29,7 @@ export const COMMAND_SELECTORS = {
   'runs show': ['config', 'store'],
   'runs report': ['argument', ...ON_STORE],
   'runs handover': ['argument', ...ON_STORE, 'timeout'],
-  'runs resume': ['argument', ...ON_CLUSTER],
+  'runs resume': ['argument', ...ON_CLUSTER, 'deployment'],
   'runs sync': ['config', 'store'],
   objectives: ['config', 'store'],
   contacts: ['name', 'config'],
@@ -82,6 +82,7 @@ export interface CommandSelection {
   readonly cluster?: SelectedCluster | undefined
   readonly config?: string | undefined
   readonly store?: string | undefined
+  readonly deployment?: readonly string[] | undefined
   readonly timeout?: Millis | undefined
 }
 
@@ -132,6 +133,7 @@ export const addSelection = (words: readonly string[], cluster = selection?.clus
     ...(at < 0 ? [...words, ...clusterFlags] : words.toSpliced(at, 2, ...clusterFlags)),
     ...flag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
     ...flag('store', selection?.store),
+    ...(selection?.deployment ?? []).flatMap((path) => flag('deployment', path)),
     ...flag('timeout', selection?.timeout === undefined ? undefined : formatTimeout(selection.timeout)),
   ]
 }

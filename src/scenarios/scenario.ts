@@ -3,7 +3,7 @@
 // does not compile.
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import { type RecoveryObjectives, type Runbook, type RunbookPart, UndecidedError } from '../engine/step.ts'
-import type { DiagnosisRule } from '../judgement/diagnosis/rules.ts'
+import type { ScenarioDiagnosis } from '../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
 import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
@@ -93,16 +93,7 @@ interface DrillExpectation {
 }
 
 /** Flags of `kdr recover` that only some scenarios have, in camel case. */
-export type ScenarioFlag =
-  | 'broker'
-  | 'gone'
-  | 'schemas'
-  | 'snapshot'
-  | 'backup'
-  | 'toTime'
-  | 'retainedOnly'
-  | 'deployment'
-  | 'group'
+export type ScenarioFlag = 'broker' | 'gone' | 'schemas' | 'snapshot' | 'backup' | 'toTime' | 'retainedOnly' | 'group'
 
 /** What the steps read apart from the cluster. */
 export interface ScenarioSources {
@@ -138,8 +129,8 @@ export interface Scenario {
   readonly flags: Readonly<Partial<Record<ScenarioFlag, string>>>
   /** Examples for its help: what follows `kdr recover ID`. */
   readonly usages: readonly string[]
-  /** Its rules in the diagnosis table; empty: only the operator can choose this scenario. */
-  readonly diagnosis: readonly DiagnosisRule[]
+  /** Its rules in the diagnosis table, and whether it applies; null: only the operator can choose this scenario. */
+  readonly diagnosis: ScenarioDiagnosis | null
   /**
    * The cluster with this disaster, for the printed page and for --assume-failure; null: too little of the cluster is
    * known. `broker` is the one that fails, and `name` that of the topic or group.

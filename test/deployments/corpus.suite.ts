@@ -62,7 +62,7 @@ const isHealthy = ({ out }: KdrResult): boolean => /^Verdict: +healthy$/m.test(o
 
 /** The arguments of the command after `Next:`; null: the advice is no command. */
 const readNextCommand = ({ out, err }: KdrResult): readonly string[] | null =>
-  /^Next: +kdr (.+)$/m.exec(`${out}\n${err}`)?.[1]?.split(' ') ?? null
+  /^Next:\s+kdr (.+)$/m.exec(`${out}\n${err}`)?.[1]?.split(' ') ?? null
 
 export const diagnoseUntil = async (
   running: RunningDeployment,
@@ -86,10 +86,10 @@ const expectHealthy = async (running: RunningDeployment): Promise<void> => {
 const changesCluster = ([command, action]: readonly string[]): boolean => command === 'recover' || action === 'resume'
 
 /** Only a rebuild may delete or lose anything. */
-const addAnswers = ({ cluster, rebuildFlags }: RunningDeployment, args: readonly string[]): readonly string[] => {
+const addAnswers = ({ cluster }: RunningDeployment, args: readonly string[]): readonly string[] => {
   if (!changesCluster(args)) return args
   if (args[1] !== 'complete-loss') return [...args, ...grantRecovery(cluster)]
-  return [...args, ...rebuildFlags, ...grantRecovery(cluster, 'delete', 'lose-data'), '--accept-loss', 'all']
+  return [...args, ...grantRecovery(cluster, 'delete', 'lose-data'), '--accept-loss', 'all']
 }
 
 /** Every command must succeed: a refusal means that the advice was wrong. */
@@ -140,7 +140,7 @@ export const testDeployment = <Running extends RunningDeployment>(
         const flags = needsBackup ? ['--store', store] : []
         if (needsBackup) expectExit(await runKdr(running, ['backup', 'create', ...running.flags, ...flags]), 0)
         await cause(running, deployment)
-        if (!includesRepair) await followNext(running, flags)
+        if (!includesRepair) await followNext(running, needsBackup ? [...flags, ...running.rebuildFlags] : [])
         expect([...(await running.consume())].sort()).toEqual([...written].sort())
         await expectHealthy(running)
         state = 'sound'

@@ -90,6 +90,26 @@ export const listNotChecked = (survey: Survey): readonly string[] =>
     ]),
   )
 
+/** A recovery that would refuse is not named: its reason becomes the advice, and the next failure gets its turn. */
+const diagnoseProblem = (
+  match: EvaluatedRule,
+  evaluated: readonly EvaluatedRule[],
+  facts: DiagnosisFacts,
+  table: DiagnosisTable,
+): Diagnosis => {
+  const diagnosis = buildProblemDiagnosis(match, evaluated, facts, table)
+  const layer = diagnosis.incidents.find(({ next }) => next === diagnosis.next)?.layer
+  const named = [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true)
+  const decide = table.decisions.get(named?.answer.scenario ?? named?.row.scenario ?? '')
+  if (named === undefined || decide === undefined) return diagnosis
+  const decision = decide(facts.survey, diagnosis, named.answer.brokers[0] ?? null)
+  if (!('blocked' in decision)) return diagnosis
+  const advice = compact([decision.blocked, decision.hint]).join('; ')
+  const amended = { ...named, answer: { ...named.answer, advice } }
+  const amend = (each: EvaluatedRule): EvaluatedRule => (each === named ? amended : each)
+  return diagnoseProblem(amend(match), evaluated.map(amend), facts, table)
+}
+
 const createRuleMatcher =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
@@ -106,13 +126,13 @@ const createRuleMatcher =
     const counterEvidence: DiagnosisClue[] = []
     for (const each of evaluated) {
       const { row, answer } = each
-      if (answer.holds === true) return buildProblemDiagnosis(each, evaluated, facts, table)
+      if (answer.holds === true) return diagnoseProblem(each, evaluated, facts, table)
       const doubt = `not known: ${answer.because}`
-      if (answer.holds === null)
-        return explainDenial(
-          buildUnknownDiagnosis(doubt, facts, [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)]),
-          survey,
-        )
+      if (answer.holds === null) {
+        const clues = [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)]
+        const open = buildUnknownDiagnosis(doubt, facts, clues)
+        return explainDenial({ ...open, instead: answer.advice ?? open.instead }, survey)
+      }
       counterEvidence.push(...answer.evidence)
       if (row === lastQuorumRule && migrating !== null && !migrating.known)
         return buildUnknownDiagnosis(

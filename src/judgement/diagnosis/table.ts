@@ -1,16 +1,28 @@
 // The diagnosis table: the rules of all scenarios and the rules that no scenario repairs, in the order in which the
 // diagnosis evaluates them.
 
-import { DEPENDENCY_LAYERS } from '../../model/survey.ts'
+import type { StepResolution } from '../../engine/step.ts'
+import { DEPENDENCY_LAYERS, type Diagnosis, type Survey } from '../../model/survey.ts'
 import { clientsAtRiskRule } from './at-risk.ts'
 import { rejectedSettingsRule } from './rejected-settings.ts'
 import type { DiagnosisRule, DiagnosisTableRule } from './rules.ts'
 import { applicationFailureRule, connectFailureRule } from './services.ts'
 
+/**
+ * Whether a scenario applies, by the function with which its first step decides. `broker`: the value of `--broker`.
+ * After `unknown`, a recovery looks again and reads more, so only `blocked` keeps the diagnosis from naming it.
+ */
+export type ScenarioDecision = (now: Survey, diagnosis: Diagnosis, broker: number | null) => StepResolution<unknown>
+
+export interface ScenarioDiagnosis {
+  readonly rules: readonly DiagnosisRule[]
+  readonly applies: ScenarioDecision
+}
+
 /** What the table needs of a scenario. */
 interface DiagnosableScenario {
   readonly id: string
-  readonly diagnosis: readonly DiagnosisRule[]
+  readonly diagnosis: ScenarioDiagnosis | null
   /** The scenario's flags by name. If it has `broker`, the advice names the broker. */
   readonly flags: object
 }
@@ -20,6 +32,8 @@ export interface DiagnosisTable {
   readonly rows: readonly DiagnosisTableRule[]
   /** Scenarios with the flag `--broker`. */
   readonly scenariosWithBrokerFlag: ReadonlySet<string>
+  /** By the scenario's id. */
+  readonly decisions: ReadonlyMap<string, ScenarioDecision>
 }
 
 /** First what stops Kafka, then what endangers it, then what depends on it. */
@@ -29,12 +43,13 @@ const getRuleRank = ({ layer, serves }: DiagnosisRule): number =>
 /** Rules of the same rank keep the order of their scenarios. */
 export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): DiagnosisTable => {
   const own = scenarios.flatMap(({ id, diagnosis }) =>
-    diagnosis.map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
+    (diagnosis?.rules ?? []).map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
   )
   return {
     rows: [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort(
       (one, other) => getRuleRank(one) - getRuleRank(other),
     ),
+    decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),
     scenariosWithBrokerFlag: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
   }
 }

@@ -1,6 +1,7 @@
 // Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a
 // released volume or a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not
 // have it.
+import type { StepResolution } from '../../engine/step.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -65,7 +66,7 @@ const checkVolumeLost = (
       : null
   if (isDeclaredGone(node, declared)) return null
   const goneHint = `if that disk is lost for good: ${formatGoneFlag(node)}`
-  const instead = `mount or attach it again, then ${adviseRecovery(now)}; ${goneHint}`
+  const instead = `${state.hint ?? `mount or attach it again, then ${adviseRecovery(now)}`}; ${goneHint}`
   return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
 }
 
@@ -205,6 +206,16 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
   const resources = builds ? 'no node and no volume' : 'no node'
   const because = nodes.length === 0 ? `${resources} is left` : `every disk of ${joinTruncatedNames(nodes)} is lost`
   return { state: 'lost', because, instead: null }
+}
+
+/** Whether the cluster may be rebuilt. */
+export const toLossResolution = ({
+  state,
+  because,
+  instead: hint,
+}: CompleteLossVerdict): StepResolution<'lost' | 'built'> => {
+  if (hint === null) return { target: state }
+  return state === 'kept' ? { blocked: `not everything is lost: ${because}`, hint } : { unknown: because, hint }
 }
 
 const LIST_VOLUMES_HINTS: Readonly<Partial<Record<PlatformKind, string>>> = {

@@ -21,11 +21,12 @@ import {
   failCheck,
   type HealthCheck,
   joinTruncated,
+  joinTruncatedIds,
   joinTruncatedNames,
   passCheck,
   unknownCheck,
 } from '../findings.ts'
-import { getZooKeeperView } from '../survey-views.ts'
+import { findUnreadWorkload, getZooKeeperView } from '../survey-views.ts'
 import {
   explainForgetfulQuorum,
   type ForeignEnsemble,
@@ -326,16 +327,26 @@ const classifyForeignEnsemble = (
 }
 
 /** There is a quorum and only brokers are down: their own recoveries decide what may start. */
-const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): StepResolution<never> => {
-  const nodes = valueOr(now.members, [])
-  const ids = broken.flatMap(({ name }) =>
-    nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])),
-  )
-  const isSingle = broken.length === 1
-  const verb = isSingle ? 'is' : 'are'
-  const blocked = `there is a quorum without ${joinTruncatedNames(broken)}, which ${verb} both broker and controller`
-  if (!isSingle) return { blocked, hint: 'kdr recover multi-broker' }
-  return { blocked, hint: ids[0] === undefined ? 'kdr diagnose' : `kdr recover single-broker --broker ${ids[0]}` }
+const deferToBrokerRecovery = (broken: readonly QuorumNode[]): StepResolution<never> => {
+  const verb = broken.length === 1 ? 'is' : 'are'
+  return {
+    blocked: `there is a quorum without ${joinTruncatedNames(broken)}, which ${verb} both broker and controller`,
+  }
+}
+
+/** Every node of the platform serves. The quorum may count on one that the platform no longer has. */
+const explainNoBrokenNode = (now: Survey, quorum: QuorumStatus): StepResolution<never> => {
+  const view = valueOr(now.coordination, null)
+  const silent =
+    view?.kind === 'kraft' ? valueOr(view.voters, []).filter((each) => isVoterActive(view, each) === false) : []
+  const held = `the ${formatQuorumName(quorum)} has quorum`
+  if (silent.length === 0)
+    return { blocked: `${held} and every node serves: there is nothing to recover`, nothingToRecover: true }
+  const unread = findUnreadWorkload(now)
+  return {
+    blocked: compact([`${held}, but no node runs voter ${joinTruncatedIds(silent)}`, unread?.why]).join('. '),
+    hint: unread?.hint ?? 'deploy that node again',
+  }
 }
 
 /**
@@ -374,19 +385,14 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   const stalled = getZooKeeperView(now)?.stalled
   if (broken.length === 0 && stalled !== undefined)
     return { target: { kind: quorum.kind, case: 'held', because: stalled.because, broken } }
-  if (broken.length === 0)
-    return {
-      blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`,
-      nothingToRecover: true,
-      hint: 'kdr diagnose',
-    }
+  if (broken.length === 0) return explainNoBrokenNode(now, quorum)
   if (broken.every(({ serves }) => serves === null))
     return {
       unknown: `kdr cannot tell whether ${joinTruncatedNames(broken)} serves`,
       hint: DOCTOR_HINT,
     }
   const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
-  if (own.length === 0) return deferToBrokerRecovery(now, broken)
+  if (own.length === 0) return deferToBrokerRecovery(broken)
   return {
     target: {
       kind: quorum.kind,

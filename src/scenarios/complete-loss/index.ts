@@ -1,4 +1,5 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
+
 import {
   type DiagnosisRule,
   doesBrokerAnswer,
@@ -7,13 +8,32 @@ import {
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
+import type { ScenarioDecision } from '../../judgement/diagnosis/table.ts'
 import { KEEP_BACKUPS, KEEP_VOLUMES, NO_NEW_TOPICS } from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
+import { classifyCompleteLoss, listDataNodes, toLossResolution } from '../../judgement/loss/complete-loss.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import type { Survey } from '../../model/survey.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
+
+const areDisksSeen = ({ volumes }: ClusterNode): boolean =>
+  volumes.length > 0 && volumes.every(({ state }) => state.known)
+
+/** Where every node is stopped, no waiting shows more. Only the operator can say that unseen disks are lost. */
+const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: string } => {
+  const nodes = listDataNodes(survey)
+  const unseen = nodes.filter((node) => !areDisksSeen(node))
+  if (unseen.length === 0 || !nodes.every(({ state }) => isKnownAs(state, 'stopped'))) return {}
+  const [hint = `mount or attach the disks of ${joinTruncatedNames(unseen)}`] = unseen
+    .flatMap(({ volumes }) => volumes)
+    .flatMap(({ state }) => (state.known ? [] : (state.hint ?? [])))
+  const rebuild = kdr('recover', 'complete-loss', '--gone', unseen.map(({ name }) => name).join())
+  return { advice: `${hint}. If the data is lost for good: ${rebuild}` }
+}
 
 /** Every broker volume is proven lost or empty. One intact volume or one serving broker disproves it. */
 const allDisksLostRule: DiagnosisRule = {
@@ -44,9 +64,11 @@ const allDisksLostRule: DiagnosisRule = {
       `the volume claims of ${joinTruncatedNames(uninspected)} are Bound; ` +
       'a recovery looks at their data before it starts a broker'
     if (uninspected.length > 0) return ruleExcluded('complete-loss', bound, survey.members.by)
-    const isLost = (node: ClusterNode) => node.volumes.length > 0 && node.volumes.every((volume) => volume.state.known)
-    if (nodes.length === 0 || !nodes.every(isLost))
-      return ruleUnknown('whether the volumes of the brokers still have their data')
+    if (nodes.length === 0 || !nodes.every(areDisksSeen))
+      return {
+        ...ruleUnknown('whether the volumes of the brokers still have their data'),
+        ...adviseOnUnseenDisks(survey),
+      }
     return ruleMatches('complete-loss', 'the volumes of all brokers are lost or empty', survey.members.by, [
       ...status.keys(),
     ])
@@ -71,6 +93,12 @@ const keptVolumesRule: DiagnosisRule = {
   },
 }
 
+/** A diagnosis does not search for unused volumes. On kept ones, the recovery has other steps and needs no loss. */
+const decideOnRebuild: ScenarioDecision = (now) =>
+  valueOr(now.volumes, []).some(({ outlivedCluster }) => outlivedCluster)
+    ? { target: 'kept' }
+    : toLossResolution(classifyCompleteLoss(now, { gone: [], goneNodes: [] }, false))
+
 export const completeLossScenario: Scenario = {
   id: 'complete-loss',
   title: 'Complete cluster loss',
@@ -86,7 +114,6 @@ export const completeLossScenario: Scenario = {
     backup: 'the backup to restore: its name, its path, or latest (default: the newest complete backup)',
     toTime: 'restore only records up to this time, as 2026-11-23T03:15:00Z',
     retainedOnly: 'leave out the records that retention or DeleteRecords had already removed from Kafka',
-    deployment: 'file or folder to build the cluster from (repeatable; default: deployment in the configuration)',
   },
   usages: [
     '--cluster prod --dry-run',
@@ -94,7 +121,7 @@ export const completeLossScenario: Scenario = {
     '--cluster prod --backup full_backup_20261123_031500 --gone 1,2,3',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  diagnosis: [keptVolumesRule, allDisksLostRule],
+  diagnosis: { rules: [keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },
   example: (now) => projectEverythingLost(now),
   need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),
   rebuilds: true,

@@ -1,10 +1,12 @@
 // The disk of one broker is full, or nearly: kdr frees disk space in safe ways, and starts the broker if it is down.
+
 import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
 import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_FULL_BROKER_RUNNING, KEEP_SEGMENTS } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { known } from '../../model/known.ts'
 import { findBrokerNode, listSurveyedBrokerIds } from '../../model/survey.ts'
+import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectNode } from '../../survey/projection.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -60,7 +62,10 @@ export const diskFullScenario: Scenario = {
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { broker: 'the broker whose disk is full, if kdr cannot tell' },
   usages: ['--cluster prod --dry-run', '--cluster prod --broker 2'],
-  diagnosis: [diskFullRule, diskNearlyFullRule],
+  diagnosis: {
+    rules: [diskFullRule, diskNearlyFullRule],
+    applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),
+  },
   example: (now, broker) => {
     const lost = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
     const id = broker ?? listSurveyedBrokerIds(now)[0]

@@ -1,4 +1,5 @@
 // Runbook page 2: several brokers are down, and partitions have no leader.
+
 import {
   adviseBeforeRestart,
   type DiagnosisFacts,
@@ -17,6 +18,7 @@ import {
 } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_FAILED_DISKS, KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { resolveBrokerOutage } from '../../steps/brokers/outage.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -73,7 +75,7 @@ export const multiBrokerScenario: Scenario = {
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: { gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers' },
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --gone 3,4'],
-  diagnosis: [severalBrokersDownRule],
+  diagnosis: { rules: [severalBrokersDownRule], applies: (now, diagnosis) => resolveBrokerOutage(now, diagnosis, []) },
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   need: () => 'recreate',
   drill: {

@@ -27,7 +27,7 @@ export const offsetsScenario: Scenario = {
     '--group billing --bootstrap kafka1:9092 --store /var/kafka-backups',
     '--group billing --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  diagnosis: [],
+  diagnosis: null,
   example: (now, _, name) => projectGroupDeleted(now, name),
   need: () => 'look',
   aspects: ['contents', 'rights', 'clients'],

@@ -1,5 +1,6 @@
 // Every broker serves, but partitions are stuck: a replica does not catch up, a transaction hangs, or a log cleaner has
 // stopped.
+
 import { unique } from '../../collections.ts'
 import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_FILES_OF_RUNNING_BROKERS } from '../../judgement/diagnosis/warnings.ts'
@@ -8,6 +9,7 @@ import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../
 import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
+import { resolveStuckPartitions } from './stuck.ts'
 
 /** The diagnosis table has the rules for replicas and transactions, which hurt clients sooner. */
 const stoppedCleanerRule: DiagnosisRule = {
@@ -40,7 +42,7 @@ export const partitionsScenario: Scenario = {
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: {},
   usages: ['--cluster prod --dry-run', '--cluster prod'],
-  diagnosis: [stoppedCleanerRule],
+  diagnosis: { rules: [stoppedCleanerRule], applies: resolveStuckPartitions },
   example: projectThrottleLeft,
   need: () => 'look',
   aspects: ['lagging', 'stalls', 'throttles', 'transactions', 'all-signals'],

@@ -1,8 +1,7 @@
 // kdr ends hanging transactions first, because later repairs change leaders. Then it starts dead cleaners, and repairs
 // replicas as every wait for them does. No broker stops.
-import { compact } from '../../collections.ts'
+
 import { act, type Decision, decide, inspect, phase, type RunbookPart, type Step } from '../../engine/step.ts'
-import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import {
   describeHangingTransactions,
   listHangingTransactions,
@@ -11,16 +10,10 @@ import {
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
-import {
-  describeFindings,
-  explainLaggingReplicas,
-  listDeadCleaners,
-  listUncleanableReplicas,
-} from '../../judgement/plans/stalled-replicas.ts'
+import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
 import { valueOr } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
-import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
-import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
+import type { OpenTransaction, Survey } from '../../model/survey.ts'
 import { endWhenNodesFail } from '../../steps/brokers/second-failure.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
@@ -33,48 +26,15 @@ import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { buildInspectionPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
-
-const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction, 'producerId' | 'partition'>) => ({
-  unknown:
-    `kdr cannot tell whether the transaction of producer ${producerId} on ${partition} hangs: ` +
-    'its coordinator may be down, or hide it from kdr',
-  hint: 'with every broker up, run kafka-transactions find-hanging as a user that may describe all transactional ids',
-})
+import { describeUnclear, resolveStuckPartitions, type StuckPartitions } from './stuck.ts'
 
 const identifyStuckPartitions = () =>
-  decideIncident<{ readonly brokers: readonly number[]; readonly because: string }>({
+  decideIncident<StuckPartitions>({
     id: 'find-stuck',
     title: 'Find the partitions that are stuck',
     why: 'kdr reads the logs of the brokers, the throttles and the open transactions. Each cause has its own repair.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    judge: (now) => {
-      const coordination = findCoordinationProblem(now)
-      if (coordination !== null) return coordination
-      for (const part of [now.members, now.brokers, now.partitions, now.lagging])
-        if (!part.known) return { unknown: `the cluster could not be read: ${part.why}`, hint: 'kdr doctor' }
-      const [hanging, lagging] = [listProvenHanging(now), explainLaggingReplicas(now)]
-      const findings = [
-        ...lagging.filter(({ isProven }) => isProven),
-        ...listDeadCleaners(now),
-        ...listUncleanableReplicas(now),
-      ]
-      const because = compact([
-        hanging.length > 0 && describeHangingTransactions(hanging),
-        findings.length > 0 && describeFindings(findings),
-        findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,
-      ]).join('; ')
-      if (because !== '')
-        return { target: { brokers: listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)), because } }
-      if (!now.transactions.known)
-        return { unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`, hint: 'kdr doctor' }
-      const [unclear] = listHangingTransactions(now)
-      if (unclear !== undefined) return describeUnclear(unclear)
-      return {
-        blocked: 'no partition is stuck: there is nothing to recover',
-        nothingToRecover: true,
-        hint: 'kdr diagnose',
-      }
-    },
+    judge: resolveStuckPartitions,
     summary: ({ because }) => because,
   })
 

@@ -1,7 +1,9 @@
 // Runbook page 5: the Schema Registry fails, or schemas are lost.
+
 import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
 import { KEEP_REGISTRY_RUNNING, KEEP_SCHEMAS_TOPIC } from '../../judgement/diagnosis/warnings.ts'
 import { diagnoseRegistry, findProvenDependencyProblem } from '../../judgement/schema-registry.ts'
+import { resolveRecoverableRegistry } from '../../steps/registry/recoverable.ts'
 import { projectRegistryLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -37,7 +39,7 @@ export const schemaRegistryScenario: Scenario = {
     '--cluster prod --schemas schemas.json',
     '--cluster prod --backup latest',
   ],
-  diagnosis: [registryFailureRule],
+  diagnosis: { rules: [registryFailureRule], applies: resolveRecoverableRegistry },
   example: (now) => projectRegistryLost(now),
   need: () => 'roll',
   aspects: ['schemas'],

@@ -1,4 +1,5 @@
 // Runbook page 1: one broker is down, the others serve.
+
 import {
   adviseBeforeRestart,
   type DiagnosisRule,
@@ -22,6 +23,7 @@ import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
 import { valueOr } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows } from '../../model/survey.ts'
+import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes, plural } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
@@ -92,7 +94,10 @@ export const singleBrokerScenario: Scenario = {
     '--cluster prod --broker 2',
     '--cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
   ],
-  diagnosis: [oneBrokerDownRule, flappingBrokerRule],
+  diagnosis: {
+    rules: [oneBrokerDownRule, flappingBrokerRule],
+    applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),
+  },
   example: (now, broker) => projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
   need: () => 'recover',
   drill: {

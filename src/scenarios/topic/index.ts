@@ -24,7 +24,7 @@ export const topicScenario: Scenario = {
     'orders --bootstrap kafka1:9092 --store /var/kafka-backups',
     'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  diagnosis: [],
+  diagnosis: null,
   example: (now, _, name) => projectTopicDeleted(now, name),
   need: () => 'look',
   aspects: ['contents', 'rights', 'clients', 'declarations'],

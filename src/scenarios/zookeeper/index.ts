@@ -310,14 +310,17 @@ export const zookeeperScenario: Scenario = {
       'folders or .tar.gz files, separated by commas',
   },
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --snapshot ./zk1-data.tar.gz'],
-  diagnosis: [
-    clusterIdChangedRule,
-    metadataLostRule,
-    quorumLostRule,
-    stalledControllerRule,
-    quorumNodeDownRule,
-    brokerDetachedRule,
-  ],
+  diagnosis: {
+    rules: [
+      clusterIdChangedRule,
+      metadataLostRule,
+      quorumLostRule,
+      stalledControllerRule,
+      quorumNodeDownRule,
+      brokerDetachedRule,
+    ],
+    applies: (now) => classifyQuorumFailure(now),
+  },
   example: (now) => projectQuorumLost(now),
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),
   drill: {

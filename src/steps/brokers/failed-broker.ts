@@ -1,11 +1,13 @@
 // Decides once, from a survey, which broker a single-broker recovery is about. Later steps get the decision with what
 // they need to tell the new incarnation from the failed one.
+
 import { DOCTOR_HINT, describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { findUnreadWorkload } from '../../judgement/survey-views.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import {
@@ -50,7 +52,7 @@ export interface FailedBrokerCriteria {
 }
 
 /** The broker that the operator named, or the only one that is not up. kdr never guesses. */
-const resolveFailedBroker = (
+export const resolveFailedBroker = (
   now: Survey,
   diagnosis: Diagnosis,
   { broker: requested, serving }: FailedBrokerCriteria,
@@ -67,7 +69,7 @@ const resolveFailedBroker = (
   const runnable = notUp.filter(({ id }) => !isBrokerWithoutNode(now, id))
   const down = runnable.length > 0 ? runnable : notUp
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
-    return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}`, hint: 'kdr diagnose' }
+    return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
   if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)
   const hint = `name the broker with --broker; ${DOCTOR_HINT}`
   const unreadable = down.find(({ status }) => status === 'unknown')
@@ -83,14 +85,12 @@ const resolveFailedBroker = (
     )
   const candidates = down.length > 0 ? down.map(({ id }) => id) : (serving?.(now) ?? [])
   const [first, second] = candidates
-  if (first === undefined)
-    return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true, hint: 'kdr diagnose' }
+  if (first === undefined) return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true }
   if (second === undefined) return toFailedBroker(now, first, diagnosis.verdict)
   if (down.length === 0)
     return { blocked: `brokers ${candidates.join(' and ')} need it: name one of them`, hint: `--broker ${first}` }
   return {
     blocked: `brokers ${candidates.join(' and ')} are down: single-broker recovers one broker only`,
-    hint: 'kdr diagnose',
   }
 }
 
@@ -128,10 +128,9 @@ export const findCoordinationProblem = (now: Survey): StepResolution<never> | nu
   return refusal === null ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? 'kdr diagnose' }
 }
 
-/** The platform's own reason why it could not list something. */
-const describeUnreadableWorkload = ({ members }: Survey): string => {
-  const [why] = valueOr(members, []).flatMap(({ workload }) => (workload.known ? [] : [workload.why]))
-  return why === undefined ? '' : ` (${why})`
+const describeUnreadableWorkload = (now: Survey): string => {
+  const unread = findUnreadWorkload(now)
+  return unread === undefined ? '' : ` (${unread.why})`
 }
 
 /** Another node runs the broker now. What kdr decided for the old node must not be done to the new one. */

@@ -42,7 +42,6 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
   if (nonexistent.length > 0)
     return {
       blocked: `there is no broker ${joinTruncated(nonexistent)}: the brokers are ${joinTruncated(ids, 20)}`,
-      hint: 'kdr diagnose',
     }
   const unrun = ids.filter((id) => isBrokerWithoutNode(now, id))
   const statuses = ids.filter((id) => !unrun.includes(id)).map((id) => ({ id, ...getBrokerStatus(now, id) }))
@@ -65,20 +64,19 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
   if (alive.length > 0)
     return {
       blocked: `broker ${joinTruncated(alive)} is not down: --gone is only for brokers that will not come back`,
-      hint: 'kdr diagnose',
     }
   return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
 }
 
-/** `unknown` when kdr could not read enough; `blocked`, with the right command, when it is another kind of outage. */
-const resolveBrokerOutage = (
+/** `unknown` when kdr could not read enough; `blocked` when it is another kind of outage. */
+export const resolveBrokerOutage = (
   now: Survey,
   diagnosis: Diagnosis,
   gone: readonly number[],
 ): StepResolution<BrokerOutage> => {
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
-    return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}`, hint: 'kdr diagnose' }
+    return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
   const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
   if (!('target' in found)) return found
   const { dead, survivors, unrun } = found.target
@@ -102,14 +100,12 @@ const explainNotMultiBroker = (
         'every other broker is up',
       hint: `if it will never come back: ${formatGoneCommand(unrun)}`,
     }
-  if (dead.length === 0)
-    return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true, hint: 'kdr diagnose' }
+  if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', nothingToRecover: true }
   const leaderless = listPartitionRows(now).some(({ leader }) => leader < 0)
   // One dead broker and one without a node are two, and this recovery handles both.
   return dead.length === 1 && unrun.length === 0 && !leaderless
     ? {
         blocked: `only broker ${dead[0]} is down, and every partition has a leader`,
-        hint: `kdr recover single-broker --broker ${dead[0]}`,
       }
     : null
 }

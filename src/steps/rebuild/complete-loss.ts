@@ -12,6 +12,7 @@ import {
   describeManualRebuild,
   isInfrastructureTopic,
   listDataNodes,
+  toLossResolution,
 } from '../../judgement/loss/complete-loss.ts'
 import type { ClusterContents } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -97,13 +98,13 @@ const resolveCompleteLoss = async (
     const { why, hint = 'name the files of its deployment: --deployment PATH' } = now.deployment
     return { unknown: `${judged.because}, and the deployment files of the cluster could not be read: ${why}`, hint }
   }
-  if (judged.instead === null) return toTarget(judged.state, judged.because)
-  const { because, instead: hint } = judged
-  if (judged.full === true && (await isRestored(world)))
+  const found = toLossResolution(judged)
+  if ('target' in found) return toTarget(found.target, judged.because)
+  if ('full' in judged && (await isRestored(world)))
     return toTarget('built', 'there is already a cluster with the records of the backup')
   // A dry run has only one survey. A second one would show which cluster these nodes belong to.
-  if (now === previous) return { unknown: `${because}, and some nodes have only just started`, hint }
-  return judged.state === 'kept' ? { blocked: `not everything is lost: ${because}`, hint } : { unknown: because, hint }
+  if (now !== previous || judged.instead === null) return found
+  return { unknown: `${judged.because}, and some nodes have only just started`, hint: judged.instead }
 }
 
 /** Where kdr cannot build clusters: the steps for the operator. */

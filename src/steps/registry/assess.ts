@@ -1,5 +1,6 @@
 // The first steps of a Schema Registry recovery. kdr decides once what it is about: the instances, the schemas that
 // must be there at the end, and the manifest that they come from. Then it saves evidence and checks for lost schemas.
+
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
 import { compact, unique } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
@@ -18,7 +19,6 @@ import {
   getRegistryView,
   listLostSchemas,
   listUnexpectedSchemas,
-  OTHER_REGISTRY_ADVICE,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -32,7 +32,7 @@ import {
   toSchemaIdentity,
 } from '../../model/schema-registry.ts'
 import { listManifestRecords, SchemasTopicState, toSchemaKey } from '../../model/schemas/records.ts'
-import { findNodeByName, isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
@@ -41,6 +41,7 @@ import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, minutes, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
+import { resolveRecoverableRegistry } from './recoverable.ts'
 
 /** A manifest that the operator named. A resumed run compares the digest. */
 export interface SchemaManifestFile {
@@ -149,25 +150,9 @@ const resolveRegistryIncident = async (
   now: Survey,
   file: SchemaManifestFile | null,
 ): Promise<StepResolution<RegistryIncident>> => {
-  const diagnosis = world.diagnose(now)
-  if (isKafkaFailing(diagnosis))
-    return {
-      blocked: `recover Kafka first (${nameVerdict(diagnosis.verdict, now)}): ${diagnosis.because}`,
-      hint: 'kdr diagnose',
-    }
-  if (!now.registry.known)
-    return { unknown: `the schema registry could not be read: ${now.registry.why}`, hint: 'kdr doctor' }
-  const view = getRegistryView(now)
-  if (view === null)
-    return {
-      blocked: 'no schema registry found, neither on the platform nor in the configuration',
-      hint: 'set schemaRegistry.urls of the cluster',
-    }
-  if (view.standalone === true)
-    return {
-      blocked: 'kdr can recover only the Schema Registry of Confluent, and Karapace',
-      hint: OTHER_REGISTRY_ADVICE,
-    }
+  const found = resolveRecoverableRegistry(now, world.diagnose(now))
+  if (!('target' in found)) return found
+  const view = found.target
   const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
   const manifestKeys = manifest?.versions.map(toSchemaKey) ?? []

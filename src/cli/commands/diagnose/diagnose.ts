@@ -13,7 +13,7 @@ import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/s
 import { raceAbort } from '../../../ports/async.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
-import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
+import { CLUSTER_FLAGS, DEPLOYMENT_FLAG, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
@@ -32,6 +32,7 @@ export const spec = defineCommand({
       parse: parseIntervalFlag,
     },
     ...STORE_FLAG,
+    ...DEPLOYMENT_FLAG,
     ...CLUSTER_FLAGS,
   },
   examples: [

@@ -7,7 +7,7 @@ import { groupFlags } from '../../command-loader.ts'
 import {
   APPROVAL_FLAGS,
   CLUSTER_FLAGS,
-  collectRepeated,
+  DEPLOYMENT_FLAG,
   DRY_RUN_FLAG,
   type FlagTable,
   parseBrokerIdFlag,
@@ -43,13 +43,13 @@ const SCENARIO_FLAGS = {
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
   '--retained-only': defineScenarioFlag('retainedOnly'),
-  '--deployment <path>': { ...defineScenarioFlag('deployment'), parse: collectRepeated },
 } as const
 
 const SHARED_FLAGS = {
   ...DRY_RUN_FLAG,
   '--assume-failure': 'with --dry-run: show the plan as if this failure had happened',
   ...STORE_FLAG,
+  ...DEPLOYMENT_FLAG,
   ...groupFlags('Approvals and the journal:', APPROVAL_FLAGS),
   ...groupFlags('A cluster without a configuration:', CLUSTER_FLAGS),
 }

@@ -20,7 +20,14 @@ import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
-import { APPROVAL_FLAGS, CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../../flags.ts'
+import {
+  APPROVAL_FLAGS,
+  CLUSTER_FLAGS,
+  DEPLOYMENT_FLAG,
+  STORE_FLAG,
+  STREAMING_FORMATS,
+  UNFENCED_FLAG,
+} from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { printWrapped } from '../../output/text.ts'
@@ -36,7 +43,7 @@ import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 
 export const spec = defineCommand({
-  flags: { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...CLUSTER_FLAGS },
+  flags: { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...DEPLOYMENT_FLAG, ...CLUSTER_FLAGS },
   examples: [
     'kdr runs resume',
     'kdr runs resume <run> --non-interactive --allow restart',

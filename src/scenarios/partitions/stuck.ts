@@ -1,0 +1,58 @@
+// Decides whether any partition is stuck.
+import { compact } from '../../collections.ts'
+import type { StepResolution } from '../../engine/step.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import {
+  describeHangingTransactions,
+  listHangingTransactions,
+  listProvenHanging,
+} from '../../judgement/diagnosis/hanging-transactions.ts'
+import {
+  describeFindings,
+  explainLaggingReplicas,
+  listDeadCleaners,
+  listUncleanableReplicas,
+} from '../../judgement/plans/stalled-replicas.ts'
+import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
+import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
+import { plural } from '../../units.ts'
+
+export interface StuckPartitions {
+  readonly brokers: readonly number[]
+  readonly because: string
+}
+
+export const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction, 'producerId' | 'partition'>) => ({
+  unknown:
+    `kdr cannot tell whether the transaction of producer ${producerId} on ${partition} hangs: ` +
+    'its coordinator may be down, or hide it from kdr',
+  hint: 'with every broker up, run kafka-transactions find-hanging as a user that may describe all transactional ids',
+})
+
+export const resolveStuckPartitions = (now: Survey): StepResolution<StuckPartitions> => {
+  const coordination = findCoordinationProblem(now)
+  if (coordination !== null) return coordination
+  for (const part of [now.members, now.brokers, now.partitions, now.lagging])
+    if (!part.known) return { unknown: `the cluster could not be read: ${part.why}`, hint: 'kdr doctor' }
+  const [hanging, lagging] = [listProvenHanging(now), explainLaggingReplicas(now)]
+  const findings = [
+    ...lagging.filter(({ isProven }) => isProven),
+    ...listDeadCleaners(now),
+    ...listUncleanableReplicas(now),
+  ]
+  const because = compact([
+    hanging.length > 0 && describeHangingTransactions(hanging),
+    findings.length > 0 && describeFindings(findings),
+    findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,
+  ]).join('; ')
+  if (because !== '')
+    return { target: { brokers: listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)), because } }
+  if (!now.transactions.known)
+    return { unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`, hint: 'kdr doctor' }
+  const [unclear] = listHangingTransactions(now)
+  if (unclear !== undefined) return describeUnclear(unclear)
+  return {
+    blocked: 'no partition is stuck: there is nothing to recover',
+    nothingToRecover: true,
+  }
+}

@@ -1,0 +1,26 @@
+import type { StepResolution } from '../../engine/step.ts'
+import { getRegistryView, OTHER_REGISTRY_ADVICE } from '../../judgement/schema-registry.ts'
+import type { RegistryView } from '../../model/schema-registry.ts'
+import type { Diagnosis } from '../../model/survey.ts'
+import { isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
+
+export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): StepResolution<RegistryView> => {
+  if (isKafkaFailing(diagnosis))
+    return {
+      blocked: `recover Kafka first (${nameVerdict(diagnosis.verdict, now)}): ${diagnosis.because}`,
+    }
+  if (!now.registry.known)
+    return { unknown: `the schema registry could not be read: ${now.registry.why}`, hint: 'kdr doctor' }
+  const view = getRegistryView(now)
+  if (view === null)
+    return {
+      blocked: 'no schema registry found, neither on the platform nor in the configuration',
+      hint: 'set schemaRegistry.urls of the cluster',
+    }
+  if (view.standalone === true)
+    return {
+      blocked: 'kdr can recover only the Schema Registry of Confluent, and Karapace',
+      hint: OTHER_REGISTRY_ADVICE,
+    }
+  return { target: view }
+}

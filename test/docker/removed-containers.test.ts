@@ -1,0 +1,76 @@
+// What kdr says of compose projects whose containers are gone or never start. With shells instead of servers.
+import { readFileSync, writeFileSync } from 'node:fs'
+import { afterAll, expect, it, onTestFinished } from 'vitest'
+import { openDocker } from '../../src/adapters/docker/open-docker.ts'
+import { expectExit, flattenOutput } from '../real/kdr-run.ts'
+import { newDeadline } from '../real/waiting.ts'
+import { createDockerSandbox } from './harness.ts'
+import { makeShellEntrypoint, startShellProject } from './shell-project.ts'
+
+const PROJECT = 'kdr-removed-test'
+const NODE = `${PROJECT}-kafka-1`
+const sandbox = createDockerSandbox()
+afterAll(() => sandbox.clear())
+
+const start = async (more: object = {}) => {
+  const environment = {
+    KAFKA_NODE_ID: 1,
+    KAFKA_PROCESS_ROLES: 'broker,controller',
+    KAFKA_CONTROLLER_QUORUM_VOTERS: '1@kafka:9093',
+    KAFKA_LISTENERS: 'PLAINTEXT://:9092',
+    KAFKA_LOG_DIRS: '/var/lib/kafka/data',
+  }
+  const shells = await startShellProject(PROJECT, (image) => ({
+    kafka: { image, environment, entrypoint: makeShellEntrypoint('true'), ...more },
+  }))
+  onTestFinished(shells.down)
+  return shells
+}
+
+const diagnose = (...flags: readonly string[]) =>
+  sandbox.kdr(['diagnose', '-v', '--project', PROJECT, '--timeout', '1m', ...flags])
+
+it('asks for the compose file, and then sees that data inside a removed container is lost', async () => {
+  const { docker, file } = await start()
+  await docker('rm', '--force', NODE)
+  expect(flattenOutput(expectExit(await diagnose(), 2))).toContain('add --deployment')
+  expect(flattenOutput(expectExit(await diagnose('--deployment', file), 0))).toContain(
+    `Next: kdr recover complete-loss --project ${PROJECT} --deployment ${file}`,
+  )
+})
+
+it.each([
+  ['a folder of the host', './data:/var/lib/kafka', 'docker compose up --no-start'],
+  ['a volume without a name', '/var/lib/kafka/data', 'docker volume ls'],
+])('does not take data on %s for lost, and offers --gone', async (_, volume, advice) => {
+  const { docker, file } = await start({ volumes: [volume] })
+  await docker('rm', '--force', '--volumes', NODE)
+  const text = flattenOutput(expectExit(await diagnose('--deployment', file), 7))
+  expect(text).toContain(advice)
+  expect(text).toContain(`kdr recover complete-loss --gone ${NODE} `)
+})
+
+it('names the variable without which compose cannot read its file', async () => {
+  const { file } = await start()
+  const original = readFileSync(file, 'utf8')
+  onTestFinished(() => writeFileSync(file, original))
+  writeFileSync(file, original.replace(/"image":"[^"]*"/, '"image":"$$UNSET_IMAGE"'))
+  const platform = openDocker({
+    cluster: 'x',
+    project: PROJECT,
+    host: null,
+    context: null,
+    files: [],
+    env: process.env,
+  })
+  const [node] = await platform.members(newDeadline()).finally(platform.close)
+  expect(node?.workload).toMatchObject({ known: false, hint: expect.stringContaining('set UNSET_IMAGE as') })
+})
+
+it('names the error and the restarts of brokers that reject their settings', async () => {
+  const line = 'org.apache.kafka.common.config.ConfigException: Invalid value x for configuration num.partitions'
+  await start({ restart: 'unless-stopped', volumes: ['data:/var/lib/kafka/data'], entrypoint: ['echo', line] })
+  await expect
+    .poll(async () => flattenOutput(await diagnose()), { timeout: 120_000 })
+    .toMatch(/no broker starts \(\d+ restarts so far\).* num\.partitions.* correct the setting/)
+})

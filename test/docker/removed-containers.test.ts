@@ -12,14 +12,15 @@ const NODE = `${PROJECT}-kafka-1`
 const sandbox = createDockerSandbox()
 afterAll(() => sandbox.clear())
 
+const environment = {
+  KAFKA_NODE_ID: 1,
+  KAFKA_PROCESS_ROLES: 'broker,controller',
+  KAFKA_CONTROLLER_QUORUM_VOTERS: '1@kafka:9093',
+  KAFKA_LISTENERS: 'PLAINTEXT://:9092',
+  KAFKA_LOG_DIRS: '/var/lib/kafka/data',
+}
+
 const start = async (more: object = {}) => {
-  const environment = {
-    KAFKA_NODE_ID: 1,
-    KAFKA_PROCESS_ROLES: 'broker,controller',
-    KAFKA_CONTROLLER_QUORUM_VOTERS: '1@kafka:9093',
-    KAFKA_LISTENERS: 'PLAINTEXT://:9092',
-    KAFKA_LOG_DIRS: '/var/lib/kafka/data',
-  }
   const shells = await startShellProject(PROJECT, (image) => ({
     kafka: { image, environment, entrypoint: makeShellEntrypoint('true'), ...more },
   }))
@@ -73,4 +74,21 @@ it('names the error and the restarts of brokers that reject their settings', asy
   await expect
     .poll(async () => flattenOutput(await diagnose()), { timeout: 120_000 })
     .toMatch(/no broker starts \(\d+ restarts so far\).* num\.partitions.* correct the setting/)
+})
+
+it('lists two clusters of a project, and looks only at the one that --bootstrap names', async () => {
+  const makeNode = (image: string, name: string) => ({
+    image,
+    environment: { ...environment, KAFKA_CONTROLLER_QUORUM_VOTERS: `1@${name}:9093` },
+    entrypoint: ['true'],
+  })
+  const shells = await startShellProject(PROJECT, (image) => ({
+    east: makeNode(image, 'east'),
+    west: makeNode(image, 'west'),
+  }))
+  onTestFinished(shells.down)
+  expect(flattenOutput(expectExit(await diagnose(), 2))).toContain('--bootstrap east:9092 or --bootstrap west:9092')
+  const text = flattenOutput(await diagnose('--bootstrap', 'west:9092'))
+  expect(text).toContain(`${PROJECT}-west-1`)
+  expect(text).not.toContain(`${PROJECT}-east-1`)
 })

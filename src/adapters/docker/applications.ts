@@ -24,7 +24,7 @@ import type { ComposeSnapshot } from './volumes.ts'
 // programs whose environment or command names one of the brokers.
 
 /** A service of a compose project. */
-interface ProjectService {
+export interface ProjectService {
   readonly project: string
   readonly service: string
   readonly containers: readonly DockerContainer[]
@@ -36,6 +36,7 @@ interface ProjectService {
   readonly restart: string | null
   /** Names that other containers may use for it. */
   readonly names: readonly string[]
+  readonly isOnHostNetwork: boolean
 }
 
 /** A service that is not part of the cluster. */
@@ -51,24 +52,40 @@ const groupByService = (project: string, all: readonly DockerContainer[]): reado
     const [first] = containers
     if (first === undefined) return []
     const { Path: path, Args: args, Config: config } = first.inspected
+    const isOnHostNetwork = first.inspected.HostConfig.NetworkMode === 'host'
     const names = [service, config.Hostname, ...containers.map(({ name }) => name)]
     return [
-      { project, service, containers, env: first.env, args: [path, ...args], desiredReplicas: 0, restart: null, names },
+      {
+        project,
+        service,
+        containers,
+        env: first.env,
+        args: [path, ...args],
+        desiredReplicas: 0,
+        restart: null,
+        names,
+        isOnHostNetwork,
+      },
     ]
   })
 
-const listServices = ({ containers, services }: ComposeSnapshot, project: string): readonly ProjectService[] => [
+export const listServices = (
+  { containers, services }: Pick<ComposeSnapshot, 'containers' | 'services'>,
+  project: string,
+): readonly ProjectService[] => [
   ...groupByService(project, containers),
-  ...findAbsentServices(services, containers).map(({ service, name, env, args, scale, restart, hostname }) => {
-    const names = compact([service, name, hostname])
-    return { project, service, containers: [], env, args, desiredReplicas: scale, restart, names }
-  }),
+  ...findAbsentServices(services, containers).map(
+    ({ service, name, env, args, scale, restart, hostname, isOnHostNetwork }) => {
+      const names = compact([service, name, hostname])
+      return { project, service, containers: [], env, args, desiredReplicas: scale, restart, names, isOnHostNetwork }
+    },
+  ),
 ]
 
 const LOOPBACK_PATTERN = /^(?:localhost|127\.|\[::1\])/i
 
 /** Every `host:port` by which programs on the brokers' networks may name a broker. */
-const listBrokerAddresses = (services: readonly ProjectService[]): readonly string[] => {
+export const listBrokerAddresses = (services: readonly ProjectService[]): readonly string[] => {
   const brokers = services.filter(({ env }) => detectNodeRoles(env).includes('broker'))
   const all = brokers.flatMap(({ env, service, names }) => {
     const advertised = listNodeAddresses(env, detectNodeRoles(env), service)
@@ -79,12 +96,11 @@ const listBrokerAddresses = (services: readonly ProjectService[]): readonly stri
 }
 
 /** null: the service names no broker. Its own loopback address is no broker's, unless it shares the host's network. */
-const findBrokerReference = (
-  { env, args, containers }: ProjectService,
+export const findBrokerReference = (
+  { env, args, isOnHostNetwork }: ProjectService,
   bootstrap: readonly string[],
 ): string | null => {
-  const onHost = containers.some(({ inspected }) => inspected.HostConfig.NetworkMode === 'host')
-  const addresses = bootstrap.filter((address) => onHost || !LOOPBACK_PATTERN.test(address))
+  const addresses = bootstrap.filter((address) => isOnHostNetwork || !LOOPBACK_PATTERN.test(address))
   const findAddress = (text: string) =>
     addresses.find((address) =>
       new RegExp(`(?<![\\w.-])${address.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')}(?!\\d)`, 'i').test(text),

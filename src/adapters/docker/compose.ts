@@ -22,6 +22,7 @@ export interface ComposeService {
   readonly image: string
   readonly restart: string
   readonly hostname: string | null
+  readonly isOnHostNetwork: boolean
   /** Entry point and command, where the files name them. */
   readonly args: readonly string[]
   /** How many containers the files ask for. */
@@ -46,6 +47,7 @@ const ServiceSchema = v.object({
   image: v.optional(v.string(), ''),
   container_name: v.optional(v.string()),
   hostname: v.optional(v.string()),
+  network_mode: v.optional(v.string()),
   restart: v.optional(v.string(), 'no'),
   environment: EnvironmentSchema,
   entrypoint: v.nullish(v.array(v.string())),
@@ -98,6 +100,7 @@ const parseComposeConfig = (project: string, text: string): readonly ComposeServ
       image: each.image,
       restart: each.restart,
       hostname: each.hostname ?? null,
+      isOnHostNetwork: each.network_mode === 'host',
       args: [...(each.entrypoint ?? []), ...(each.command ?? [])],
       scale,
       definition: JSON.stringify(raw.services?.[service]),

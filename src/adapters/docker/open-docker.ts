@@ -4,7 +4,7 @@ import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
-import { valueOr } from '../../model/known.ts'
+import { mapKnown, valueOr } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { readCleanerLogByShell } from '../log-dir/cleaner-log.ts'
@@ -18,8 +18,10 @@ import {
   type DockerRebuild,
   holdDockerApplication,
   listDockerApplications,
+  listServices,
   releaseDockerApplication,
 } from './applications.ts'
+import { findForeignServices } from './clusters.ts'
 import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
 import {
   COMPOSE_PROJECT_LABEL,
@@ -71,6 +73,8 @@ interface DockerSettings {
   readonly files: readonly string[]
   /** Files or folders, absolute, for when this machine has neither of those. */
   readonly deployment?: readonly string[]
+  /** Chooses the cluster, if the project has several. */
+  readonly bootstrap?: readonly string[]
   readonly listeners?: ListenerChoice
   readonly env: ProgramEnv
 }
@@ -160,7 +164,7 @@ const buildDockerCommands = (
 /**
  * Opens one compose project, and connects to nothing until the first call. Throws
  * `docker-endpoint-invalid` (exit usage). Calls throw `docker-unreachable` (kdr saw nothing, which
- * proves nothing), `docker-refused`, `no-such-project` and `no-such-member` (exit usage).
+ * proves nothing), `docker-refused`, `no-such-project`, `cluster-ambiguous` and `no-such-member` (exit usage).
  */
 export const openDocker = (settings: DockerSettings): PlatformReader & PlatformWriter => {
   const { cluster, project, host, context, files, env, deployment = [], listeners = createListenerChoice() } = settings
@@ -194,8 +198,11 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         'docker compose ls --all lists the projects. If the containers are gone, add --deployment with the compose file'
       throw usageError(`${message}: ${services.why}`, hint, 'no-such-project')
     }
-    const snapshot = { engine, engineInfo, containers, services, listeners, readDisk, exits }
-    last = { all: containers, absent: findAbsentServices(services, containers), snapshot }
+    const foreign = findForeignServices(listServices({ containers, services }, project), settings.bootstrap ?? [])
+    const isOwn = ({ service }: { readonly service: string }) => !foreign.has(service)
+    const own = { containers: containers.filter(isOwn), services: mapKnown(services, (all) => all.filter(isOwn)) }
+    const snapshot = { engine, engineInfo, ...own, foreign, listeners, readDisk, exits }
+    last = { all: own.containers, absent: findAbsentServices(own.services, own.containers), snapshot }
     return snapshot
   }
 
@@ -286,7 +293,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, inventory, absentNames),
     precautions: async (signal) =>
-      listDockerPrecautions(await inventory.inspectAll(signal), createDockerFormatter({ host, context })),
+      listDockerPrecautions((await readSnapshot(signal)).containers, createDockerFormatter({ host, context })),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
     close: async () => {

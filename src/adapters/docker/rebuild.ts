@@ -190,7 +190,9 @@ export const readComposeDeployment = async (
       paths.length === 0 ? 'no-deployment' : 'bad-deployment',
     )
   }
-  const services = defined.value.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
+  const services = defined.value.filter(
+    ({ service, env }) => keepsClusterData({ roles: detectNodeRoles(env) }) && !current.foreign?.has(service),
+  )
   const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
   if (services.length === 0)
     throw usageError(

@@ -241,6 +241,8 @@ export interface ComposeSnapshot {
   readonly containers: readonly DockerContainer[]
   /** As the compose files define them. */
   readonly services: Known<readonly ComposeService[]>
+  /** Services of another cluster in the same project. Neither list above has them. */
+  readonly foreign?: ReadonlySet<string>
   readonly listeners: ListenerChoice
   readonly readDisk: ReturnType<typeof createContainerDiskReader>
   /**

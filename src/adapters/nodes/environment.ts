@@ -93,6 +93,15 @@ export const findZooKeeperConnect = (env: NodeEnvironment, args: readonly string
   return override ?? null
 }
 
+/** The hosts that a node names as its controllers or ZooKeeper servers. */
+export const listQuorumHosts = (env: NodeEnvironment, args: readonly string[]): readonly string[] =>
+  compact([
+    getKafkaVariable(env, 'CONTROLLER_QUORUM_VOTERS'),
+    getKafkaVariable(env, 'CONTROLLER_QUORUM_BOOTSTRAP_SERVERS'),
+    getFirstVariable(env, 'ZOOKEEPER_SERVERS', 'ZOO_SERVERS'),
+    findZooKeeperConnect(env, args),
+  ]).flatMap((list) => list.match(/[\w.-]+(?=:\d)/g) ?? [])
+
 /** The configured paths, and the default paths of the known images. A path may hold no data. */
 export const listNodeDataPaths = (
   env: NodeEnvironment,

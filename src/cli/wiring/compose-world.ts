@@ -171,7 +171,7 @@ const openPlatform = async (
   const { name: cluster, platform, bootstrap } = settings
   if (platform.kind === 'docker') {
     const { openDocker } = await import('../../adapters/docker/open-docker.ts')
-    return openDocker({ ...platform, cluster, env, deployment, listeners })
+    return openDocker({ ...platform, cluster, env, deployment, bootstrap, listeners })
   }
   if (platform.kind === 'kubernetes') {
     const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([

@@ -1,0 +1,73 @@
+// Tells the clusters of one compose project apart, by the quorum that each broker names. CLUSTER_ID cannot do that:
+// it is often copied from one cluster to the next, and a cluster with ZooKeeper has none in its files.
+import { usageError } from '../../errors.ts'
+import {
+  detectNodeRoles,
+  isLoopbackAddress,
+  isLoopbackHost,
+  listNodeAddresses,
+  listQuorumHosts,
+} from '../nodes/environment.ts'
+import { keepsClusterData } from '../system/platforms.ts'
+import { findBrokerReference, listBrokerAddresses, type ProjectService } from './applications.ts'
+
+type ServiceGroup = readonly ProjectService[]
+
+const isBroker = ({ env }: ProjectService): boolean => detectNodeRoles(env).includes('broker')
+
+const findVoters = (node: ProjectService, nodes: ServiceGroup): ServiceGroup => {
+  const hosts = listQuorumHosts(node.env, node.args)
+  return nodes
+    .filter(({ env }) => detectNodeRoles(env).some((role) => role !== 'broker'))
+    .filter((each) => hosts.some((host) => (isLoopbackHost(host) ? each === node : each.names.includes(host))))
+}
+
+/** Empty if a broker names no voter of the project: a mistake in its settings must not make it another cluster. */
+const groupByQuorum = (nodes: ServiceGroup): readonly ServiceGroup[] => {
+  // On the host's network, all nodes share the loopback address.
+  if (nodes.some(({ isOnHostNetwork }) => isOnHostNetwork)) return []
+  let groups: readonly ServiceGroup[] = nodes.map((node) => [node])
+  for (const node of nodes) {
+    const voters = findVoters(node, nodes)
+    if (voters.length === 0 && isBroker(node)) return []
+    const joined = groups.filter((group) => [node, ...voters].some((each) => group.includes(each)))
+    groups = [...groups.filter((group) => !joined.includes(group)), joined.flat()]
+  }
+  return groups.filter((group) => group.some(isBroker))
+}
+
+const normalizeAddress = (address: string): string =>
+  isLoopbackAddress(address) ? address.slice(address.lastIndexOf(':')) : address.toLowerCase()
+
+const formatChoice = (cluster: ServiceGroup): string => {
+  const brokers = cluster.filter(isBroker)
+  const addresses = brokers.map(
+    ({ env, service }) => listNodeAddresses(env, ['broker'], service)[0] ?? `${service}:9092`,
+  )
+  return `--bootstrap ${addresses.join()}`
+}
+
+/**
+ * The services of the other clusters than the one that `bootstrap` names, and services that use only those. Throws
+ * `cluster-ambiguous` (exit usage).
+ */
+export const findForeignServices = (services: ServiceGroup, bootstrap: readonly string[]): ReadonlySet<string> => {
+  const nodes = services.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
+  const clusters = groupByQuorum(nodes)
+  if (clusters.length < 2) return new Set()
+  const wanted = bootstrap.map(normalizeAddress)
+  const [own, ...more] = clusters.filter((cluster) =>
+    listBrokerAddresses(cluster).some((address) => wanted.includes(normalizeAddress(address))),
+  )
+  if (own === undefined || more.length > 0)
+    throw usageError(
+      `the compose project ${nodes[0]?.project} has ${clusters.length} Kafka clusters`,
+      `name one by its brokers (in a configuration: kafka.bootstrap): add ${clusters.map(formatChoice).join(' or ')}`,
+      'cluster-ambiguous',
+    )
+  const others = clusters.filter((cluster) => cluster !== own).flat()
+  const uses = (service: ProjectService, cluster: ServiceGroup) =>
+    findBrokerReference(service, listBrokerAddresses(cluster)) !== null
+  const clients = services.filter((each) => !nodes.includes(each) && uses(each, others) && !uses(each, own))
+  return new Set([...others, ...clients].map(({ service }) => service))
+}

@@ -6,7 +6,7 @@ import { formatKdrCommand, kdr, setCommandSelection } from '../model/kdr-command
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
-import { getSignalExitCode, type Interruption, listenForSignals } from './signals.ts'
+import { getSignalExitCode, type Interruption, listenForSignals, surviveHangUp } from './signals.ts'
 import {
   flushOutput,
   type GlobalOptions,
@@ -96,6 +96,7 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
       ...pick(options, ['cluster', 'config', 'output', 'timeout', 'color', 'quiet', 'verbose']),
     }
     terminal = openTerminal(globals, resolveOutputFormat(globals, formats, getCommandPath(command), host.env), host)
+    surviveHangUp(host, terminal.interactive)
     const args = command.processedArgs.map(joinArgument)
     const invocation = { args, options, globals, terminal, env: host.env, interruption, program }
     setCommandSelection({

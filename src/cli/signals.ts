@@ -1,10 +1,12 @@
 // Ctrl-C, SIGTERM and SIGHUP. The first signal lets the current step finish or ends its wait. The second exits at once
 // and says what is still going on. Neither undoes anything.
 import { setMaxListeners } from 'node:events'
+import { closeSync } from 'node:fs'
+import { isatty } from 'node:tty'
 import { compact } from '../collections.ts'
 import type { EventSink, RunEvent } from '../engine/events.ts'
 import type { InterruptSource } from '../engine/interaction.ts'
-import { EXIT_CODES, KdrError } from '../errors.ts'
+import { EXIT_CODES, hasCode, KdrError } from '../errors.ts'
 import { kdr } from '../model/kdr-command.ts'
 import { SIGNAL_EXITS, type SignalName } from '../model/verdict.ts'
 import { formatResumeCommand } from './output/run-messages.ts'
@@ -102,4 +104,19 @@ export const listenForSignals = (host: NodeJS.Process, printError: (text: string
       onFirst = callback
     },
   }
+}
+
+/** Lets a command end in order after its terminal was closed. `asks`: it reads keys from that terminal. */
+export const surviveHangUp = (host: NodeJS.Process, asks: boolean): void => {
+  const terminals = [0, 1, 2].filter(isatty)
+  // At its exit, Node restores the modes of each open terminal, and crashes if that one is gone.
+  host.once('exit', () => {
+    for (const descriptor of terminals) if (!isatty(descriptor)) closeSync(descriptor)
+  })
+  if (!asks) return
+  // A listener is not enough: readline repeats the error on an interface that only inquirer knows.
+  const input: NodeJS.EventEmitter = host.stdin
+  const emit = input.emit.bind(input)
+  input.emit = (event, ...values) =>
+    event === 'error' && hasCode(values[0], 'EIO') ? host.emit('SIGHUP') : emit(event, ...values)
 }

@@ -110,6 +110,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`recover complete-loss ${CONFIG} --cluster managed --dry-run --assume-failure`, 0, 'SIMULATED CLUSTER'],
   [`recover complete-loss ${CONFIG} --backup full_backup_20261226_022437 --dry-run`, 5, 'Complete cluster loss'],
   [`recover schema-registry ${CONFIG} --schemas survey.json --dry-run`, 21, 'is not a schema manifest'],
+  [`recover schema-registry ${CONFIG} --backup latest --dry-run`, 2, 'no backup of this cluster'],
   [`verify ${CONFIG}`, 1, 'kafka1 is stopped'],
   [`assess ${CONFIG}`, 7, 'no broker answered'],
   [`recover offsets --group billing ${CONFIG} --dry-run`, 7, 'consumer groups could not be read'],

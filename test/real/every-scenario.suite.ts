@@ -90,7 +90,7 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
         })
       })
 
-    it('imports nothing over a registry that is not empty: exit 5', async () => {
+    it('adds a lost schema to a registry that is not empty', async () => {
       const [file, other] = ['schemas.json', 'other.json'].map((each) => path.join(lab.sandbox.home, each)) as [
         string,
         string,
@@ -113,9 +113,9 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
         '--schemas',
         other,
       ])
-      expectExit(result, 5)
-      expect(result.out + result.err).toContain('42205')
-      expect((await callRegistry(address, 'GET', '/subjects')).body).toEqual(['kept'])
+      expectExit(result, 0)
+      expect((await callRegistry(address, 'GET', '/subjects')).body).toEqual(['kept', 'unheard-of'])
+      expect((await callRegistry(address, 'GET', '/schemas/ids/130')).body).toEqual({ schema: '"string"' })
     })
 
     it('has lost no acknowledged record', async () => {

@@ -149,7 +149,7 @@ describe('kdr verify', () => {
     await register(1, 8)
     const document = await verify('system', '--schemas', manifest)
     expect(having(document, 'FAIL')).toEqual([
-      expect.stringMatching(/^registry-schemas: 1 of 1 are missing: orders-value 1 \(id 7\)/),
+      expect.stringMatching(/^registry-schemas: 1 of 1 are missing or have another text: orders-value 1 \(id 7\)/),
     ])
   })
 

@@ -145,37 +145,25 @@ export const planSchemaMerge = (
   const live = liveState.toSchemaSet().versions
   const saved = savedState.toSchemaSet().versions.filter((each) => !isOwnSubject(each))
   const { newcomers, clashes, lacking, obsolete } = compareVersions(live, saved)
-  const withheld = new Set(
-    savedWins
-      ? []
-      : addReferrers(
-          clashes.map((clash) => clash.saved),
-          lacking,
-        ),
-  )
+  const contested = savedWins ? [] : clashes.map((clash) => clash.saved)
+  const withheld = new Set(addReferrers(contested, lacking))
   const restored = lacking.filter((each) => !withheld.has(each))
-  const top =
-    Math.max(highestUsed, liveState.findHighestId(), savedState.findHighestId()) +
-    RESERVED_IDS +
-    (savedWins ? clashes.length : 0)
-  const newIds = new Map(savedWins ? clashes.map((clash, at) => [toIdKey(clash.live), top - clashes.length + at]) : [])
+  const free = Math.max(highestUsed, liveState.findHighestId(), savedState.findHighestId()) + RESERVED_IDS
+  const losers = savedWins ? unique(clashes.map((clash) => toIdKey(clash.live))) : []
+  const [newIds, top] = [new Map(losers.map((id, at) => [id, free + at])), free + losers.length]
   const needed = indexByVersion(restored)
-  const crowded = new Set(
-    newcomers
-      .filter((each) => needed.has(toVersionKey(each)) || newIds.has(toIdKey(each)))
-      .map(({ subject }) => subject),
-  )
+  const inTheWay = newcomers.filter((each) => needed.has(toVersionKey(each)) || newIds.has(toIdKey(each)))
+  // All new versions of such a subject move, so that they keep their order.
+  const crowded = new Set(inTheWay.map(({ subject }) => subject))
   const byFate = groupBy(newcomers, ({ subject }) => (crowded.has(subject) ? 'moves' : 'stays'))
   const [present, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
   const moves = relocateVersions(byFate.get('moves') ?? [], present, all, newIds)
   // Compaction forgets a deleted placeholder. It stays only where an id in use has no schema above it.
   const mustLast =
     Math.max(highestUsed, findHighestId(savedState.toSchemaSet().versions)) > findHighestId([...live, ...restored])
-  const contexts =
-    mustLast || lacking.length > withheld.size
-      ? unique(['', ...all.map(({ subject }) => getSubjectContext(subject))])
-      : []
-  const placeholders = contexts.map((context) => buildIdPlaceholder(context, top))
+  const contexts = unique(['', ...all.map(({ subject }) => getSubjectContext(subject))])
+  const reserves = mustLast || restored.length > 0
+  const placeholders = reserves ? contexts.map((context) => buildIdPlaceholder(context, top)) : []
   // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.
   const rewritten = [...restored, ...moves.flatMap(({ twin }) => twin ?? [])]
   const records = [
@@ -184,7 +172,7 @@ export const planSchemaMerge = (
     ...encodeMoves(moves, byFate.get('stays') ?? []),
     ...selectRecords(savedRecords, liveRecords, rewritten, new Set(live.map(({ subject }) => subject))),
   ]
-  return { records, restored, moves, clashes, withheld: [...withheld], nextId: contexts.length > 0 ? top + 1 : null }
+  return { records, restored, moves, clashes, withheld: [...withheld], nextId: reserves ? top + 1 : null }
 }
 
 /** Two copies of one topic, from different times, as one list that ends with the newer copy. */

@@ -105,7 +105,10 @@ export const encodeSchemaSet = (
   ...unique([...Object.keys(configs), ...fields.keys()]).map((subject) =>
     encodeSubjectRecord('CONFIG', subject, fields.get(subject) ?? { compatibilityLevel: configs[subject] }),
   ),
-  ...Object.entries(modes).map(([subject, mode]) => encodeSubjectRecord('MODE', subject, { mode })),
+  // Karapace reports the default for every subject, and has no such records.
+  ...Object.entries(Object.values(modes).every((mode) => mode === 'READWRITE') ? {} : modes).map(([subject, mode]) =>
+    encodeSubjectRecord('MODE', subject, { mode }),
+  ),
 ]
 
 const fromBase64 = (text: string | null) => (text === null ? null : Buffer.from(text, 'base64'))

@@ -182,7 +182,7 @@ const resolveRegistryIncident = async (
     return {
       blocked: `the schema registry works: ${row.because}; without a manifest, kdr finds nothing to recover`,
       nothingToRecover: true,
-      hint: 'to check for lost schemas, run this again with --schemas <file>, a manifest that kdr schemas export wrote',
+      hint: 'to check for lost schemas, run this again with --backup latest, or with --schemas and an export',
     }
   }
   if (row.holds === null && missing.length === 0)

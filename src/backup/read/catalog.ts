@@ -143,14 +143,11 @@ const findPartMismatch = ({ parts }: BackupManifest, stored: ObjectsByName): str
   return null
 }
 
-/** The readable archives without a manifest file. An archive with an invalid one is not among them. */
+/** The archives without a manifest file. An archive with an invalid one is not among them. */
 export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly StoredObject[] => {
   const names = new Set(objects.map(({ name }) => name))
   return objects.filter(
-    ({ name, archived }) =>
-      archived === undefined &&
-      name.endsWith('.tar.gz') &&
-      !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))),
+    ({ name }) => name.endsWith('.tar.gz') && !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))),
   )
 }
 

@@ -169,6 +169,8 @@ const classifyPartStart = async (
 type ArchivePartGroup = Pick<UnlistedArchive, 'name' | 'parts'>
 
 const classifyByStart = async (store: BackupStoreReader, { name, parts }: ArchivePartGroup, signal: AbortSignal) => {
+  if (parts.some(({ archived }) => archived !== undefined))
+    return /^(?:full|incremental)_backup_/.test(name) ? 'archived' : 'foreign'
   const starts = new Set<string>()
   for (const part of parts) starts.add(await classifyPartStart(store, part, signal))
   if (starts.has('foreign')) return 'foreign'
@@ -211,6 +213,7 @@ export const classifyUnlistedArchives = async (
   })
   return [
     ...filterByKind('foreign').map((group) => withKind(group, 'foreign')),
+    ...filterByKind('archived').map((group) => withKind(group, 'unclear')),
     // After other parts, an almost empty part may have been cut off.
     ...filterByKind('nothing').map((group) => withKind(group, group.parts.length === 1 ? 'unfinished' : 'unclear')),
     ...(await mapConcurrently(filterByKind('ours'), TAIL_READ_CONCURRENCY, (group) =>

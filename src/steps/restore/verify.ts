@@ -359,6 +359,7 @@ const listUnrestoredMetadata = (
 const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRestoredItem[] =>
   compact([
     ...(options.earlierTopics ?? []),
+    ...(options.otherBackups ?? []),
     options.toTime !== null && {
       what: 'records younger than --to-time',
       why: 'kdr compares the timestamps of the records, which their producers may have set',
@@ -405,6 +406,10 @@ export const reportRestore = (
           }),
         consistency.inconsistent.length > 0 &&
           shortfall('inconsistent', `${joinTruncated(consistency.inconsistent)} may be inconsistent`),
+        consistency.mergedAway > 0 &&
+          shortfall('not-restored', `not restored: ${plural(consistency.mergedAway, 'record')} before --to-time`, {
+            records: consistency.mergedAway,
+          }),
         behind.length > 0 && shortfall('not-restored', `not restored: the offsets of ${joinTruncated(behind)}`),
         ...[...undone, ...shareGroups, ...settings.lost, ...(restore.options.earlierTopics ?? [])].map(({ what }) =>
           shortfall('not-restored', `not restored: ${what}`),

@@ -95,7 +95,9 @@ const addAnswers = ({ cluster }: RunningDeployment, args: readonly string[]): re
 /** Every command must succeed: a refusal means that the advice was wrong. */
 const followNext = async (running: RunningDeployment, flags: readonly string[]): Promise<void> => {
   const diagnosis = await diagnoseUntil(running, flags, (result) => !isHealthy(result))
-  let next = readNextCommand(diagnosis)
+  // Only the user knows whether an empty namespace is a loss or a typing error.
+  const ifLost = /If\s+the\s+cluster\s+is\s+lost[^:]*:\s+kdr (.+)/.exec(diagnosis.out + diagnosis.err)?.[1]?.split(' ')
+  let next = (flags.length > 0 && ifLost) || readNextCommand(diagnosis)
   expect(next?.[0], diagnosis.out + diagnosis.err).toBe('recover')
   for (let commands = 0; next !== null && (changesCluster(next) || next[0] === 'diagnose'); commands += 1) {
     expect(commands, `still not recovered: next is kdr ${next.join(' ')}`).toBeLessThan(MAX_COMMANDS)

@@ -158,7 +158,7 @@ const openNamespace = (setup: NamespaceSetup) => {
       await deletePods(nodes)
     },
     destroy: async () => {
-      run('delete', '-f', manifests)
+      run('delete', '-f', manifests, '--ignore-not-found')
       run('delete', 'pods,persistentvolumeclaims', '--all', '--grace-period=1')
       await waitForKube('the volumes are gone', async () =>
         (await admin.core.listPersistentVolume()).items.every(({ spec }) => spec?.claimRef?.namespace !== namespace),

@@ -42,7 +42,7 @@ export const resolveClusterAddresses = async (
   const of = (role: NodeRole) =>
     (planned ?? nodes).flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
   if (planned !== null && of('broker').length > 0)
-    return { endpoints: of('broker'), zookeeper: zookeeper.length > 0 ? zookeeper : of('zookeeper') }
+    return { endpoints: of('broker'), zookeeper: zookeeper.length > 0 ? zookeeper : of('zookeeper'), planned }
   // An operator may create the brokers later.
   const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
   const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? of('broker'))

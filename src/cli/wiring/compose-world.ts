@@ -336,6 +336,7 @@ export const composeWorld = async (
     ports,
     observe,
     write,
+    plannedNodes: guessed.planned ?? [],
     endpoints,
     surveyTimeout,
     ...omitUndefined({ timeout: timeoutFlag }),

@@ -1,5 +1,6 @@
 // What a command gets of a cluster. world.ts opens it, and loads compose-world.ts only then.
 import type { SurveyTaker } from '../../engine/interaction.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts, WritePorts } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'
@@ -12,6 +13,8 @@ export interface World extends ChosenCluster {
   readonly write: WritePorts | null
   /** `host:port` of brokers, as advertised inside the platform. */
   readonly endpoints: readonly string[]
+  /** The nodes of the manifests, if the platform has lost all brokers. */
+  readonly plannedNodes?: readonly Pick<ClusterNode, 'roles' | 'addresses'>[]
   /** The timeout of one survey of a small cluster. */
   readonly surveyTimeout: Millis
   /** The value of --timeout, for a cluster of any size. */

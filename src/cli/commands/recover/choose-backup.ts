@@ -41,7 +41,7 @@ const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)
  * The configured addresses, which may be a load balancer, and those of the platform's nodes, even if they do not run.
  */
 export const listOwnBrokerAddresses = async (
-  { ports, settings, endpoints }: World,
+  { ports, settings, endpoints, plannedNodes = [] }: World,
   signal: AbortSignal,
 ): Promise<readonly string[]> => {
   const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
@@ -49,7 +49,7 @@ export const listOwnBrokerAddresses = async (
   return [
     ...settings.bootstrap,
     ...endpoints,
-    ...nodes.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : [])),
+    ...[...nodes, ...plannedNodes].flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : [])),
   ]
 }
 

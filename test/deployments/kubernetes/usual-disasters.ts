@@ -19,7 +19,7 @@ const getField = (running: RunningNamespace, object: string, field: string): str
 const getVolumeName = (running: RunningNamespace): string => getField(running, `pvc ${CLAIM}`, '.spec.volumeName')
 
 const readOtherPods = (running: RunningNamespace): string =>
-  getField(running, `pod ${STATEFUL_SET}-1 ${STATEFUL_SET}-2`, '..containerID')
+  getField(running, `pod ${STATEFUL_SET}-1 ${STATEFUL_SET}-2`, '.items[*].status.containerStatuses[0].containerID')
 
 const setPodSpec = (running: RunningNamespace, spec: object): void =>
   void running.kubectl(

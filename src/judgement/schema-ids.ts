@@ -2,6 +2,7 @@
 import { groupBy, unique } from '../collections.ts'
 import {
   getSubjectContext,
+  type SchemaKey,
   type SchemaUse,
   type SchemaVersion,
   toIdKey,
@@ -12,17 +13,17 @@ import { parseSchemaRecord, SchemasTopicState } from '../model/schemas/records.t
 import type { KafkaRecord } from '../ports/kafka.ts'
 import { joinTruncated } from './findings.ts'
 
-const getSubjectTopic = (version: SchemaVersion): string | undefined =>
+const getSubjectTopic = (version: SchemaKey): string | undefined =>
   /^(.+)-(?:key|value)$/.exec(toPlainSubject(version))?.[1]
 
 /** Also for a copy of the topic that a mirror or a restore has given a prefix. */
-const isNamedAfter = (version: SchemaVersion, { topic, of }: SchemaUse) =>
+const isNamedAfter = (version: SchemaKey, { topic, of }: SchemaUse) =>
   `${topic}-${of}`.endsWith(toPlainSubject(version))
 
 /** Each context counts its own ids: the topic's subject comes first, as in KafkaSchemaRegistry.get. */
-export const createSchemaFinder = (versions: readonly SchemaVersion[]) => {
+export const createSchemaFinder = <T extends SchemaKey>(versions: readonly T[]) => {
   const byId = groupBy(versions, ({ id }) => id)
-  return (use: SchemaUse): SchemaVersion | undefined => {
+  return (use: SchemaUse): T | undefined => {
     const all = byId.get(use.id) ?? []
     return (
       all.find((each) => isNamedAfter(each, use)) ??
@@ -30,6 +31,11 @@ export const createSchemaFinder = (versions: readonly SchemaVersion[]) => {
       all.find((each) => getSubjectTopic(each) === undefined)
     )
   }
+}
+
+export const listLostUses = (uses: readonly SchemaUse[], versions: readonly SchemaKey[]): readonly SchemaUse[] => {
+  const findSchema = createSchemaFinder(versions)
+  return uses.filter((use) => findSchema(use) === undefined)
 }
 
 export interface AmbiguousId {

@@ -133,13 +133,13 @@ const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaV
 }
 
 /**
- * `highestUsed`: the highest id that records have. `savedWins`: a clashing id gets its saved meaning back. Otherwise
- * such versions, and those that refer to them, are `withheld`.
+ * `highestLost`: the highest id of records without a schema. `savedWins`: a clashing id gets its saved meaning back.
+ * Otherwise such versions, and those that refer to them, are `withheld`.
  */
 export const planSchemaMerge = (
   liveRecords: readonly SchemaRecord[],
   savedRecords: readonly SchemaRecord[],
-  { highestUsed = 0, savedWins = false } = {},
+  { highestLost = 0, savedWins = false } = {},
 ) => {
   const [liveState, savedState] = [new SchemasTopicState(liveRecords), new SchemasTopicState(savedRecords)]
   const live = liveState.toSchemaSet().versions
@@ -148,7 +148,7 @@ export const planSchemaMerge = (
   const contested = savedWins ? [] : clashes.map((clash) => clash.saved)
   const withheld = new Set(addReferrers(contested, lacking))
   const restored = lacking.filter((each) => !withheld.has(each))
-  const free = Math.max(highestUsed, liveState.findHighestId(), savedState.findHighestId()) + RESERVED_IDS
+  const free = Math.max(highestLost, liveState.findHighestId(), savedState.findHighestId()) + RESERVED_IDS
   const losers = savedWins ? unique(clashes.map((clash) => toIdKey(clash.live))) : []
   const [newIds, top] = [new Map(losers.map((id, at) => [id, free + at])), free + losers.length]
   const needed = indexByVersion(restored)
@@ -158,10 +158,13 @@ export const planSchemaMerge = (
   const byFate = groupBy(newcomers, ({ subject }) => (crowded.has(subject) ? 'moves' : 'stays'))
   const [present, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
   const moves = relocateVersions(byFate.get('moves') ?? [], present, all, newIds)
-  // Compaction forgets a deleted placeholder. It stays only where an id in use has no schema above it.
-  const mustLast =
-    Math.max(highestUsed, findHighestId(savedState.toSchemaSet().versions)) > findHighestId([...live, ...restored])
   const contexts = unique(['', ...all.map(({ subject }) => getSubjectContext(subject))])
+  // Compaction forgets a deleted placeholder. It stays only if an id in use has no schema above it.
+  const mustLast = contexts.some(
+    (context) =>
+      Math.max(highestLost, findHighestId(savedState.toSchemaSet().versions, context)) >
+      findHighestId([...live, ...restored], context),
+  )
   const reserves = mustLast || restored.length > 0
   const placeholders = reserves ? contexts.map((context) => buildIdPlaceholder(context, top)) : []
   // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.

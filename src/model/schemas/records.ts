@@ -149,8 +149,7 @@ export class SchemasTopicState {
 
   /** The highest id that was ever assigned, including deleted schemas; without a context, in any. */
   findHighestId(context?: string): number {
-    const all = [...this.#history.values()].flat()
-    return findHighestId(all.filter(({ subject }) => context === undefined || getSubjectContext(subject) === context))
+    return findHighestId([...this.#history.values()].flat(), context)
   }
 
   /** Confluent's registry ignores a record whose id has another schema (KafkaStoreMessageHandler.validateUpdate). */
@@ -210,8 +209,14 @@ const setOrDelete = <T>(map: Map<string, T>, subject: string, value: T | null): 
 const toSortedRecord = <T>(entries: Iterable<readonly [string, T]>): Readonly<Record<string, T>> =>
   Object.fromEntries([...entries].sort(([a], [b]) => (a < b ? -1 : 1)))
 
-export const findHighestId = (all: readonly { readonly id: number }[]): number =>
-  all.reduce((highest, { id }) => Math.max(highest, id), 0)
+/** Without `context`, in any. */
+export const findHighestId = (
+  all: readonly { readonly id: number; readonly subject?: string }[],
+  context?: string,
+): number =>
+  all
+    .filter(({ subject = '' }) => context === undefined || getSubjectContext(subject) === context)
+    .reduce((highest, { id }) => Math.max(highest, id), 0)
 
 /** The contents of a topic with these records, without kdr's own subjects. */
 export const replaySchemaRecords = (records: readonly SchemaRecord[]) => {

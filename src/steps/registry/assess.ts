@@ -13,6 +13,7 @@ import {
   type StepResolution,
 } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { listLostUses } from '../../judgement/schema-ids.ts'
 import {
   applySoftDeletes,
   diagnoseRegistry,
@@ -140,8 +141,12 @@ const findUnreservedIds = async (world: ReadWorld, { topic, stored }: RegistryVi
   if (!stored.known || stored.value.isDenied) return null
   const signal = world.clock.deadline(hours(1))
   const { uses } = await sampleSchemaUse(world, stored.value.keys, null, signal)
-  const highest = new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId()
-  const topics = unique(uses.filter(({ id }) => id > highest).map((use) => use.topic))
+  const highest = new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId('')
+  const topics = unique(
+    listLostUses(uses, stored.value.keys)
+      .filter(({ id }) => id > highest)
+      .map((use) => use.topic),
+  )
   return topics.length === 0 ? null : `records of ${joinTruncated(topics)} have ids that ${topic} has lost`
 }
 

@@ -5,6 +5,7 @@ import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
 import { noUnexpectedSchemasGuard, registryDependencyGuard } from '../../judgement/guards/registry.ts'
+import { listLostUses } from '../../judgement/schema-ids.ts'
 import { getRegistryView, listAnsweringUrls, subtractSchemas } from '../../judgement/schema-registry.ts'
 import { known, valueOr } from '../../model/known.ts'
 import {
@@ -177,9 +178,9 @@ const importMissing = async (
   const contexts = listSchemaContexts(missing)
   for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
   const { uses } = await sampleSchemaUse(world, order, null, signal)
-  if (findHighestId(uses) > findHighestId(order))
+  if (listLostUses(uses, order).length > 0)
     for (const context of ['', ...contexts]) {
-      const placeholder = buildIdPlaceholder(context, findHighestId(uses) + RESERVED_IDS)
+      const placeholder = buildIdPlaceholder(context, findHighestId([...uses, ...order]) + RESERVED_IDS)
       await registry.importVersion(url, placeholder, signal)
       await registry.deleteVersion(url, placeholder.subject, placeholder.version, signal)
     }

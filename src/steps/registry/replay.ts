@@ -3,7 +3,13 @@
 import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, decide, type Guard, perform } from '../../engine/step.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
-import { type AmbiguousId, describeAmbiguousId, listClashingIds, listReusedIds } from '../../judgement/schema-ids.ts'
+import {
+  type AmbiguousId,
+  describeAmbiguousId,
+  listClashingIds,
+  listLostUses,
+  listReusedIds,
+} from '../../judgement/schema-ids.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
 import { planSchemaMerge } from '../../model/schemas/merge.ts'
@@ -46,8 +52,12 @@ const createComparer = ({ load }: SchemaReplaySpec) => {
     const { topic, records } = source
     const live = await readSchemaRecords(world, topic, signal)
     const saved = replaySchemaRecords(records).versions
-    sample ??= await sampleSchemaUse(world, [...saved, ...replaySchemaRecords(live).versions], null, signal)
-    const merge = planSchemaMerge(live, records, { highestUsed: findHighestId(sample.uses), savedWins })
+    const versions = [...saved, ...replaySchemaRecords(live).versions]
+    sample ??= await sampleSchemaUse(world, versions, null, signal)
+    const merge = planSchemaMerge(live, records, {
+      highestLost: findHighestId(listLostUses(sample.uses, versions)),
+      savedWins,
+    })
     return { ...merge, ...sample, topic, live, saved }
   }
 }

@@ -6,6 +6,7 @@ import { joinSchemaRecords, planSchemaMerge } from '../../../src/model/schemas/m
 import {
   encodeSchemaRecord,
   encodeSubjectRecord,
+  findHighestId,
   parseSchemaRecord,
   replaySchemaRecords,
   type SchemaRecord,
@@ -55,6 +56,13 @@ it('lets references follow a version that gets another number', () => {
   expect(replaySchemaRecords(merged).versions[2]?.references).toMatchObject([{ subject: 'a', version: 2 }])
 })
 
+it('reserves a lost id for good, although another context has higher ones', () => {
+  const live = [put('a', 1, 1, 'A'), put(':.t:c', 1, 50, 'C')]
+  expect(
+    findHighestId(new SchemasTopicState(merge(live, [], { highestLost: 2 })).toSchemaSet().versions, ''),
+  ).toBeGreaterThan(2)
+})
+
 it('ends with the newer of two copies', () => {
   const older = [put('a', 1, 1, 'A')]
   const newer = [...older, encodeSubjectRecord('DELETE_SUBJECT', 'a', { version: 1 })]
@@ -79,7 +87,7 @@ it('changes the meaning of no id unasked, from whichever record an interrupted a
   for (let round = 0; round < 500; round += 1) {
     const [live, saved] = [register(random(5)), register(7)]
     const mergeTwice = (into: readonly SchemaRecord[], savedWins: boolean) => {
-      const options = { savedWins, highestUsed: 8 }
+      const options = { savedWins, highestLost: 8 }
       const merged = merge(merge(into, saved, options).slice(0, into.length + random(12)), saved, options)
       expect(planSchemaMerge(merged, saved, options).records).toEqual([])
       return merged

@@ -161,7 +161,9 @@ const diagnoseWithStore = async (
       clock.deadline(STORE_TIMEOUT_MS.slow, signal),
     ]
     const reading = withStore(chosen, (store) => readEarlierTopics(store, world.name, survey, timeout))
-    const comparing = findLostSchemas(chosen, survey, timeout).catch(errorMessage)
+    // Opening a large or encrypted backup may need the time of --timeout.
+    const limit = clock.deadline(invocation.globals.timeout ?? STORE_TIMEOUT_MS.usual, signal)
+    const comparing = findLostSchemas(chosen, survey, limit).catch(errorMessage)
     const earlier = await raceAbort(reading, short).catch(async (error: unknown) => {
       if ((await history).views.some(({ problem }) => problem !== null)) throw error
       return raceAbort(reading, timeout)

@@ -70,7 +70,11 @@ it('names the variable without which compose cannot read its file', async () => 
 
 it('names the error and the restarts of brokers that reject their settings', async () => {
   const line = 'org.apache.kafka.common.config.ConfigException: Invalid value x for configuration num.partitions'
-  await start({ restart: 'unless-stopped', volumes: ['data:/var/lib/kafka/data'], entrypoint: ['echo', line] })
+  await start({
+    restart: 'unless-stopped',
+    volumes: ['data:/var/lib/kafka/data'],
+    entrypoint: ['bash', '-c', `echo ${line}`],
+  })
   await expect
     .poll(async () => flattenOutput(await diagnose()), { timeout: 120_000 })
     .toMatch(/no broker starts \(\d+ restarts so far\).* num\.partitions.* correct the setting/)

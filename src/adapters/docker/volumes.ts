@@ -100,6 +100,15 @@ const runDf = async (
   return (code === 0 ? parseDfSpace(stdout, by) : null) ?? unknownFolderSpace(`df ended with ${code}`, by)
 }
 
+/** An archive has every file before the wanted name, such as the whole metadata log. null: `ls` cannot tell. */
+const runLs = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal) => {
+  if (container.status !== 'running') return null
+  const listed = await execInContainer(engine, container, ['ls', '-A', `${path}/`], signal).catch(
+    unlessAborted(signal, () => null),
+  )
+  return listed?.code === 0 ? listed.stdout.split('\n').filter((name) => name !== '') : null
+}
+
 /** The checkpoint of a broker with many partitions is the longest text that kdr reads. */
 const MAX_TEXT_BYTES = 32 * MIB
 
@@ -139,6 +148,8 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
       return file === undefined || file.folder ? null : file.content.toString('utf8')
     },
     names: async (path, enough) => {
+      const listed = await runLs(engine, container, path, signal)
+      if (listed !== null) return listed
       // Every entry's name begins with the folder's own name. Of a disk with data, kdr reads only the first entry.
       const top = (entry: TarEntry) => entry.name.split('/')[1] ?? ''
       const found = await readEntries(path, (entry) => top(entry) !== '' && enough(top(entry)))
@@ -264,8 +275,10 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
     path: string,
     signal: AbortSignal,
   ): Promise<DataFolder> => {
-    const key = `${container.id}@${container.inspected.State.StartedAt}:${path}`
-    const cached = container.status === 'running' ? folders.get(key) : undefined
+    const key = `${container.id}@${container.inspected.State.StartedAt} ${container.status}:${path}`
+    // No program reaches the files inside a container that does not run.
+    const isStable = container.status === 'running' || findContainerMount(container, path) === undefined
+    const cached = isStable ? folders.get(key) : undefined
     if (cached !== undefined) return cached
     const reader = openContainerReader(engine, container, path, signal)
     const folder = await readDataFolder(
@@ -276,8 +289,7 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
     )
     // A running server keeps its identity file. A blank or odd disk may change at any time, so it is not cached.
     const [alone] = classifyDataFolders(container, [folder])
-    if (container.status === 'running' && alone?.state.known === true && alone.state.value === 'intact')
-      folders.set(key, folder)
+    if (isStable && alone?.state.known === true && alone.state.value === 'intact') folders.set(key, folder)
     return folder
   }
 

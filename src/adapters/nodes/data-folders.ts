@@ -82,11 +82,11 @@ const listKafkaEntries = async (
   reader: DirectoryReader,
   path: string,
   meta: string | null,
+  isBroker: boolean,
 ): Promise<readonly string[] | null> => {
-  const [names, log] = await Promise.all([
-    reader.names(path, isPartitionData),
-    reader.names(`${path}/${METADATA_LOG_DIR}`, () => true),
-  ])
+  const log = await reader.names(`${path}/${METADATA_LOG_DIR}`, () => true)
+  // A controller has no partition at which the listing would stop.
+  const names = !isBroker && meta !== null && log !== null ? [] : await reader.names(path, isPartitionData)
   return names === null
     ? null
     : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))
@@ -103,10 +103,11 @@ const readKafkaFolder = async (
   reader: DirectoryReader,
   { path, own }: DataFolderLocation,
   owner: string,
+  isBroker: boolean,
 ): Promise<DataFolder> => {
   const by = `${path}/${META_PROPERTIES} of ${owner}`
   const meta = await reader.text(`${path}/${META_PROPERTIES}`)
-  const names = await listKafkaEntries(reader, path, meta)
+  const names = await listKafkaEntries(reader, path, meta, isBroker)
   return {
     path,
     state: unknown('not judged yet', by),
@@ -152,7 +153,7 @@ export const readDataFolder = async (
 ): Promise<DataFolder> => {
   try {
     return hasKafkaRole(roles)
-      ? await readKafkaFolder(await reader, location, name)
+      ? await readKafkaFolder(await reader, location, name, roles.includes('broker'))
       : await readZooKeeperFolder(await reader, location, name)
   } catch (error) {
     signal.throwIfAborted()

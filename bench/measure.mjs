@@ -59,21 +59,15 @@ export const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(v
 const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, map(value)]))
 
 /**
- * The medians `wall` and `cpu` of what runs in turn, under the same names: `runs` has functions that resolve to a
+ * The median time by the clock of what runs in turn, under the same names: `runs` has functions that resolve to a
  * measurement, given the number of the round. `warm`: how many rounds before the first do not count.
  */
-export const measureInTurn = async (rounds, runs, { warm = 1 } = {}) => {
+export const inTurn = async (rounds, runs, { warm = 1 } = {}) => {
   const measured = mapValues(runs, () => [])
   for (let round = 1 - warm; round <= rounds; round += 1)
     for (const [name, run] of Object.entries(runs)) {
       const used = await run(round)
       if (round > 0) measured[name].push(used)
     }
-  return mapValues(measured, (all) => ({
-    wall: median(all.map(({ wall }) => wall)),
-    cpu: median(all.map(({ cpu }) => cpu)),
-  }))
+  return mapValues(measured, (all) => median(all.map(({ wall }) => wall)))
 }
-
-/** Only the times by the clock. */
-export const inTurn = async (...given) => mapValues(await measureInTurn(...given), ({ wall }) => wall)

@@ -1,10 +1,12 @@
 // What reader.c and writer.c share: Kafka's numbers and frames, the leaders of a topic, and files that bypass the page cache.
-// Each partition has a file. It holds the answers to Fetch as they came, each filled up to whole pages.
+// Each partition has a file. It holds the answers to Fetch as they came, each with its checksums and filled up to whole pages.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <isa-l/crc.h>
 #include <netinet/tcp.h>
+#include <openssl/sha.h>
 #include <pthread.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -15,7 +17,7 @@
 
 enum { PRODUCE = 0, FETCH = 1, METADATA = 3 };
 enum { PAGE = 4096, FETCH_BYTES = 4 << 20, FRAME_BYTES = FETCH_BYTES + 2 * PAGE, MAX_PARTITIONS = 64, MAX_BROKERS = 16 };
-enum { BATCH_HEADER = 61 };
+enum { BATCH_HEADER = 61, CHECKSUM_BYTES = SHA256_DIGEST_LENGTH + 4 };
 
 typedef unsigned char byte;
 
@@ -131,8 +133,17 @@ static int open_partition(int partition, int flags) {
   return file;
 }
 
+static byte *find_end(byte *frame) { return frame + 4 + peek(frame, 4); }
+
 /** The bytes that an answer takes in a file. */
-static ssize_t padded_size(byte *frame) { return (peek(frame, 4) + 4 + PAGE - 1) / PAGE * PAGE; }
+static ssize_t padded_size(byte *frame) { return (find_end(frame) - frame + CHECKSUM_BYTES + PAGE - 1) / PAGE * PAGE; }
+
+/** What an archive has for each segment: the SHA-256 of its manifest, and the CRC-32 of gzip. */
+static void compute_checksums(byte *frame, byte *into) {
+  size_t size = (size_t)(find_end(frame) - frame);
+  into = SHA256(frame, size, into) + SHA256_DIGEST_LENGTH;
+  put(&into, crc32_gzip_refl(0, frame, size), 4);
+}
 
 /** The batches of an answer to Fetch. The broker cuts the last one off. */
 struct batches {
@@ -156,8 +167,8 @@ static byte *take_batch(struct batches *batches) {
   return batch;
 }
 
-/** Calls `work` for each partition, all at once, and prints the sum of the records that they return. */
-static void run_threads(void *(*work)(void *)) {
+/** Calls `work` for each partition, all at once, and returns the sum of their results. */
+static long run_threads(void *(*work)(void *)) {
   pthread_t threads[MAX_PARTITIONS];
   for (intptr_t at = 0; at < partitions; at++)
     if ((errno = pthread_create(&threads[at], NULL, work, (void *)at)) != 0) fail("thread");
@@ -167,5 +178,5 @@ static void run_threads(void *(*work)(void *)) {
     pthread_join(threads[at], &records);
     total += (intptr_t)records;
   }
-  printf("%ld\n", total);
+  return total;
 }

@@ -2,7 +2,9 @@
 // with.
 import { NAME } from './lab.mjs'
 
-export const RECORDS = 1_000_000
+/** Fewer records only show that a benchmark works: the start of a program then outweighs its work. */
+export const RECORDS = Number(process.env.KDR_BENCH_RECORDS ?? 1_000_000)
+export const SIZE = `${RECORDS / 1e6} GB`
 const LEADERS = [1, 2, 3, 1, 2, 3]
 export const PARTITIONS = LEADERS.length
 const TOOLS = 'org.apache.kafka.tools'
@@ -11,14 +13,15 @@ export const emptyTopic = (lab, name) =>
   lab.tool('kafka-topics', '--create', '--topic', name, '--replica-assignment', LEADERS.join())
 
 /** With Kafka's own benchmark of producers. */
-export const produce = (lab, topic, codec) => {
-  const records = ['--topic', topic, '--num-records', `${RECORDS}`, '--record-size', '1024', '--throughput', '-1']
+export const produce = (lab, topic, codec, { records = RECORDS, size = 1024, batch = 16_384 } = {}) => {
+  const load = ['--topic', topic, '--num-records', `${records}`, '--record-size', `${size}`, '--throughput', '-1']
   return lab.java(
     `${TOOLS}.ProducerPerformance`,
-    ...records,
+    ...load,
     '--producer-props',
     `bootstrap.servers=${lab.bootstrap}`,
     `compression.type=${codec}`,
+    `batch.size=${batch}`,
   )
 }
 
@@ -56,8 +59,11 @@ export const withRecords = async (lab, codec, use) => {
 }
 
 /** Restores the newest backup in the store as topics with this prefix. */
-export const restoreLatest = ({ kdr }, store, prefix) =>
-  kdr([
-    ...['backup', 'restore', 'latest', 'all', '--cluster', NAME, '--store', store, '--output', 'json'],
-    ...['--topic-prefix', prefix, '--no-groups', '--non-interactive', '--allow', 'change'],
-  ])
+export const restoreLatest = ({ kdr }, store, prefix, env) =>
+  kdr(
+    [
+      ...['backup', 'restore', 'latest', 'all', '--cluster', NAME, '--store', store, '--output', 'json'],
+      ...['--topic-prefix', prefix, '--no-groups', '--non-interactive', '--allow', 'change'],
+    ],
+    { env },
+  )

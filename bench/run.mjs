@@ -4,12 +4,14 @@
 //   npm run bench -- --partitions 20000                    a large cluster
 // It prints a row for each target. Exit 0: all were measured and met. Never a test in CI: other work on the machine
 // slows both sides.
+
 import { availableParallelism, loadavg, totalmem } from 'node:os'
 import { parseArgs } from 'node:util'
 import { openLab } from './lab.mjs'
 import { openMachine } from './machine.mjs'
 import { stopped } from './measure.mjs'
 import { backup } from './parts/backup.mjs'
+import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
 import { growth } from './parts/growth.mjs'
 import { limits } from './parts/limits.mjs'
@@ -18,6 +20,7 @@ import { memory } from './parts/memory.mjs'
 import { protect, requests } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
+import { restoreMemory } from './parts/restore-memory.mjs'
 import { start } from './parts/start.mjs'
 import { week } from './parts/week.mjs'
 import { workers } from './parts/workers.mjs'
@@ -31,6 +34,8 @@ const PARTS = {
   restore,
   backup,
   limits,
+  delay,
+  'restore-memory': () => restoreMemory,
   workers,
   protect,
   requests,

@@ -1,7 +1,7 @@
 // The plainest way to get the files of reader.c into an empty topic with as many partitions. Each broker has a thread
 // and a connection, with five requests in flight and acks=all, as in a restore. A request has one batch of each of the
-// broker's partitions: Kafka takes no more. Batches keep their producer and sequence. It checks nothing, and prints the
-// number of records.
+// broker's partitions: Kafka takes no more. Batches keep their producer and sequence. Before it sends anything, it
+// reads all files and compares their checksums. It prints the number of records.
 // writer PORT TOPIC FOLDER
 #include "plain.h"
 
@@ -13,6 +13,18 @@ struct source {
   byte *frame;
   struct batches batches;
 };
+
+static void *check_partition(void *number) {
+  int file = open_partition((int)(intptr_t)number, O_RDONLY);
+  byte *frame = aligned_alloc(PAGE, FRAME_BYTES), found[CHECKSUM_BYTES];
+  ssize_t got;
+  for (off_t position = 0; (got = pread(file, frame, FRAME_BYTES, position)) > 0; position += padded_size(frame)) {
+    compute_checksums(frame, found);
+    if (memcmp(found, find_end(frame), sizeof found) != 0) errno = EBADMSG, fail("checksums");
+  }
+  if (got < 0) fail("read from the file");
+  return NULL;
+}
 
 /** NULL at the end of the file. */
 static byte *next_batch(struct source *source) {
@@ -75,5 +87,6 @@ static void *write_partitions(void *number) {
 
 int main(int count, char **args) {
   find_leaders(count, args);
-  run_threads(write_partitions);
+  run_threads(check_partition);
+  printf("%ld\n", run_threads(write_partitions));
 }

@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
 import { inTurn } from '../measure.mjs'
-import { consume, readLog, withRecords } from '../records.mjs'
+import { consume, readLog, SIZE, withRecords } from '../records.mjs'
 
 /** Each writes to an empty place, after disks have finished what the one before it left to them. */
 const measureBoth = (machine, lab, codec) =>
@@ -27,9 +27,9 @@ const measureBoth = (machine, lab, codec) =>
   })
 
 const large = (codec) => ({
-  what: `\`kdr backup create\` of 1 GB, ${codec} ÷ ConsumerPerformance`,
+  what: `\`kdr backup create\` of ${SIZE}, ${codec} ÷ ConsumerPerformance`,
   lab: 'once',
-  target: () => (codec === 'none' ? 1.33 : 0.67),
+  target: () => (codec === 'none' ? 1.33 : 0.5),
   run: (machine, lab) => {
     if (!machine.onDisk) throw new Error(`${machine.home} is in memory: set KDR_BENCH_HOME to a folder on a disk`)
     return measureBoth(machine, lab, codec)

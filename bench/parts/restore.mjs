@@ -3,7 +3,7 @@
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
 import { inTurn } from '../measure.mjs'
-import { emptyTopic, produce, restoreLatest, withRecords } from '../records.mjs'
+import { emptyTopic, produce, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 /** Backs the topics up and measures both in turn. Each gets a prefix for its own topics, which are removed after it. */
 const besideBackup = async (machine, lab, topics, theirs) => {
@@ -32,7 +32,7 @@ const small = {
 }
 
 const large = (codec) => ({
-  what: `\`kdr backup restore\` of 1 GB, ${codec} ÷ ProducerPerformance`,
+  what: `\`kdr backup restore\` of ${SIZE}, ${codec} ÷ ProducerPerformance`,
   lab: 'once',
   target: () => (codec === 'none' ? undefined : 0.67),
   run: (machine, lab) =>

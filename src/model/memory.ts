@@ -105,23 +105,27 @@ export class SlabPool {
   }
 }
 
-/** A few page-aligned buffers that are reused, because dropped ones may stay allocated for long. */
+/** Page-aligned buffers that are reused, because dropped ones may stay allocated for long. */
 export class AlignedBufferPool {
+  readonly #maxBytes: number
   readonly #minBytes: number
   readonly #free: Buffer[] = []
   readonly #waiting: (() => void)[] = []
-  #available: number
+  #inUse = 0
+  #largest = 0
 
-  /** `minBytes`: the size of a buffer. One that is too small is replaced by a larger one. */
-  constructor(count: number, minBytes: number) {
-    this.#available = count
+  /** `maxBytes` is for all of them, but there are at least three. One that is too small is replaced by a larger one. */
+  constructor(maxBytes: number, minBytes: number) {
+    this.#maxBytes = maxBytes
     this.#minBytes = minBytes
   }
 
   /** Calls `work` with at least this much memory, which others may use afterwards. */
   async withBuffer<T>(bytes: number, work: (memory: Buffer) => Promise<T>): Promise<T> {
-    while (this.#available === 0) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    this.#available -= 1
+    this.#largest = Math.max(this.#largest, this.#minBytes, bytes)
+    while (this.#inUse >= Math.max(3, Math.floor(this.#maxBytes / this.#largest)))
+      await new Promise<void>((resolve) => this.#waiting.push(resolve))
+    this.#inUse += 1
     let buffer = this.#free.pop() ?? null
     try {
       if (buffer === null || buffer.length < bytes) {
@@ -131,7 +135,7 @@ export class AlignedBufferPool {
       return await work(buffer)
     } finally {
       if (buffer !== null) this.#free.push(buffer)
-      this.#available += 1
+      this.#inUse -= 1
       this.#waiting.shift()?.()
     }
   }

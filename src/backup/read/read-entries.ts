@@ -134,8 +134,8 @@ export interface ArchiveEntryReader {
 
 /** Reusable memory for contents, shared by all archives, because kdr reads one archive of a chain at a time. */
 const contentBuffers = new SlabPool(96 * MIB)
-/** Memory for reading members, if possible without the page cache. Released when the content is extracted. */
-const readBuffers = new AlignedBufferPool(3, 5 * MIB)
+/** Memory for reading members, if possible without the page cache. Eight reads at once hide a bucket's delay. */
+const readBuffers = new AlignedBufferPool(40 * MIB, 5 * MIB)
 
 /** Replaces the bytes by the result of `work`. Frees their memory at once if it fails or does not use them. */
 const transformBorrowed = async (

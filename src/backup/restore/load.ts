@@ -1,8 +1,10 @@
 // Writes records to the brokers, many partitions at once. There is one lane for each broker. A request has one batch of
 // each partition, and up to five requests of a lane run at once. The memory of the open partitions is limited, not
 // their number.
+
 import { groupBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
+import { limitHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -47,6 +49,8 @@ export interface RecordLoadOptions {
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
 const MAX_OPEN_BYTES = 96 * MIB
 const MAX_REQUEST_BYTES = 8 * MIB
+/** Merged batches have memory of their own. Beyond this, a broker gets a request only when it has none. */
+const MAX_IN_FLIGHT_BYTES = 24 * MIB
 const RETRY_DELAY_MS: Millis = 250
 const STALL_CHECK_INTERVAL_MS: Millis = 2000
 
@@ -72,6 +76,7 @@ class RecordLoader {
   #wake: () => void = () => {}
   #failed: { readonly error: unknown } | null = null
   #inFlight = 0
+  #inFlightBytes = 0
   /** The memory of the open partitions, in bytes. */
   #memory = 0
   /** When the rate limit allows the next request. */
@@ -172,9 +177,9 @@ class RecordLoader {
     for (const lane of this.#lanes) {
       for (;;) {
         const { senders, bytes } = lane.next(now, this.#maxRequestBytes)
-        if (senders.length === 0) break
+        if (senders.length === 0 || (lane.inFlight.size > 0 && this.#inFlightBytes + bytes > MAX_IN_FLIGHT_BYTES)) break
         if (!this.#mayWrite(now)) return RETRY_DELAY_MS
-        this.#request(lane, senders)
+        this.#request(lane, senders, bytes)
         if (bytesPerSecond === null) continue
         this.#nextRequestAt = now + (bytes * 1000) / bytesPerSecond
         return this.#nextRequestAt - now
@@ -232,11 +237,12 @@ class RecordLoader {
       .finally(() => this.#wake())
   }
 
-  #request(lane: BrokerLane, senders: readonly PartitionSender[]): void {
+  #request(lane: BrokerLane, senders: readonly PartitionSender[], bytes: number): void {
     const rows = senders.map((sender) => sender.next())
     const aborting = this.#inFlightAbort.signal
     lane.inFlight.set(senders, this.#ports.clock.monotonic())
     this.#inFlight += 1
+    this.#inFlightBytes += bytes
     for (const sender of senders) this.#load(lane, sender)
     this.#ports.restore
       .produceRaw(rows, this.#sending)
@@ -249,12 +255,11 @@ class RecordLoader {
       .then((answers) => {
         const now = this.#ports.clock.monotonic()
         const byName = new Map(answers.map((answer) => [formatPartition(answer), answer]))
-        let [records, bytes] = [0, 0]
+        let records = 0
         for (const [at, sender] of senders.entries()) {
           const { batch } = rows[at] as RawProduceBatch
           const answer = byName.get(sender.name) ?? noAnswer('the answer does not have this partition')
           records += sender.handleResponse(batch, answer, now)
-          bytes += batch.length
           if (answer.error !== null) sender.notBefore = now + RETRY_DELAY_MS
           this.#memory -= lane.review(sender)
         }
@@ -264,6 +269,7 @@ class RecordLoader {
       .finally(() => {
         lane.inFlight.delete(senders)
         this.#inFlight -= 1
+        this.#inFlightBytes -= bytes
         this.#wake()
       })
   }
@@ -287,6 +293,7 @@ export const loadPartitions = async (
 ) => {
   const open = partitions.filter(({ next, end }) => next < end)
   if (open.length === 0) return
+  limitHeapGrowth()
   const identity = options.producer ?? (await ports.restore.producer(signal))
   await new RecordLoader(open, identity, ports, options, signal).run()
 }

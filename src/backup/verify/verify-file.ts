@@ -62,6 +62,8 @@ export const findSegmentProblems = (bytes: Buffer, segment: ArchiveSegment): rea
 
 /** The number of members to check in parallel, so that reading, hashing and inflating overlap. */
 const CHECK_CONCURRENCY = 3
+/** A check of the CRC keeps no content, and mostly waits for the store. */
+const CRC_CHECK_CONCURRENCY = 8
 const MAX_PROVISIONAL_BYTES = 64 * MIB
 
 /** Reports the bytes read so far and the total. */
@@ -172,10 +174,11 @@ const runMemberChecks = async (
   { backupManifest }: IndexedManifestPair,
   progress: VerifyProgressListener,
   signal: AbortSignal,
+  concurrency = CHECK_CONCURRENCY,
 ) => {
   const found: { readonly at: number; readonly problems: readonly ArchiveProblem[] }[] = []
   let bytesRead = 0
-  await forEachConcurrently(members, CHECK_CONCURRENCY, async ({ where, length, check }, at) => {
+  await forEachConcurrently(members, concurrency, async ({ where, length, check }, at) => {
     signal.throwIfAborted()
     const problems = await check().then(
       (faults) => toArchiveProblems(where, faults),
@@ -248,5 +251,11 @@ export const checkArchiveCrcs = (
 ) => {
   const entries = openEntryReader(store, archive, null, true)
   const checkCrc: ArchiveEntryCheck = ({ entry }) => entries.checkCrc(entry, signal).then(() => [])
-  return runMemberChecks(listMemberChecks(store, archive, checkCrc, signal), archive, progress, signal)
+  return runMemberChecks(
+    listMemberChecks(store, archive, checkCrc, signal),
+    archive,
+    progress,
+    signal,
+    CRC_CHECK_CONCURRENCY,
+  )
 }

@@ -1,4 +1,4 @@
-// A store for backups: a folder, or an S3 bucket with a prefix. Every object is written once and completely: it is not
+// A store for backups: a folder, or a bucket with a prefix. Every object is written once and completely: it is not
 // visible before `put` has resolved, and it is never overwritten.
 import type { Instant, Millis } from '../units.ts'
 
@@ -9,6 +9,13 @@ export interface StoredObject {
   readonly modified: Instant
   /** Set if the object cannot be read now: it is in an archive class and not thawed. Reads throw `object-archived`. */
   readonly archived?: { readonly storageClass: string; readonly isThawing: boolean }
+}
+
+/** What a bucket with versioning has, or has had, under a name. */
+export interface StoredVersion extends StoredObject {
+  readonly version: string
+  /** When it was deleted or replaced. null: it is the current one. Azure does not tell the time. */
+  readonly deleted: Instant | 'unknown' | null
 }
 
 /** Bytes from `start` up to, not including, `end`. */
@@ -34,6 +41,8 @@ export interface BackupStoreReader {
   readonly now?: () => Instant
   /** The objects of the store, sorted by name; with `prefix` only those that begin with it. */
   list(options: { readonly prefix?: string }, signal: AbortSignal): AsyncIterable<StoredObject>
+  /** Like `list`, but in any order and with deleted objects. Omitted: the store keeps none. */
+  readonly listVersions?: (prefix: string, signal: AbortSignal) => AsyncIterable<StoredVersion>
   /** null: there is no object with this name. */
   head(name: string, signal: AbortSignal): Promise<StoredObject | null>
   /**
@@ -58,6 +67,14 @@ export interface StoreLease {
   release(): Promise<void>
 }
 
+/** Object Lock, where the configuration asks for it. */
+export interface StoreRetention {
+  /** An object that is written now is locked until then. It changes once a day. */
+  until(): Instant
+  /** Never shortens a lock. A missing object is no error. */
+  extend(names: readonly string[], until: Instant, signal: AbortSignal): Promise<void>
+}
+
 /**
  * Errors in addition to those of the reader: `object-exists`, `store-full`, `store-locked` (exit `locked`),
  * `object-locked` (Object Lock, immutable).
@@ -70,13 +87,19 @@ export interface BackupStoreWriter {
   readonly partLimit?: number
   /** The size of the chunks that this store writes fastest. Omitted: any size will do. */
   readonly chunkBytes?: number
+  readonly retention?: StoreRetention
   /** The object is durable when this resolves. If it rejects, nothing remains. */
   put(name: string, source: ChunkSource, signal: AbortSignal): Promise<{ readonly bytes: number }>
   /**
    * Deletes the objects one after the other, in this order. A missing object is no error. With `hide`, neither is an
-   * object under Object Lock, if the bucket keeps it as an older version. Then its name is free again.
+   * object under Object Lock, if the bucket keeps it as an older version. Then its name is free again. With `atOnce`
+   * as well, the order does not matter, and the store may need only one request.
    */
-  remove(names: readonly string[], signal: AbortSignal, how?: { readonly hide: boolean }): Promise<void>
+  remove(
+    names: readonly string[],
+    signal: AbortSignal,
+    how?: { readonly hide: boolean; readonly atOnce?: boolean },
+  ): Promise<void>
   /**
    * Deletes the remains of unfinished writes with names that match `ours`, if no process works on them: temporary files
    * and open multipart uploads. Returns their number.

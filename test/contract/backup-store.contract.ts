@@ -19,8 +19,8 @@ export interface BackupStoreSubject {
   reopen(): BackupStore
   /** A store whose folder or bucket does not exist. */
   readonly missing: BackupStore
-  /** Begins to write an object and dies, which leaves the partial upload behind. */
-  abandonUpload(name: string): Promise<void>
+  /** Begins to write an object and dies, which leaves the partial upload behind. Omitted: kdr cannot see one. */
+  abandonUpload?(name: string): Promise<void>
 }
 
 const MIB = 1024 * 1024
@@ -253,9 +253,12 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
       expect(await listObjectNames(store)).toEqual(['b'])
       expect(await store.head('a', signal)).toBeNull()
       await store.put('a', toSource('again'), signal)
+      await store.remove(['a', 'gone', 'b'], signal, { hide: true, atOnce: true })
+      expect(await listObjectNames(store)).toEqual([])
     })
 
-    it('removes unfinished uploads once they are old enough', async () => {
+    it('removes unfinished uploads once they are old enough', async (context) => {
+      if (subject.abandonUpload === undefined) return context.skip('the service discards them by itself')
       await store.put('whole', toSource('whole'), signal)
       await subject.abandonUpload('half.tar.gz')
       expect(await listObjectNames(store)).toEqual(['whole'])

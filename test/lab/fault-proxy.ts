@@ -15,18 +15,20 @@ type ProxyFault =
   /** The answer stops after this many bytes of its body. */
   | { readonly kind: 'cut-answer'; readonly after: number }
 
+type RequestMatcher = (line: string, headers: IncomingMessage['headers']) => boolean
+
 export interface FaultProxy {
   readonly endpoint: string
   /** All requests so far, for example `PUT /bucket/key?partNumber=1`. */
   readonly seen: readonly string[]
   /** Applies the fault to the next `times` matching requests. */
-  break(matches: (line: string) => boolean, fault: ProxyFault, times?: number): void
+  break(matches: RequestMatcher, fault: ProxyFault, times?: number): void
   heal(): void
   stop(): Promise<void>
 }
 
 interface FaultRule {
-  readonly matches: (line: string) => boolean
+  readonly matches: RequestMatcher
   readonly fault: ProxyFault
   left: number
 }
@@ -66,7 +68,7 @@ export const startFaultProxy = async (endpoint: string): Promise<FaultProxy> => 
   const server = createServer((incoming, downstream) => {
     const line = `${incoming.method} ${incoming.url}`
     seen.push(line)
-    const rule = rules.find(({ left, matches }) => left > 0 && matches(line))
+    const rule = rules.find(({ left, matches }) => left > 0 && matches(line, incoming.headers))
     if (rule !== undefined) rule.left -= 1
     const fault = rule?.fault
     if (fault?.kind === 'hang') return void incoming.resume()

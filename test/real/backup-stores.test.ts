@@ -1,5 +1,6 @@
 // What goes wrong with real stores: full disks, read-only folders, wrong credentials, missing buckets, servers that
 // fail, hang, vanish, or do as asked and lose the answer. Every one ends in the right error, and half of nothing.
+
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -13,7 +14,7 @@ import {
 } from '@aws-sdk/client-s3'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
-import type { S3StoreOptions } from '../../src/adapters/s3/bucket.ts'
+import type { S3StoreOptions } from '../../src/adapters/s3/client.ts'
 import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
 import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../src/backup/prune/plan.ts'
@@ -21,6 +22,7 @@ import { listBackupRemovals, removeBackups } from '../../src/backup/prune/remove
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { rebuildManifestFile, relistBackup } from '../../src/backup/read/unlisted-archives.ts'
 import { verifyArchiveFiles } from '../../src/backup/verify/verify-file.ts'
+import { withDeletionLock } from '../../src/backup/write/store-lock.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
 import { listObjectNames, makeRecycledSource, readObject, toSource } from '../contract/backup-store.contract.ts'
 import { FROM_SOURCE_FLAGS, getSourceUrl } from '../helpers/from-source.ts'
@@ -56,6 +58,19 @@ describe('a directory', () => {
     })
     expect(readdirSync(folder)).toEqual([])
     await store.put('small', toSource('fits'), signal)
+  })
+
+  it('that is full can be pruned, and is locked as soon as there is room', async (context) => {
+    const folder = mounted(['-t', 'tmpfs', '-o', 'size=2m', 'tmpfs'])
+    if (folder === null) return context.skip('nothing can be mounted here')
+    const store = openDirectoryStore({ path: folder })
+    for (const name of ['a', 'b']) await store.put(name, makeRecycledSource(MIB, MIB), signal)
+    await expect(store.lock('backups', 'bob', signal)).rejects.toMatchObject({ code: 'store-full' })
+    await withDeletionLock(store, { holder: 'ann' }, signal, async (locked) => {
+      for (const name of ['a', 'b']) await locked.remove([name], signal)
+      await expect(store.lock('backups', 'bob', signal)).rejects.toThrow('locked by ann')
+    })
+    expect(readdirSync(folder)).toEqual([])
   })
 
   it('that takes no file of that size says so', () => {

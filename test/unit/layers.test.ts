@@ -40,7 +40,7 @@ const ALSO: Readonly<Record<string, readonly string[]>> = {
 /** Packages, and the parts of Node that touch the machine, by the layers that may load them. */
 const LOADS: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^(commander|inquirer|@inquirer\/.*|chalk)$/, ['cli']],
-  [/^(kafkajs|execa|@kubernetes\/.*|dockerode|@aws-sdk\/.*|ws)(\/|$)/, ['adapters', 'lab']],
+  [/^(kafkajs|execa|@kubernetes\/.*|dockerode|@(aws-sdk|azure|googleapis)\/.*|ws)(\/|$)/, ['adapters', 'lab']],
   [
     /^node:(fs|fs\/promises|net|tls|child_process|os|timers|timers\/promises|process)$/,
     ['cli', 'cli/wiring', 'config', 'adapters', 'lab', 'backup'],

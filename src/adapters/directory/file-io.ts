@@ -1,14 +1,17 @@
 // Reads and writes the files of a directory store, and translates file system errors into errors that name the folder
 // and say what to do.
+
 import { randomBytes } from 'node:crypto'
 import { constants } from 'node:fs'
-import { type FileHandle, link, lstat, open, rename } from 'node:fs/promises'
+import { type FileHandle, link, lstat, open, rename, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCode, errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { type ByteRange, type ChunkSource, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
-import { KIB, MIB } from '../../units.ts'
+import { retry } from '../../ports/retry.ts'
+import { KIB, MIB, seconds } from '../../units.ts'
 import { iterateUntilAborted, objectExistsError } from '../stores/objects.ts'
+import { systemClock } from '../system/clock.ts'
 import { NO_HARD_LINK_CODES, unlinkQuietly } from '../system/lock-file.ts'
 
 const DENIED_HINTS: Readonly<Record<string, string>> = {
@@ -235,8 +238,8 @@ const writeSource = async (
 // Writes one object to a temporary name and links it when every byte is on the disk. So the name appears
 // with the whole content or not at all, and never replaces another object.
 
-const buildTemporaryPath = (path: string): string =>
-  join(dirname(path), `.${basename(path)}.partial-${randomBytes(6).toString('hex')}`)
+const buildTemporaryPath = (path: string, id: Buffer = randomBytes(6)): string =>
+  join(dirname(path), `.${basename(path)}.partial-${id.toString('hex')}`)
 /** The final name of a temporary file; null if the file is not temporary. */
 export const parseTemporaryName = (name: string): string | null =>
   /^\.(.+)\.partial-[0-9a-f]{12}$/.exec(name)?.[1] ?? null
@@ -260,6 +263,22 @@ const isSameFile = async (one: string, other: string): Promise<boolean> => {
   return second !== null && first.ino === second.ino && first.dev === second.dev
 }
 
+/** A claim that stays for this long is that of a killed kdr. */
+const CLAIM_TIMEOUT_MS = seconds(10)
+
+/** A rename replaces a file. So only the kdr that has created the claim for a name may look for it and rename. */
+const renameIfAbsent = async (temporary: string, path: string): Promise<void> => {
+  const claim = buildTemporaryPath(path, Buffer.alloc(6))
+  const schedule = { when: (error: unknown) => hasCode(error, 'EEXIST'), every: 20, timeout: CLAIM_TIMEOUT_MS }
+  await retry(systemClock, () => writeFile(claim, '', { flag: 'wx' }), schedule).catch(onCode(null, 'EEXIST'))
+  try {
+    await requireNoFile(path)
+    await rename(temporary, path)
+  } finally {
+    await unlinkQuietly(claim)
+  }
+}
+
 /** Gives the file its final name. NFS may repeat a successful link and then answer EEXIST. */
 const linkToFinalName = async (temporary: string, path: string): Promise<void> => {
   try {
@@ -270,8 +289,7 @@ const linkToFinalName = async (temporary: string, path: string): Promise<void> =
       throw fileExistsError(path)
     }
     if (!hasCode(error, ...NO_HARD_LINK_CODES)) throw error
-    await requireNoFile(path)
-    await rename(temporary, path)
+    await renameIfAbsent(temporary, path)
   }
 }
 

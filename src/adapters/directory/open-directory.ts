@@ -9,6 +9,7 @@ import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import { GIB, MIB, type Millis } from '../../units.ts'
 import {
   allocateRangeBuffer,
+  compareBytewise,
   isValidObjectName,
   lockAfterLeases,
   noSuchObjectError,
@@ -45,8 +46,6 @@ const WRITE_CHUNK_BYTES = 8 * MIB
 
 /** Over a network, each stat takes a while. */
 const STAT_CONCURRENCY = 64
-
-const compareBytewise = (one: string, other: string): number => Buffer.compare(Buffer.from(one), Buffer.from(other))
 
 const statObject = async (path: string, name: string): Promise<StoredObject | null> => {
   const found = await stat(path).catch(onCode(null, 'ENOENT', 'ELOOP'))

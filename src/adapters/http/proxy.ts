@@ -124,7 +124,7 @@ const withProxyAgent = async (url: URL, env: ProgramEnv, options: RequestOptions
   return { ...options, agent: url.protocol === 'https:' ? agents.httpsAgent : agents.httpAgent }
 }
 
-const isTransientStatus = (status: number): boolean => status === 408 || status === 429 || status >= 500
+export const isTransientStatus = (status: number): boolean => status === 408 || status === 429 || status >= 500
 
 /**
  * `Retry-After` is a number of seconds or a date (RFC 9110, 10.2.3). A date counts from the server's own clock, if it

@@ -1,85 +1,83 @@
-// An S3 bucket, or a prefix of it, as a backup store: lists objects, and removes objects (as far as the bucket allows
-// it) and unfinished uploads. Credentials come only from the usual sources: environment, profile, web identity,
-// container and instance roles.
+// An S3 bucket, or a prefix of it, as a backup store. Credentials come only from the usual sources: environment,
+// profile, web identity, container and instance roles.
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
-import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
-import { formatInstant, type Instant } from '../../units.ts'
-import { lockAfterLeases, requirePrefixFolder, type UnfinishedWrites } from '../stores/objects.ts'
-import { getS3Status, S3Bucket, type S3ObjectAddress, type S3StoreOptions } from './bucket.ts'
-import { readS3Range, streamS3Range } from './download.ts'
-import { createS3Locks } from './lock.ts'
-import { MAX_S3_OBJECT_BYTES, uploadS3Object } from './upload.ts'
+import { KdrError, onCode } from '../../errors.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import type { Instant } from '../../units.ts'
+import type { Bucket, PartUpload } from '../stores/bucket.ts'
+import { isValidObjectName, objectExistsError, type UnfinishedWrites } from '../stores/objects.ts'
+import { openBucketStore } from '../stores/open-bucket.ts'
+import { buildSseParams, getS3Status, isS3Conflict, S3Connection, type S3StoreOptions } from './client.ts'
+import { openLegacyLock } from './legacy-lock.ts'
+import { openS3Listing, UPLOAD_MARK_KEY } from './listing.ts'
+import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.ts'
 
-/** null: the time has passed. */
-const describeRetention = (mode: string | undefined, date: Date | undefined): string | null => {
-  const until = date?.getTime() ?? 0
-  return until <= Date.now() ? null : `kept until ${formatInstant(until)} (${mode?.toLowerCase()})`
-}
-
-/** How Object Lock protects the object; null where it does not, or where the principal may not see it. */
-const describeObjectLock = ({
-  ObjectLockMode,
-  ObjectLockRetainUntilDate,
-  ObjectLockLegalHoldStatus,
-}: sdk.HeadObjectCommandOutput): string | null => {
-  if (ObjectLockLegalHoldStatus === 'ON') return 'under legal hold'
-  return ObjectLockMode === undefined ? null : describeRetention(ObjectLockMode, ObjectLockRetainUntilDate)
-}
-
-/** Some servers leave the bucket's default retention out of HEAD. If kdr may not ask, the deletion itself shows it. */
-const readRetention = async (
-  bucket: S3Bucket,
-  object: S3ObjectAddress,
-  signal: AbortSignal,
-): Promise<string | null> => {
-  const answer = await bucket.send(new sdk.GetObjectRetentionCommand(object), signal).catch((error: unknown) => {
-    const status = getS3Status(error)
-    return (status >= 400 && status < 500) || status === 501
-      ? null
-      : bucket.onError(`read the retention of ${object.Key}`, signal)(error)
-  })
-  return describeRetention(answer?.Retention?.Mode, answer?.Retention?.RetainUntilDate)
-}
-
-const objectLockedError = ({ where }: S3Bucket, name: string, why: string, cause?: unknown): KdrError =>
-  new KdrError(`${name} in ${where} cannot be removed: it is ${why} by Object Lock`, {
-    code: 'object-locked',
-    exit: 'refused',
-    hint: 'prune it after that time',
-    cause,
-  })
-
-/**
- * Checks for a lock first: a versioned bucket would hide a locked object behind a delete marker and report success.
- * With `hide`, that is what the caller wants; the locked version stays.
- */
-const removeObject = async (bucket: S3Bucket, name: string, hide: boolean, signal: AbortSignal): Promise<void> => {
-  const object = bucket.object(name)
-  const head = await bucket.head(object, `remove ${name}`, signal)
-  if (head === null) return
-  if (!hide) {
-    const why =
-      describeObjectLock(head) ??
-      (head.VersionId === undefined || head.VersionId === 'null' ? null : await readRetention(bucket, object, signal))
-    if (why !== null) throw objectLockedError(bucket, name, why)
+const describeNewObject = (s3: S3Connection, name: string, mark: string | null) => {
+  const { storageClass, objectLock } = s3.options
+  const plain = { ...s3.object(name), ContentType: 'application/octet-stream', ...buildSseParams(s3) }
+  if (mark === null) return plain
+  return {
+    ...plain,
+    Metadata: { [UPLOAD_MARK_KEY]: mark },
+    StorageClass: storageClass as sdk.StorageClass | undefined,
+    ObjectLockMode: objectLock?.mode,
+    ObjectLockRetainUntilDate: objectLock && new Date(computeLockEnd(s3, objectLock)),
   }
-  await bucket.send(new sdk.DeleteObjectCommand(object), signal).catch(async (error: unknown) => {
-    const why = getS3Status(error) === 403 ? await readRetention(bucket, object, signal) : null
-    bucket.onError(`remove ${name}`, signal)(why === null ? error : objectLockedError(bucket, name, why, error))
+}
+
+const onCreateError = (s3: S3Connection, name: string, signal: AbortSignal) => (error: unknown) =>
+  s3.onError(`write ${name}`, signal)(isS3Conflict(error) ? objectExistsError(`${name} already exists`) : error)
+
+const beginMultipartUpload = async (
+  s3: S3Connection,
+  name: string,
+  mark: string,
+  beginning: AbortSignal,
+): Promise<PartUpload> => {
+  const begin = new sdk.CreateMultipartUploadCommand({
+    ...describeNewObject(s3, name, mark),
+    ChecksumAlgorithm: 'CRC32',
   })
+  const { UploadId } = await s3.send(begin, beginning).catch(s3.onError(`write ${name}`, beginning))
+  if (UploadId === undefined)
+    throw new KdrError(`${s3.location.server} did not start the upload of ${name}`, { code: 'store-failed' })
+  const upload = { ...s3.object(name), UploadId }
+  const Parts: sdk.CompletedPart[] = []
+  return {
+    sendPart: async (PartNumber, Body, signal) => {
+      const command = new sdk.UploadPartCommand({ ...upload, PartNumber, Body, ChecksumAlgorithm: 'CRC32' })
+      const { ETag, ChecksumCRC32 } = await s3.send(command, signal).catch(s3.onError(`write ${name}`, signal))
+      Parts[PartNumber - 1] = { PartNumber, ETag, ChecksumCRC32 }
+    },
+    complete: async (bytes, signal) => {
+      const input = { ...upload, IfNoneMatch: '*', MultipartUpload: { Parts }, MpuObjectSize: bytes }
+      await s3
+        .send(new sdk.CompleteMultipartUploadCommand(input), signal, 'slow')
+        .catch(onCreateError(s3, name, signal))
+    },
+    abandon: (signal) => s3.send(new sdk.AbortMultipartUploadCommand(upload), signal),
+  }
+}
+
+/** Some servers lack this request, or want an MD5 for it. After any refusal, single deletions give the right error. */
+const removeBatch = (s3: S3Connection, names: readonly string[], signal: AbortSignal): Promise<boolean> => {
+  const Delete = { Objects: names.map((name) => ({ Key: s3.object(name).Key })), Quiet: true }
+  return s3.send(new sdk.DeleteObjectsCommand({ Bucket: s3.options.bucket, Delete }), signal, 'slow').then(
+    ({ Errors = [] }) => Errors.length === 0,
+    (error: unknown) => getS3Status(error) === 0 && s3.onError(`remove ${names[0]}`, signal)(error),
+  )
 }
 
 /** All unfinished uploads under the prefix. */
-async function* listUnfinishedUploads(bucket: S3Bucket, signal: AbortSignal): AsyncGenerator<sdk.MultipartUpload> {
+async function* listUnfinishedUploads(s3: S3Connection, signal: AbortSignal): AsyncGenerator<sdk.MultipartUpload> {
   for (let from = {}; ; ) {
     const command = new sdk.ListMultipartUploadsCommand({
-      Bucket: bucket.options.bucket,
-      Prefix: bucket.under(''),
+      Bucket: s3.options.bucket,
+      Prefix: s3.object('').Key,
       ...from,
     })
-    const page = await bucket.send(command, signal, 'slow').catch(bucket.onError('list unfinished uploads', signal))
+    const page = await s3.send(command, signal, 'slow').catch(s3.onError('list unfinished uploads', signal))
     yield* page.Uploads ?? []
     if (page.IsTruncated !== true || page.NextKeyMarker === undefined) return
     from = omitUndefined({ KeyMarker: page.NextKeyMarker, UploadIdMarker: page.NextUploadIdMarker || undefined })
@@ -88,14 +86,14 @@ async function* listUnfinishedUploads(bucket: S3Bucket, signal: AbortSignal): As
 
 /** When the upload last received a part: an upload that runs for many hours is old, but not abandoned. */
 const readLastPartTime = async (
-  bucket: S3Bucket,
+  s3: S3Connection,
   upload: sdk.ListPartsCommandInput,
   signal: AbortSignal,
 ): Promise<Instant> => {
   let newest = 0
   let from: string | undefined
   do {
-    const page = await bucket.send(
+    const page = await s3.send(
       new sdk.ListPartsCommand({ ...upload, ...omitUndefined({ PartNumberMarker: from }) }),
       signal,
     )
@@ -106,94 +104,57 @@ const readLastPartTime = async (
 }
 
 /** A bucket may be shared: uploads with other names, and those in folders of this store, belong to other programs. */
-const isOwnUpload = (name: string | null, ours: RegExp): boolean =>
-  name !== null && !name.includes('/') && ours.test(name)
+const isOwnUpload = (name: string, ours: RegExp): boolean =>
+  isValidObjectName(name) && !name.includes('/') && ours.test(name)
 
 const abortStaleUploads = async (
-  bucket: S3Bucket,
+  s3: S3Connection,
   { olderThan, ours }: UnfinishedWrites,
   signal: AbortSignal,
 ): Promise<number> => {
   let cleared = 0
-  for await (const { Key, UploadId, Initiated } of listUnfinishedUploads(bucket, signal)) {
+  for await (const { Key, UploadId, Initiated } of listUnfinishedUploads(s3, signal)) {
     if (
       Key === undefined ||
       UploadId === undefined ||
-      !isOwnUpload(bucket.nameOf(Key), ours) ||
+      !isOwnUpload(s3.nameOf(Key), ours) ||
       (Initiated?.getTime() ?? olderThan) >= olderThan
     )
       continue
-    const upload = { Bucket: bucket.options.bucket, Key, UploadId }
+    const upload = { Bucket: s3.options.bucket, Key, UploadId }
     try {
-      if ((await readLastPartTime(bucket, upload, signal)) >= olderThan) continue
-      await bucket.send(new sdk.AbortMultipartUploadCommand(upload), signal)
+      if ((await readLastPartTime(s3, upload, signal)) >= olderThan) continue
+      await s3.send(new sdk.AbortMultipartUploadCommand(upload), signal)
       cleared += 1
     } catch (error) {
       // Another client has finished or removed it meanwhile.
       if (!(error instanceof Error && error.name === 'NoSuchUpload'))
-        bucket.onError(`clear an unfinished upload of ${Key}`, signal)(error)
+        s3.onError(`clear an unfinished upload of ${Key}`, signal)(error)
     }
   }
   return cleared
 }
 
-/** An unknown time counts as now: kdr may remove old objects. */
-const toModifiedTime = (at: Date | undefined): Instant => at?.getTime() ?? Date.now()
-
-async function* listObjects(bucket: S3Bucket, prefix: string, signal: AbortSignal): AsyncGenerator<StoredObject> {
-  requirePrefixFolder(prefix)
-  let from: string | undefined
-  do {
-    const input = {
-      Bucket: bucket.options.bucket,
-      Prefix: bucket.under(prefix),
-      Delimiter: '/',
-      ...omitUndefined({ ContinuationToken: from }),
-    }
-    const page: sdk.ListObjectsV2CommandOutput = await bucket
-      .send(new sdk.ListObjectsV2Command(input), signal)
-      .catch(bucket.onError('list', signal))
-    for (const { Key = '', Size = 0, LastModified } of page.Contents ?? []) {
-      const name = bucket.nameOf(Key)
-      if (name !== null) yield { name, bytes: Size, modified: toModifiedTime(LastModified) }
-    }
-    from = page.IsTruncated === true ? page.NextContinuationToken : undefined
-    // With half a listing, complete backups would look unfinished.
-    if (page.IsTruncated === true && from === undefined)
-      throw new KdrError(
-        `${bucket.location.server} sent only part of the list of ${bucket.where}, without a token for the rest`,
-        { code: 'store-failed' },
-      )
-  } while (from !== undefined)
-}
-
 /** Sends no request until a method is called. */
 export const openS3Store = (options: S3StoreOptions): BackupStore => {
-  const bucket = new S3Bucket(options)
-  const locks = createS3Locks(bucket)
-  return {
-    location: bucket.where,
-    now: () => Date.now() + bucket.clockSkew,
-    partLimit: MAX_S3_OBJECT_BYTES,
-    list: ({ prefix = '' }, signal) => listObjects(bucket, prefix, signal),
-    head: async (name, signal) => {
-      const head = await bucket.head(bucket.object(name), `look for ${name}`, signal)
-      return head === null
-        ? null
-        : { name, bytes: head.ContentLength ?? 0, modified: toModifiedTime(head.LastModified) }
+  const s3 = new S3Connection(options)
+  const bucket: Bucket = {
+    location: s3.location,
+    now: () => s3.now(),
+    close: () => s3.close(),
+    ...openS3Listing(s3),
+    ...(options.objectLock && { retention: openS3Retention(s3, options.objectLock) }),
+    download: (object, range, signal) => s3.download(object, range, signal),
+    create: async (name, Body, mark, signal) => {
+      const command = new sdk.PutObjectCommand({ ...describeNewObject(s3, name, mark), Body, IfNoneMatch: '*' })
+      await s3.send(command, signal).catch(onCreateError(s3, name, signal))
     },
-    read: (name, range, signal, into) => readS3Range(bucket, name, range, into, signal),
-    stream: (name, range, signal) => streamS3Range(bucket, name, range, signal),
-    close: () => bucket.close(),
-    put: (name, source, signal) => uploadS3Object(bucket, name, source, locks.check, signal),
-    remove: async (names, signal, { hide } = { hide: false }) => {
-      for (const name of names) {
-        await locks.check()
-        await removeObject(bucket, name, hide, signal)
-      }
-    },
-    removeUnfinished: (what, signal) => abortStaleUploads(bucket, what, signal),
-    lock: (key, holder, signal) => lockAfterLeases(() => locks.take(key, holder, signal), signal),
-    lease: (key, holder, length, signal) => locks.take(key, holder, signal, length),
+    beginUpload: (name, mark, signal) => beginMultipartUpload(s3, name, mark, signal),
+    remove: (name, hide, signal) => removeS3Object(s3, name, hide, signal),
+    removeBatch: (names, signal) => removeBatch(s3, names, signal),
+    // Credentials that may not delete leave these to a lifecycle rule.
+    removeUnfinished: (what, signal) => abortStaleUploads(s3, what, signal).catch(onCode(0, 'store-denied')),
+    openLegacyLock: (key, owner) => openLegacyLock(s3, key, owner),
   }
+  return openBucketStore(bucket, options)
 }

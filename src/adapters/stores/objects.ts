@@ -39,8 +39,14 @@ export const requirePrefixFolder = (prefix: string): string => {
   return folder
 }
 
-export const toLockObjectName = (key: string): string =>
-  `.kdr-${/^\w[\w.-]{0,99}$/.test(key) ? key : createHash('sha256').update(key).digest('hex').slice(0, 32)}.lock`
+/** The order of a listing. */
+export const compareBytewise = (one: string, other: string): number =>
+  Buffer.compare(Buffer.from(one), Buffer.from(other))
+
+export const toLockName = (key: string): string =>
+  /^\w[\w.-]{0,99}$/.test(key) ? key : createHash('sha256').update(key).digest('hex').slice(0, 32)
+
+export const toLockObjectName = (key: string): string => `.kdr-${toLockName(key)}.lock`
 
 export const noSuchObjectError = (where: string, name: string): KdrError =>
   new KdrError(`there is no ${name} in ${where}`, {

@@ -6,7 +6,7 @@
 //   takes such a name or clears such a file away. Therefore it writes while a full backup or a prune runs.
 // - kdr protect deletes only under `backups`, as a lease. It never waits for that lock, but other commands wait for it.
 // - `merges` is the lease of a merge. Its archives have a number after their time. It takes `backups` to list one.
-import { errorMessage, hasCode } from '../../errors.ts'
+import { errorMessage, hasCode, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { firstTimeOnly, retry } from '../../ports/retry.ts'
@@ -69,4 +69,23 @@ export const withStoreLock = async <T>(
 ): Promise<T> => {
   const lock = await acquireStoreLock(store, request, signal)
   return work().finally(() => lock.release())
+}
+
+/**
+ * The same for work that only deletes, with the store that it must use. A full store has no room for the lock, and no
+ * other kdr can take it either. Then the deletions begin without it, and take it as soon as they have made room.
+ */
+export const withDeletionLock = async <T>(
+  store: BackupStore,
+  request: StoreLockRequest,
+  signal: AbortSignal,
+  work: (store: BackupStore) => Promise<T>,
+): Promise<T> => {
+  const tryLock = (stop: AbortSignal) => acquireStoreLock(store, request, stop).catch(onCode(null, 'store-full'))
+  let lock = await tryLock(signal)
+  const remove: BackupStore['remove'] = async (names, stop, how) => {
+    lock ??= await tryLock(stop)
+    return store.remove(names, stop, how)
+  }
+  return work({ ...store, remove }).finally(() => lock?.release())
 }

@@ -3,7 +3,7 @@
 // and never the key. Adapters are imported on demand.
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import type { S3StoreOptions } from '../../adapters/s3/bucket.ts'
+import type { S3StoreOptions } from '../../adapters/s3/client.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'

@@ -21,7 +21,7 @@ const loadNativeCrc = (): NativeCrc => {
   return nativeCrc
 }
 
-export const crc32c = (bytes: Uint8Array): number => loadNativeCrc().crc32c(bytes)
+export const crc32c = (bytes: Uint8Array, before = 0): number => loadNativeCrc().crc32c(bytes, before)
 
 /** The checksum of bytes that follow others whose checksum is `before`. */
 export const crc32 = (bytes: Uint8Array, before = 0): number => loadNativeCrc().crc32(bytes, before)

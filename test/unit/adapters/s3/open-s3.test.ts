@@ -68,3 +68,45 @@ it('a download goes on where an answer ends, five times', async () => {
   await expect(store.read('a.tar.gz', { start: 0, end: 6 }, signal)).rejects.toThrow('broke off at byte 5')
   expect(ranges).toHaveLength(5)
 })
+
+it('an object counts as archived only if it cannot be read now', async () => {
+  const classes = {
+    frozen: 'GLACIER',
+    instant: 'GLACIER_IR',
+    thawed: 'GLACIER',
+    thawing: 'DEEP_ARCHIVE',
+    tiered: 'INTELLIGENT_TIERING',
+  }
+  const rows = Object.entries(classes).map(
+    ([key, name]) =>
+      `<Contents><Key>${key}</Key><LastModified>2020-01-01T00:00:00Z</LastModified><StorageClass>${name}</StorageClass></Contents>`,
+  )
+  let requests = 0
+  server.removeAllListeners('request').on('request', ({ method, url = '' }, response) => {
+    requests += 1
+    if (url.includes('thawing')) response.setHeader('x-amz-restore', 'ongoing-request="true"')
+    if (url.includes('tiered')) response.setHeader('x-amz-archive-status', 'ARCHIVE_ACCESS')
+    if (url.includes('list-type')) response.end(`<ListBucketResult>${rows.join('')}</ListBucketResult>`)
+    else if (method === 'HEAD' || url.includes('thawed')) response.end('x')
+    else response.writeHead(403).end('<Error><Code>InvalidObjectState</Code></Error>')
+  })
+  expect(Object.fromEntries((await all()).map(({ name, archived }) => [name, archived]))).toEqual({
+    frozen: { storageClass: 'GLACIER', isThawing: false },
+    thawing: { storageClass: 'DEEP_ARCHIVE', isThawing: true },
+    tiered: { storageClass: 'ARCHIVE_ACCESS', isThawing: false },
+  })
+  requests = 0
+  await all()
+  expect(requests).toBe(1)
+  await expect(store.read('frozen', { start: 0, end: 1 }, signal)).rejects.toMatchObject({ code: 'object-archived' })
+})
+
+it('a server that ignores conditions gets no backup', async () => {
+  let row = ''
+  server.removeAllListeners('request').on('request', ({ method, url = '' }, response) => {
+    if (method === 'PUT') row = `<Contents><Key>${/backups\/([^?]+)/.exec(url)?.[1]}</Key></Contents>`
+    if (url.includes('list-type')) response.end(`<ListBucketResult>${row}</ListBucketResult>`)
+    else response.writeHead(method === 'PUT' ? 200 : 404).end()
+  })
+  await expect(store.lock('backups', 'ann', signal)).rejects.toMatchObject({ code: 'store-unfit' })
+})

@@ -2,17 +2,17 @@
 import { describe, expect, it } from 'vitest'
 import {
   computeMaxPartsInFlight,
-  MAX_S3_OBJECT_BYTES,
+  MAX_BUCKET_OBJECT_BYTES,
   MAX_UPLOAD_PARTS,
   UPLOAD_PART_BYTES,
   UploadBufferPool,
-} from '../../../../src/adapters/s3/upload.ts'
+} from '../../../../src/adapters/stores/upload.ts'
 
 const MIB = 1024 * 1024
 
 describe('PART_SIZE', () => {
   it("is large enough for the largest archive file within S3's number of parts", () => {
-    expect(MAX_UPLOAD_PARTS * UPLOAD_PART_BYTES).toBeGreaterThan(1.1 * MAX_S3_OBJECT_BYTES)
+    expect(MAX_UPLOAD_PARTS * UPLOAD_PART_BYTES).toBeGreaterThan(1.1 * MAX_BUCKET_OBJECT_BYTES)
   })
 
   it('needs at most 64 MiB of memory', () => {

@@ -2,22 +2,31 @@
 // bucket and the endpoint and say what to do. The SDK is configured to print nothing, to have timeouts, and to retry
 // requests that are safe to repeat.
 import { setMaxListeners } from 'node:events'
+import type { Readable } from 'node:stream'
 import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
 import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import type { ByteRange } from '../../ports/backup-store.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
 import { openProxyAgents } from '../http/proxy.ts'
-import { isValidObjectName, requireObjectName } from '../stores/objects.ts'
+import {
+  type BucketLocation,
+  type BucketOptions,
+  DEFAULT_REQUEST_ATTEMPTS,
+  FAILING_SERVER_HINT,
+  noConditionalWritesError,
+  type ObjectReference,
+  type RangeResponse,
+  resolveBucketPrefix,
+  UNREACHABLE_STORE_HINT,
+} from '../stores/bucket.ts'
+import { noSuchObjectError } from '../stores/objects.ts'
 import { getSecureContext } from '../system/tls.ts'
 
-interface S3Location {
-  /** `s3://bucket/prefix` */
-  readonly where: string
+interface S3Location extends BucketLocation {
   readonly bucket: string
-  /** `S3 at http://127.0.0.1:8333`, `AWS S3 in eu-west-1` */
-  readonly server: string
 }
 
 export interface S3ObjectAddress {
@@ -39,15 +48,17 @@ const DENIED_HINTS: Readonly<Record<string, string>> = {
     'set AWS_PROFILE or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or run where a role is attached',
   AccessDenied: 'the policy of this user or of the bucket does not allow it',
   AllAccessDisabled: 'the bucket is closed by its provider',
-  InvalidObjectState:
-    'a lifecycle rule has archived the object: ' +
-    'restore it first (aws s3api restore-object), and exclude backups from that rule',
 }
+
+const ARCHIVED_HINT =
+  'a lifecycle rule has archived the object: ' +
+  'restore it first (aws s3api restore-object), and exclude backups from that rule'
 
 const STORE_FULL_ERRORS = new Set([
   'QuotaExceeded',
   'EntityTooLarge',
   'XMinioStorageFull',
+  'XMinioAdminBucketQuotaExceeded',
   'InsufficientStorage',
   'InvalidMaxSizeForQuota',
 ])
@@ -63,7 +74,7 @@ export const getS3Status = (error: unknown): number =>
 export const isS3Conflict = (error: unknown): boolean =>
   getS3Status(error) === 412 || getErrorName(error) === 'ConditionalRequestConflict' || getS3Status(error) === 409
 
-export const isS3KeyMissing = (error: unknown): boolean =>
+const isS3KeyMissing = (error: unknown): boolean =>
   (getS3Status(error) === 404 && getErrorName(error) !== 'NoSuchBucket') || getErrorName(error) === 'NoSuchKey'
 
 /** For `catch`: gives null if the object does not exist. */
@@ -83,32 +94,22 @@ const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknow
     cause,
   })
 
-export const noConditionalWritesError = ({ server }: S3Location, cause?: unknown): KdrError =>
-  new KdrError(
-    `${server} does not support conditional writes (If-None-Match), so two kdr could overwrite each other's backups`,
-    {
-      code: 'store-unfit',
-      exit: 'refused',
-      hint: 'use a server that supports them (AWS S3, or a recent MinIO, Ceph or SeaweedFS), or a directory',
-      cause,
-    },
-  )
-
 const classifyError = (error: unknown): { readonly code: string; readonly hint?: string } => {
   const [name, status] = [getErrorName(error), getS3Status(error)]
-  const deniedHint = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
-  if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
+  if (name === 'InvalidObjectState') return { code: 'object-archived', hint: ARCHIVED_HINT }
+  // Ceph answers 403 at its quota.
   if (STORE_FULL_ERRORS.has(name) || status === 507)
     return { code: 'store-full', hint: `free some space (${kdr('backup', 'prune')}), or ask for a larger quota` }
+  const deniedHint = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
+  if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
   if (status === 0 && /^the proxy |^HTTPS?_PROXY /.test(errorMessage(error)))
     return { code: 'store-unreachable', hint: 'check HTTPS_PROXY and its login, or add the store to NO_PROXY' }
-  if (status === 0 && isNetworkError(error))
-    return { code: 'store-unreachable', hint: 'check endpoint, network and TLS, then run the same command again' }
+  if (status === 0 && isNetworkError(error)) return { code: 'store-unreachable', hint: UNREACHABLE_STORE_HINT }
   return {
     code: 'store-failed',
-    ...(status >= 500 ? { hint: 'the server has a problem: run the same command again later' } : {}),
+    ...(status >= 500 ? { hint: FAILING_SERVER_HINT } : {}),
   }
 }
 
@@ -132,10 +133,10 @@ const notImplementedError = (error: unknown, location: S3Location, action: strin
 }
 
 /** Translates an error of `action` (`write orders.tar.gz`); returns kdr's own errors unchanged. */
-export const toS3StoreError = (error: unknown, location: S3Location, action: string): unknown => {
+const toS3StoreError = (error: unknown, location: S3Location, action: string): unknown => {
   if (error instanceof KdrError) return error
   if (getErrorName(error) === 'NoSuchBucket') return noSuchBucketError(location, error)
-  if (getS3Status(error) === 501) return notImplementedError(error, location, action)
+  if (getS3Status(error) === 501 && action.startsWith('write')) return notImplementedError(error, location, action)
   const status = getS3Status(error)
   const message = [getErrorName(error), errorMessage(error)]
     .filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at)
@@ -147,10 +148,7 @@ export const toS3StoreError = (error: unknown, location: S3Location, action: str
   })
 }
 
-export interface S3StoreOptions {
-  readonly bucket: string
-  /** Left out: the whole bucket. */
-  readonly prefix?: string
+export interface S3StoreOptions extends BucketOptions {
   /** Default: from the environment or profile, else `us-east-1`. */
   readonly region?: string
   /** For other servers than AWS; default: AWS_ENDPOINT_URL_S3. */
@@ -159,12 +157,8 @@ export interface S3StoreOptions {
   readonly pathStyle?: boolean
   readonly storageClass?: string
   readonly sse?: { readonly kind: 'AES256' | 'aws:kms'; readonly keyId?: string }
-  /** Protects every object from deletion for this long. */
+  /** Protects every object from deletion for at least this long. */
   readonly objectLock?: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number }
-  /** The socket timeout, after which a request is retried. Default: 10 s, so five attempts take about 1 min. */
-  readonly socketTimeout?: Millis
-  /** For each request. Default: 5. */
-  readonly attempts?: number
 }
 
 interface S3Clients {
@@ -173,7 +167,6 @@ interface S3Clients {
   readonly slow: S3Client
 }
 
-const MAX_ATTEMPTS = 5
 const CONNECT_TIMEOUT_MS: Millis = seconds(8)
 /** The SDK begins to count after 3 more seconds. */
 const SOCKET_TIMEOUT_MS: Millis = seconds(10)
@@ -195,7 +188,7 @@ const createClient = async (
     ...omitUndefined({ region, endpoint: options.endpoint }),
     forcePathStyle: options.pathStyle ?? findEndpoint(options) !== undefined,
     followRegionRedirects: true,
-    maxAttempts: options.attempts ?? MAX_ATTEMPTS,
+    maxAttempts: options.attempts ?? DEFAULT_REQUEST_ATTEMPTS,
     retryMode: 'standard',
     // Archives contain their own SHA-256, and answers to ranges have no checksum anyway.
     responseChecksumValidation: 'WHEN_REQUIRED',
@@ -260,21 +253,20 @@ const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant
   return clients
 }
 
-export class S3Bucket {
+export class S3Connection {
   readonly options: S3StoreOptions
   readonly where: string
   readonly #prefix: string
   #clients: Promise<S3Clients> | null = null
   #server: string
-  #knownToExist = false
   /** How far the server's clock is ahead of this machine's. */
-  clockSkew = 0
+  #clockSkew = 0
 
   constructor(options: S3StoreOptions) {
-    const prefix = (options.prefix ?? '').split('/').filter((part) => part !== '')
+    const { where, root } = resolveBucketPrefix('s3', options)
     this.options = options
-    this.#prefix = prefix.map((part) => `${part}/`).join('')
-    this.where = `s3://${[options.bucket, ...prefix].join('/')}`
+    this.#prefix = root
+    this.where = where
     const endpoint = findEndpoint(options)
     this.#server = endpoint === undefined ? 'AWS S3' : `S3 at ${endpoint}`
   }
@@ -285,23 +277,22 @@ export class S3Bucket {
 
   /** An object, by its name in the store, as requests name it. */
   object(name: string): S3ObjectAddress {
-    return { Bucket: this.options.bucket, Key: this.under(requireObjectName(name)) }
+    return { Bucket: this.options.bucket, Key: `${this.#prefix}${name}` }
   }
 
-  /** The beginning of keys; also for the store's own objects, which have no valid object name. */
-  under(begin: string): string {
-    return `${this.#prefix}${begin}`
+  /** Empty for a key outside the store. */
+  nameOf(key: string): string {
+    return key.startsWith(this.#prefix) ? key.slice(this.#prefix.length) : ''
   }
 
-  /** null: not an object that the store lists. */
-  nameOf(key: string): string | null {
-    const name = key.slice(this.#prefix.length)
-    return key.startsWith(this.#prefix) && isValidObjectName(name) ? name : null
+  /** By the server's clock. */
+  now(): Instant {
+    return Date.now() + this.#clockSkew
   }
 
   async #open(): Promise<S3Clients> {
     this.#clients ??= openClients(this.options, (time) => {
-      this.clockSkew = time - Date.now()
+      this.#clockSkew = time - Date.now()
     })
     const clients = await this.#clients
     if (this.#server === 'AWS S3') this.#server = `AWS S3 in ${await clients.normal.config.region()}`
@@ -332,18 +323,23 @@ export class S3Bucket {
     })
   }
 
-  /** null: no such object. Throws `no-such-store` for a missing bucket, which the first answer alone does not show. */
-  async head(object: S3ObjectAddress, action: string, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
-    const head = await this.send(new sdk.HeadObjectCommand(object), signal)
+  /** null: no such object. */
+  head({ name, version }: ObjectReference, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
+    return this.send(new sdk.HeadObjectCommand({ ...this.object(name), VersionId: version }), signal)
       .catch(onS3KeyMissing)
-      .catch(this.onError(action, signal))
-    if (head !== null || this.#knownToExist) return head
-    const bucket = await this.send(new sdk.HeadBucketCommand({ Bucket: object.Bucket }), signal).catch(
-      (error: unknown) => error,
+      .catch(this.onError(`look for ${name}`, signal))
+  }
+
+  /** null: the object ends before the range begins. */
+  download({ name, version }: ObjectReference, range: ByteRange, signal: AbortSignal): Promise<RangeResponse | null> {
+    const input = { ...this.object(name), VersionId: version, Range: `bytes=${range.start}-${range.end - 1}` }
+    return this.send(new sdk.GetObjectCommand(input), signal).then(
+      ({ Body, ContentRange, ETag }) => ({ body: Body as Readable, contentRange: ContentRange, tag: ETag }),
+      (error: unknown) => {
+        if (isS3KeyMissing(error)) throw noSuchObjectError(this.where, name)
+        return getS3Status(error) === 416 ? null : this.onError(`read ${name}`, signal)(error)
+      },
     )
-    if (getS3Status(bucket) === 404) throw noSuchBucketError(this.location, bucket)
-    this.#knownToExist = true
-    return null
   }
 
   async close(): Promise<void> {
@@ -352,3 +348,6 @@ export class S3Bucket {
     clients?.slow.destroy()
   }
 }
+
+export const buildSseParams = ({ options: { sse } }: S3Connection) =>
+  sse === undefined ? {} : { ServerSideEncryption: sse.kind, ...omitUndefined({ SSEKMSKeyId: sse.keyId }) }

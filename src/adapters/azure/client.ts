@@ -1,0 +1,101 @@
+// Microsoft's client of one blob container. It logs in with a connection string, key or SAS token in the variables of
+// the Azure CLI; else with the default credentials: a service principal, a workload or managed identity, or `az login`.
+import { DefaultAzureCredential } from '@azure/identity'
+import {
+  BlobServiceClient,
+  type ContainerClient,
+  type RestError,
+  StorageSharedKeyCredential,
+} from '@azure/storage-blob'
+import { usageError } from '../../errors.ts'
+import { type BucketOptions, resolveBucketPrefix } from '../stores/bucket.ts'
+import { createRequestSender, type RequestFailure } from '../stores/requests.ts'
+
+export interface AzureStoreOptions extends BucketOptions {
+  /** Default: AZURE_STORAGE_ACCOUNT. */
+  readonly account?: string
+  /** Default: `https://ACCOUNT.blob.core.windows.net`. */
+  readonly endpoint?: string
+  readonly accessTier?: string
+}
+
+const LOGIN_HINT = 'run az login, run with a workload or managed identity, or set AZURE_STORAGE_KEY'
+const LOCKED = { code: 'object-locked', hint: 'prune it after that time' }
+const ARCHIVED = {
+  code: 'object-archived',
+  hint: 'rehydrate it first (az storage blob set-tier), and exclude backups from the lifecycle rule that archived it',
+}
+
+const FAILURES: Readonly<Record<string, Omit<RequestFailure, 'status'>>> = {
+  ContainerNotFound: { code: 'no-such-store', hint: 'check the container in --store, and the storage account' },
+  BlobAlreadyExists: { code: 'object-exists' },
+  UnauthorizedBlobOverwrite: { code: 'object-exists' },
+  BlobImmutableDueToPolicy: LOCKED,
+  BlobImmutableDueToLegalHold: LOCKED,
+  BlobArchived: ARCHIVED,
+  BlobBeingRehydrated: ARCHIVED,
+  AuthorizationPermissionMismatch: {
+    code: 'store-denied',
+    hint: 'grant the role Storage Blob Data Contributor on the container',
+  },
+}
+
+const classify = (error: unknown, action: string): RequestFailure => {
+  const { name = '', statusCode: status = 0, code, response } = error as Partial<RestError>
+  if (/Credential|Authentication/.test(name)) return { status: 0, code: 'store-denied', hint: LOGIN_HINT }
+  const known = FAILURES[response?.headers.get('x-ms-error-code') ?? code ?? '']
+  // An immutable container refuses a second blob of one name in its own words.
+  if (known === LOCKED && action.startsWith('write')) return { status, code: 'object-exists' }
+  if (known !== undefined || (status !== 401 && status !== 403)) return { status, ...known }
+  return { status, code: 'store-denied', hint: 'check the key, token or login, and the network rules of the account' }
+}
+
+const parseConnectionString = (text: string): BlobServiceClient => {
+  try {
+    return BlobServiceClient.fromConnectionString(text)
+  } catch {
+    const hint = 'az storage account show-connection-string prints it'
+    throw usageError('AZURE_STORAGE_CONNECTION_STRING is not a connection string', hint, 'bad-store')
+  }
+}
+
+/** A connection string for another account than the configured one belongs to another program. */
+const chooseAccount = ({ account: configured, endpoint }: AzureStoreOptions, where: string) => {
+  const { AZURE_STORAGE_CONNECTION_STRING: text, AZURE_STORAGE_KEY: key, AZURE_STORAGE_SAS_TOKEN: sas } = process.env
+  const given = text && endpoint === undefined ? parseConnectionString(text) : null
+  if (given !== null && (configured ?? given.accountName) === given.accountName) return given
+  const account = configured ?? process.env['AZURE_STORAGE_ACCOUNT']
+  if (!account) {
+    const hint = 'set backup.azure.account in the configuration, or AZURE_STORAGE_ACCOUNT'
+    throw usageError(`kdr does not know the storage account of ${where}`, hint, 'bad-store')
+  }
+  if (!/^[a-z0-9]{3,24}$/.test(account))
+    throw usageError('AZURE_STORAGE_ACCOUNT is not the name of an account', 'write only the name', 'bad-store')
+  const url = endpoint ?? `https://${account}.blob.core.windows.net`
+  if (key) return { url, credential: new StorageSharedKeyCredential(account, key) }
+  if (sas) return { url: `${url}?${sas.replace(/^\?/, '')}`, credential: undefined }
+  if (url.startsWith('https:')) return { url, credential: new DefaultAzureCredential() }
+  throw usageError(`kdr sends no login token to ${url}`, 'use https, or set AZURE_STORAGE_KEY', 'bad-store')
+}
+
+export type AzureConnection = ReturnType<typeof connectToAzure>
+
+/** Throws `bad-store` (exit 2). */
+export const connectToAzure = (options: AzureStoreOptions) => {
+  const { where, root } = resolveBucketPrefix('az', options)
+  const { url, credential } = chooseAccount(options, where)
+  const location = { where, server: `Azure Blob Storage at ${url.replace(/\/?(\?.*)?$/, '')}` }
+  const sender = createRequestSender<{ readonly date?: Date | undefined }>(location, options, {
+    classify,
+    getDateHeader: ({ date }) => date?.toUTCString(),
+  })
+  let client: ContainerClient | undefined
+  /** Only for use inside `send`, as is `blob`. */
+  const container = (): ContainerClient => {
+    const settings = { agent: sender.chooseAgent(new URL(url)), retryOptions: { maxTries: 1 } }
+    client ??= new BlobServiceClient(url, credential, settings).getContainerClient(options.bucket)
+    return client
+  }
+  const blob = (name: string) => container().getBlockBlobClient(`${root}${name}`)
+  return { ...sender, options, location, root, container, blob }
+}

@@ -1,0 +1,125 @@
+// A container of Azure Blob Storage as a backup store. The service discards the blocks of unfinished uploads after a
+// week.
+import type { Readable } from 'node:stream'
+import type { BlobItem, ContainerListBlobHierarchySegmentResponse } from '@azure/storage-blob'
+import { omitUndefined } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
+import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
+import { type Bucket, type PartUpload, toModifiedTime } from '../stores/bucket.ts'
+import { openBucketStore } from '../stores/open-bucket.ts'
+import { type AzureConnection, type AzureStoreOptions, connectToAzure } from './client.ts'
+
+/** Must be an identifier of C#. */
+const MARK_KEY = 'kdrput'
+
+interface BlobFacts {
+  readonly contentLength?: number
+  readonly lastModified?: Date
+  readonly accessTier?: string
+  readonly archiveStatus?: string
+}
+
+const toStoredObject = (name: string, facts: BlobFacts): StoredObject => ({
+  name,
+  bytes: facts.contentLength ?? 0,
+  modified: toModifiedTime(facts.lastModified),
+  ...(facts.accessTier === 'Archive' && {
+    archived: { storageClass: facts.accessTier, isThawing: Boolean(facts.archiveStatus) },
+  }),
+})
+
+const buildWriteOptions = ({ options }: AzureConnection, mark: string | null, abortSignal: AbortSignal) => ({
+  abortSignal,
+  conditions: { ifNoneMatch: '*' },
+  ...(mark !== null && omitUndefined({ metadata: { [MARK_KEY]: mark }, tier: options.accessTier })),
+})
+
+async function* listBlobs(
+  { container, root, send }: AzureConnection,
+  prefix: string,
+  { includeVersions = false, maxPageSize = 5000 }: { includeVersions?: boolean; maxPageSize?: number | undefined },
+  abortSignal: AbortSignal,
+): AsyncGenerator<BlobItem> {
+  const query = { prefix: `${root}${prefix}`, includeVersions, abortSignal }
+  for (let from = {}; ; ) {
+    const readPage = async (): Promise<ContainerListBlobHierarchySegmentResponse> =>
+      (
+        await container()
+          .listBlobsByHierarchy('/', query)
+          .byPage({ maxPageSize, ...from })
+          .next()
+      ).value
+    const { segment, continuationToken } = await send('list', abortSignal, readPage)
+    for (const item of segment.blobItems) yield { ...item, name: item.name.slice(root.length) }
+    if (!continuationToken) return
+    from = { continuationToken }
+  }
+}
+
+/** The ids of the blocks have the mark, so that two uploads to one name cannot mix. */
+const openBlockUpload = (azure: AzureConnection, name: string, mark: string): PartUpload => {
+  const action = `write ${name}`
+  const ids: string[] = []
+  return {
+    sendPart: async (number, body, abortSignal) => {
+      const id = btoa(`${mark}-${String(number).padStart(5, '0')}`)
+      ids[number - 1] = id
+      await azure.send(action, abortSignal, () => azure.blob(name).stageBlock(id, body, body.length, { abortSignal }))
+    },
+    complete: async (_, signal) => {
+      await azure.send(action, signal, () =>
+        azure.blob(name).commitBlockList(ids, buildWriteOptions(azure, mark, signal)),
+      )
+    },
+    abandon: async () => {},
+  }
+}
+
+const toBucket = (azure: AzureConnection): Bucket => {
+  const { location, now, close, blob, send } = azure
+  return {
+    ...{ location, now, close },
+    async *list(prefix, signal, maxPageSize) {
+      for await (const { name, properties } of listBlobs(azure, prefix, { maxPageSize }, signal))
+        yield toStoredObject(name, properties)
+    },
+    async *listVersions(prefix, signal) {
+      for await (const item of listBlobs(azure, prefix, { includeVersions: true }, signal)) {
+        const { name, properties, versionId: version = '', isCurrentVersion = version === '' } = item
+        yield { ...toStoredObject(name, properties), version, deleted: isCurrentVersion ? null : 'unknown' }
+      }
+    },
+    head: (name, abortSignal) =>
+      send(`look for ${name}`, abortSignal, () => blob(name).getProperties({ abortSignal })).then(
+        (found) => ({ ...toStoredObject(name, found), mark: found.metadata?.[MARK_KEY] }),
+        onCode(null, 'no-such-object'),
+      ),
+    download: ({ name, version = '' }, { start, end }, abortSignal) => {
+      const get = () =>
+        blob(name)
+          .withVersion(version)
+          .download(start, end - start, { abortSignal, maxRetryRequests: 0 })
+      return send(`read ${name}`, abortSignal, get).then(
+        ({ readableStreamBody, contentRange, etag }) => ({
+          body: readableStreamBody as Readable,
+          contentRange,
+          tag: etag,
+        }),
+        onCode(null, 'beyond-end'),
+      )
+    },
+    create: async (name, body, mark, signal) => {
+      const options = buildWriteOptions(azure, mark, signal)
+      await send(`write ${name}`, signal, () => blob(name).upload(body, body.length, options))
+    },
+    beginUpload: async (name, mark) => openBlockUpload(azure, name, mark),
+    remove: async (name, _, abortSignal) => {
+      const deleting = send(`remove ${name}`, abortSignal, () => blob(name).delete({ abortSignal }))
+      await deleting.catch(onCode(null, 'no-such-object'))
+    },
+  }
+}
+
+/** Throws `bad-store` (exit 2). */
+export const openAzureStore = (options: AzureStoreOptions): BackupStore =>
+  openBucketStore(toBucket(connectToAzure(options)), options)

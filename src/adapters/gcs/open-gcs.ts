@@ -1,0 +1,155 @@
+// A bucket of Google Cloud Storage as a backup store. Every storage class can be read at once, and the service discards
+// unfinished uploads after a week.
+import { Readable } from 'node:stream'
+import type { MethodOptions, storage_v1 } from '@googleapis/storage'
+import { omitUndefined } from '../../collections.ts'
+import { KdrError, onCode } from '../../errors.ts'
+import { crc32c } from '../../model/batches/batch.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import { toInstantOrNull } from '../../units.ts'
+import { type Bucket, type PartUpload, toModifiedTime } from '../stores/bucket.ts'
+import { openBucketStore } from '../stores/open-bucket.ts'
+import { UPLOAD_PART_BYTES } from '../stores/upload.ts'
+import { connectToGcs, type GcsConnection, type GcsStoreOptions, getHeader } from './client.ts'
+
+const MARK_KEY = 'kdr-put'
+const IF_ABSENT = { ifGenerationMatch: '0' }
+/** "Resume Incomplete" */
+const PART_STORED_STATUS = 308
+
+const formatChecksum = (crc: number): string => Buffer.from(crc.toString(16).padStart(8, '0'), 'hex').toString('base64')
+
+const toStoredObject = ({ root }: GcsConnection, { name, size, timeCreated }: storage_v1.Schema$Object) => ({
+  name: (name ?? '').slice(root.length),
+  bytes: Number(size ?? 0),
+  modified: toModifiedTime(timeCreated),
+})
+
+const describeNewObject = ({ root, options: { storageClass } }: GcsConnection, name: string, mark: string | null) => ({
+  name: `${root}${name}`,
+  contentType: 'application/octet-stream',
+  // Colder classes charge for at least 30 days, and a bucket may have one as its default.
+  ...(mark === null ? { storageClass: 'STANDARD' } : omitUndefined({ metadata: { [MARK_KEY]: mark }, storageClass })),
+})
+
+async function* listItems(
+  { options: { bucket }, root, objects, send }: GcsConnection,
+  prefix: string,
+  more: storage_v1.Params$Resource$Objects$List,
+  signal: AbortSignal,
+): AsyncGenerator<storage_v1.Schema$Object> {
+  const fields = 'nextPageToken,items(name,size,generation,timeCreated,timeDeleted)'
+  for (let from = {}; ; ) {
+    const query = { bucket, prefix: `${root}${prefix}`, delimiter: '/', fields, ...more, ...from }
+    const { data } = await send('list', signal, (settings) => objects.list(query, settings))
+    yield* data.items ?? []
+    if (!data.nextPageToken) return
+    from = { pageToken: data.nextPageToken }
+  }
+}
+
+/** The service takes the parts one after the other. It creates the object with the last one, which is shorter. */
+const beginResumableUpload = async (
+  gcs: GcsConnection,
+  name: string,
+  mark: string,
+  beginning: AbortSignal,
+): Promise<PartUpload> => {
+  const request = (what: MethodOptions, signal: AbortSignal, headers = {}) =>
+    gcs.send(`write ${name}`, signal, (settings) => gcs.transport.request({ ...settings, ...what }), headers)
+  const failed = (what: string) => new KdrError(`${gcs.location.server} ${what} of ${name}`, { code: 'store-failed' })
+  const data = describeNewObject(gcs, name, mark)
+  const params = { uploadType: 'resumable', name: data.name, ...IF_ABSENT }
+  const start = `${gcs.rootUrl}/upload/storage/v1/b/${gcs.options.bucket}/o`
+  const session = getHeader(await request({ url: start, method: 'POST', params, data }, beginning), 'location')
+  if (session === undefined) throw failed('did not start the upload')
+  // Behind a private endpoint or a port mapping, the server may name an address that kdr cannot reach.
+  const url = session.replace(/^https?:\/\/[^/]+/, gcs.rootUrl)
+  let [stored, checksum] = [0, 0]
+  let last: Buffer = Buffer.alloc(0)
+  let sending = Promise.resolve()
+  /** The service may keep only the beginning of a part. It ignores bytes that it already has. */
+  const append = async (body: Buffer, signal: AbortSignal): Promise<void> => {
+    const validateStatus = (status: number) => status === PART_STORED_STATUS
+    for (const end = stored + body.length; stored < end; ) {
+      const part = {
+        url,
+        method: 'PUT',
+        data: body.subarray(stored - end),
+        redirect: 'manual',
+        validateStatus,
+      } as const
+      const answer = await request(part, signal, { 'content-range': `bytes ${stored}-${end - 1}/*` })
+      const kept = Number(getHeader(answer, 'range')?.split('-')[1]) + 1
+      if (!(kept > stored)) throw failed('did not keep a part')
+      stored = kept
+    }
+  }
+  return {
+    sendPart: (_, body, signal) => {
+      checksum = crc32c(body, checksum)
+      if (body.length < UPLOAD_PART_BYTES) last = body
+      else sending = sending.then(() => append(body, signal))
+      return sending
+    },
+    complete: async (bytes, signal) => {
+      await request({ url, method: 'PUT', data: last }, signal, {
+        'content-range': `bytes ${last.length === 0 ? '*' : `${stored}-${bytes - 1}`}/${bytes}`,
+        'x-goog-hash': `crc32c=${formatChecksum(checksum)}`,
+      })
+    },
+    abandon: (signal) => request({ url, method: 'DELETE' }, signal),
+  }
+}
+
+const toBucket = (gcs: GcsConnection): Bucket => {
+  const { options, location, now, close, objects, send } = gcs
+  const { bucket } = options
+  const at = (name: string) => ({ bucket, object: `${gcs.root}${name}` })
+  return {
+    ...{ location, now, close },
+    async *list(prefix, signal, maxResults) {
+      for await (const item of listItems(gcs, prefix, omitUndefined({ maxResults }), signal))
+        yield toStoredObject(gcs, item)
+    },
+    async *listVersions(prefix, signal) {
+      for await (const item of listItems(gcs, prefix, { versions: true }, signal))
+        yield {
+          ...toStoredObject(gcs, item),
+          version: `${item.generation}`,
+          deleted: toInstantOrNull(item.timeDeleted),
+        }
+    },
+    head: (name, signal) =>
+      send(`look for ${name}`, signal, (settings) => objects.get(at(name), settings)).then(
+        ({ data }) => ({ ...toStoredObject(gcs, data), mark: data.metadata?.[MARK_KEY] }),
+        onCode(null, 'no-such-object'),
+      ),
+    download: ({ name, version }, { start, end }, signal) => {
+      const query = { ...at(name), alt: 'media', ...omitUndefined({ generation: version }) }
+      const get = (settings: MethodOptions) => objects.get(query, { ...settings, responseType: 'stream' })
+      return send(`read ${name}`, signal, get, { range: `bytes=${start}-${end - 1}` }).then(
+        (answer) => ({
+          body: answer.data,
+          contentRange: getHeader(answer, 'content-range'),
+          tag: getHeader(answer, 'x-goog-generation'),
+        }),
+        onCode(null, 'beyond-end'),
+      )
+    },
+    create: async (name, body, mark, signal) => {
+      const requestBody = { ...describeNewObject(gcs, name, mark), crc32c: formatChecksum(crc32c(body)) }
+      await send(`write ${name}`, signal, (settings) =>
+        objects.insert({ bucket, ...IF_ABSENT, requestBody, media: { body: Readable.from(body) } }, settings),
+      )
+    },
+    beginUpload: (name, mark, signal) => beginResumableUpload(gcs, name, mark, signal),
+    remove: async (name, _, signal) => {
+      const deleting = send(`remove ${name}`, signal, (settings) => objects.delete(at(name), settings))
+      await deleting.catch(onCode(null, 'no-such-object'))
+    },
+  }
+}
+
+export const openGcsStore = (options: GcsStoreOptions): BackupStore =>
+  openBucketStore(toBucket(connectToGcs(options)), options)

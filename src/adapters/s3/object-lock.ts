@@ -1,0 +1,108 @@
+// Object Lock: how long new objects are locked, how kdr extends that, and deletions that respect it.
+import * as sdk from '@aws-sdk/client-s3'
+import { KdrError } from '../../errors.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
+import type { StoreRetention } from '../../ports/backup-store.ts'
+import { days, formatInstant, type Instant } from '../../units.ts'
+import { getS3Status, onS3KeyMissing, type S3Connection, type S3ObjectAddress, type S3StoreOptions } from './client.ts'
+
+type ObjectLockSettings = NonNullable<S3StoreOptions['objectLock']>
+
+const EXTENSION_CONCURRENCY = 16
+
+/**
+ * Always a midnight in UTC, so that a chain needs only one extension a day. It goes by the server's clock: a lock from
+ * a clock that is years ahead could never be shortened.
+ */
+export const computeLockEnd = (s3: S3Connection, settings: ObjectLockSettings): Instant =>
+  days(Math.ceil(s3.now() / days(1) + settings.days))
+
+export const openS3Retention = (s3: S3Connection, settings: ObjectLockSettings): StoreRetention => {
+  const extendOne = async (name: string, until: Instant, signal: AbortSignal): Promise<void> => {
+    const head = await s3.head({ name }, signal)
+    const before = head?.ObjectLockRetainUntilDate?.getTime() ?? 0
+    if (head === null || before >= until) return
+    // The mode of a running lock cannot be changed.
+    const Mode = (before > s3.now() && head.ObjectLockMode) || settings.mode
+    const input = {
+      ...s3.object(name),
+      VersionId: head.VersionId,
+      Retention: { Mode, RetainUntilDate: new Date(until) },
+    }
+    await s3
+      .send(new sdk.PutObjectRetentionCommand(input), signal)
+      .catch(s3.onError(`extend the lock of ${name}`, signal))
+  }
+  return {
+    until: () => computeLockEnd(s3, settings),
+    extend: (names, until, signal) =>
+      forEachConcurrently(names, EXTENSION_CONCURRENCY, (name) => extendOne(name, until, signal)),
+  }
+}
+
+/** null: the time has passed. */
+const describeRetention = (mode: string | undefined, date: Date | undefined): string | null => {
+  const until = date?.getTime() ?? 0
+  return until <= Date.now() ? null : `kept until ${formatInstant(until)} (${mode?.toLowerCase()})`
+}
+
+/** How Object Lock protects the object; null where it does not, or where the principal may not see it. */
+const describeObjectLock = ({
+  ObjectLockMode,
+  ObjectLockRetainUntilDate,
+  ObjectLockLegalHoldStatus,
+}: sdk.HeadObjectCommandOutput): string | null => {
+  if (ObjectLockLegalHoldStatus === 'ON') return 'under legal hold'
+  return ObjectLockMode === undefined ? null : describeRetention(ObjectLockMode, ObjectLockRetainUntilDate)
+}
+
+/** Some servers leave the bucket's default retention out of HEAD. If kdr may not ask, the deletion itself shows it. */
+const readRetention = async (
+  s3: S3Connection,
+  object: S3ObjectAddress,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const answer = await s3.send(new sdk.GetObjectRetentionCommand(object), signal).catch((error: unknown) => {
+    const status = getS3Status(error)
+    return (status >= 400 && status < 500) || status === 501
+      ? null
+      : s3.onError(`read the retention of ${object.Key}`, signal)(error)
+  })
+  return describeRetention(answer?.Retention?.Mode, answer?.Retention?.RetainUntilDate)
+}
+
+const objectLockedError = ({ where }: S3Connection, name: string, why: string, cause?: unknown): KdrError =>
+  new KdrError(`${name} in ${where} cannot be removed: it is ${why} by Object Lock`, {
+    code: 'object-locked',
+    exit: 'refused',
+    hint: 'prune it after that time',
+    cause,
+  })
+
+/**
+ * Checks for a lock first: a versioned bucket would hide a locked object behind a delete marker and report success.
+ * With `hide`, that is what the caller wants; the locked version stays.
+ */
+export const removeS3Object = async (
+  s3: S3Connection,
+  name: string,
+  hide: boolean,
+  signal: AbortSignal,
+): Promise<void> => {
+  const object = s3.object(name)
+  if (!hide) {
+    const head = await s3.head({ name }, signal)
+    if (head === null) return
+    const why =
+      describeObjectLock(head) ??
+      (head.VersionId === undefined || head.VersionId === 'null' ? null : await readRetention(s3, object, signal))
+    if (why !== null) throw objectLockedError(s3, name, why)
+  }
+  await s3
+    .send(new sdk.DeleteObjectCommand(object), signal)
+    .catch(onS3KeyMissing)
+    .catch(async (error: unknown) => {
+      const why = getS3Status(error) === 403 ? await readRetention(s3, object, signal) : null
+      s3.onError(`remove ${name}`, signal)(why === null ? error : objectLockedError(s3, name, why, error))
+    })
+}

@@ -1,0 +1,63 @@
+// A bucket as it was at an earlier time, from the versions that it has kept. Only the backups and what describes them
+// come from that time. The files through which running kdr talk to each other are those of today.
+import { KdrError } from '../../errors.ts'
+import type { StoredVersion } from '../../ports/backup-store.ts'
+import { formatInstant, type Instant } from '../../units.ts'
+import type { Bucket } from './bucket.ts'
+import { compareBytewise, noSuchObjectError } from './objects.ts'
+
+const LIVE_NAME_PATTERN = /^(jobs|reading|restores|runs)\//
+
+/** Both ends count: S3 tells only whole seconds, and a deletion may be in the second of a write. */
+const existedAt = ({ modified, deleted }: StoredVersion, at: Instant): boolean =>
+  modified <= at && (typeof deleted !== 'number' || deleted >= at)
+
+const listVersionsAt = async (bucket: Bucket, folder: string, at: Instant, signal: AbortSignal) => {
+  const found = new Map<string, StoredVersion>()
+  for await (const one of bucket.listVersions(folder, signal))
+    if (existedAt(one, at) && one.modified > (found.get(one.name)?.modified ?? -1)) found.set(one.name, one)
+  return new Map([...found].sort(([one], [other]) => compareBytewise(one, other)))
+}
+
+export const viewBucketAsOf = (bucket: Bucket, at: Instant): Bucket => {
+  const where = `${bucket.location.where}?as-of=${formatInstant(at)}`
+  const folders = new Map<string, Promise<ReadonlyMap<string, StoredVersion>>>()
+  /** The past does not change, so each folder is listed once. */
+  const listFolderOf = (name: string, signal: AbortSignal) => {
+    const folder = name.slice(0, name.lastIndexOf('/') + 1)
+    const listing = folders.get(folder) ?? listVersionsAt(bucket, folder, at, signal)
+    if (!folders.has(folder)) listing.catch(() => folders.delete(folder))
+    folders.set(folder, listing)
+    return listing
+  }
+  const requireLive = (name: string): string => {
+    if (LIVE_NAME_PATTERN.test(name)) return name
+    throw new KdrError(`kdr cannot change ${bucket.location.where} while it reads it as of ${formatInstant(at)}`, {
+      code: 'store-denied',
+      hint: 'leave out --store-as-of, or use kdr backup restore, which saves nothing in the store',
+    })
+  }
+  return {
+    location: { ...bucket.location, where },
+    now: bucket.now,
+    close: bucket.close,
+    listVersions: bucket.listVersions,
+    async *list(prefix, signal) {
+      if (LIVE_NAME_PATTERN.test(prefix)) return yield* bucket.list(prefix, signal)
+      for (const [name, object] of await listFolderOf(prefix, signal)) if (name.startsWith(prefix)) yield object
+    },
+    head: async (name, signal) => {
+      if (LIVE_NAME_PATTERN.test(name)) return bucket.head(name, signal)
+      const found = (await listFolderOf(name, signal)).get(name)
+      return found === undefined ? null : { ...found, mark: undefined }
+    },
+    download: async ({ name }, range, signal) => {
+      const found = LIVE_NAME_PATTERN.test(name) ? { name } : (await listFolderOf(name, signal)).get(name)
+      if (found === undefined) throw noSuchObjectError(where, name)
+      return bucket.download(found, range, signal)
+    },
+    create: async (name, ...rest) => bucket.create(requireLive(name), ...rest),
+    beginUpload: async (name, ...rest) => bucket.beginUpload(requireLive(name), ...rest),
+    remove: async (name, ...rest) => bucket.remove(requireLive(name), ...rest),
+  }
+}

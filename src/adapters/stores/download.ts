@@ -1,0 +1,117 @@
+// Reads an object of a bucket by ranges, directly into given or reused memory. When a response breaks off, kdr requests
+// the rest, and makes sure that it is still the same object.
+import { omitUndefined } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { copyIntoShared } from '../../model/memory.ts'
+import { suppressUnhandledRejection } from '../../ports/async.ts'
+import type { ByteRange } from '../../ports/backup-store.ts'
+import { poll } from '../../ports/retry.ts'
+import { MIB } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
+import { type Bucket, type ObjectReference, UNREACHABLE_STORE_HINT } from './bucket.ts'
+
+const RANGE_BYTES = 4 * MIB
+const PREFETCH_RANGES = 4
+const MAX_ATTEMPTS = 5
+
+const downloadError = ({ location }: Bucket, name: string, why: string, hint?: string): KdrError =>
+  new KdrError(`${name} in ${location.where} ${why}`, { code: 'store-failed', ...omitUndefined({ hint }) })
+
+export const truncatedObjectError = (bucket: Bucket, name: string, end: number): KdrError =>
+  downloadError(bucket, name, `ends before byte ${end}`, 'the object was cut: kdr backup verify shows what is left')
+
+const brokenAnswerError = ({ location: { where, server } }: Bucket, name: string, error: unknown): KdrError =>
+  new KdrError(`cannot read ${name} in ${where}: ${server} cut its answer short (${errorMessage(error)})`, {
+    code: 'store-unreachable',
+    hint: UNREACHABLE_STORE_HINT,
+  })
+
+/** The tags of all answers about one object. */
+type SeenTags = Set<string | undefined>
+
+const requestRange = async (
+  bucket: Bucket,
+  object: ObjectReference,
+  range: ByteRange,
+  tags: SeenTags,
+  signal: AbortSignal,
+): Promise<AsyncIterable<Buffer>> => {
+  const { name } = object
+  const response = await bucket.download(object, range, signal)
+  if (response === null) throw truncatedObjectError(bucket, name, range.end)
+  const size = /^bytes \d+-\d+\/(\d+)$/.exec(response.contentRange ?? '')?.[1]
+  tags.add(response.tag)
+  if (tags.size === 1 && Number(size) >= range.end) return response.body
+  response.body.on('error', () => {}).destroy()
+  if (tags.size > 1) throw downloadError(bucket, name, 'was replaced while kdr read it')
+  throw size === undefined
+    ? downloadError(bucket, name, 'cannot be read by ranges: the server does not support them')
+    : truncatedObjectError(bucket, name, range.end)
+}
+
+/** Fills `into` completely, from byte `start` on. Keeps what has arrived: the next request continues from there. */
+export const downloadRange = async (
+  bucket: Bucket,
+  object: ObjectReference,
+  start: number,
+  into: Buffer,
+  signal: AbortSignal,
+  tags: SeenTags = new Set(),
+): Promise<Buffer> => {
+  let filled = 0
+  const download = async (attempt: number): Promise<'ended' | 'failed'> => {
+    const body = await requestRange(bucket, object, { start: start + filled, end: start + into.length }, tags, signal)
+    try {
+      for await (const chunk of body) {
+        if (filled + chunk.length > into.length) throw new Error('more bytes than asked for')
+        copyIntoShared(into, filled, chunk)
+        filled += chunk.length
+      }
+    } catch (error) {
+      signal.throwIfAborted()
+      if (attempt >= MAX_ATTEMPTS) throw brokenAnswerError(bucket, object.name, error)
+      return 'failed'
+    }
+    if (filled < into.length && attempt >= MAX_ATTEMPTS)
+      throw downloadError(bucket, object.name, `broke off at byte ${start + filled}`)
+    return 'ended'
+  }
+  await poll(systemClock, download, {
+    until: () => filled === into.length,
+    every: (attempt, outcome) => (outcome === 'failed' ? 100 * 2 ** attempt : 0),
+    signal,
+  })
+  return into
+}
+
+/** Chunks of the range, a few of them prefetched. A chunk is valid only until the caller asks for the next one. */
+export async function* streamRange(
+  bucket: Bucket,
+  object: ObjectReference,
+  { start, end }: ByteRange,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
+  const count = Math.ceil((end - start) / RANGE_BYTES)
+  const memory = Array.from({ length: Math.min(PREFETCH_RANGES, count) }, () =>
+    Buffer.allocUnsafe(Math.min(RANGE_BYTES, end - start)),
+  )
+  const tags: SeenTags = new Set()
+  const stopping = new AbortController()
+  const combinedSignal = AbortSignal.any([signal, stopping.signal])
+  const fetch = (piece: number): Promise<Buffer> => {
+    const from = start + piece * RANGE_BYTES
+    const into = (memory[piece % PREFETCH_RANGES] as Buffer).subarray(0, Math.min(RANGE_BYTES, end - from))
+    return suppressUnhandledRejection(downloadRange(bucket, object, from, into, combinedSignal, tags))
+  }
+  const ahead: Promise<Buffer>[] = memory.map((_, piece) => fetch(piece))
+  try {
+    for (let piece = 0; piece < count; piece += 1) {
+      signal.throwIfAborted()
+      yield await (ahead.shift() as Promise<Buffer>)
+      if (piece + PREFETCH_RANGES < count) ahead.push(fetch(piece + PREFETCH_RANGES))
+    }
+  } finally {
+    stopping.abort()
+    await Promise.allSettled(ahead)
+  }
+}

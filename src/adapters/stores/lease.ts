@@ -1,0 +1,230 @@
+// Locks in a bucket, which need only "create if absent": nothing is overwritten, and nothing has to be deleted.
+//
+// 1. A lock is a row of numbered objects, of which the last one counts. The numbers count down, so that a listing
+//    begins with the last one, however many remain.
+// 2. To take, renew or release the lock, a kdr creates the next object. Only one kdr can.
+// 3. It may take the lock if the last object is released or older than its lease, or if its process is gone.
+// 4. Old objects are deleted where that is permitted, so a kdr that was late may create one of them again. Therefore it
+//    lists the row after its write, unless its own lease was still running.
+import { hasCode, KdrError, onCode } from '../../errors.ts'
+import type { StoredObject, StoreLease } from '../../ports/backup-store.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
+import { type Bucket, type LegacyLock, noConditionalWritesError, removeAtOnce } from './bucket.ts'
+import { downloadRange } from './download.ts'
+import {
+  createLeaseOwner,
+  isLeaseFree,
+  type LeaseOwner,
+  LOCK_EXPIRY_MS,
+  leaseHeldError,
+  parseLeaseOwner,
+  startStopwatch,
+} from './lease-owner.ts'
+import { lockLostError, RENEWALS_PER_LEASE, toLockName } from './objects.ts'
+
+/** The number before the first one. */
+const START_NUMBER = 1e12
+const REQUEST_TIMEOUT_MS: Millis = seconds(30)
+/** A holder lists its row this often, to delete old objects and to notice an emptied bucket. */
+const LIST_INTERVAL_MS: Millis = minutes(1)
+const MAX_LISTED_OBJECTS = 100
+const MIN_OBJECTS_TO_DELETE = 8
+const MAX_WRITE_ATTEMPTS = 5
+
+type LeaseObject = StoredObject & { readonly number: number }
+
+const NEVER = () => Number.POSITIVE_INFINITY
+
+class BucketLease {
+  readonly #bucket: Bucket
+  readonly #folder: string
+  readonly #length: Millis
+  readonly #legacy: LegacyLock | undefined
+  #owner: LeaseOwner
+  /** Of the last object that this kdr knows. */
+  #number = START_NUMBER
+  #sinceConfirmed: () => Millis = NEVER
+  #sinceListed: () => Millis = NEVER
+  #lost: KdrError | null = null
+  #renewing: Promise<void> | null = null
+  #deleting: Promise<void> | undefined
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(bucket: Bucket, key: string, owner: LeaseOwner) {
+    this.#bucket = bucket
+    this.#folder = `.kdr-leases/${toLockName(key)}/`
+    this.#length = owner.lease ?? LOCK_EXPIRY_MS
+    this.#legacy = bucket.openLegacyLock?.(key, owner)
+    this.#owner = owner
+  }
+
+  #isCertain(): boolean {
+    return this.#sinceConfirmed() < this.#length * (1 - 1 / RENEWALS_PER_LEASE)
+  }
+
+  /** The last object first. */
+  async #list(signal: AbortSignal): Promise<readonly LeaseObject[]> {
+    const row: LeaseObject[] = []
+    for await (const object of this.#bucket.list(this.#folder, signal, MAX_LISTED_OBJECTS)) {
+      const digits = object.name.slice(this.#folder.length)
+      if (/^\d{12}$/.test(digits) && row.push({ ...object, number: Number(digits) }) === MAX_LISTED_OBJECTS) break
+    }
+    this.#sinceListed = startStopwatch()
+    return row
+  }
+
+  async #readOwner(object: LeaseObject | undefined, signal: AbortSignal): Promise<LeaseOwner | null> {
+    if (object === undefined || object.bytes === 0) return null
+    const reading = downloadRange(this.#bucket, object, 0, Buffer.alloc(object.bytes), signal)
+    return reading.then((text) => parseLeaseOwner(String(text)), onCode(null, 'no-such-object'))
+  }
+
+  /** False: it exists. */
+  #create(number: number, signal: AbortSignal): Promise<boolean> {
+    return this.#bucket
+      .create(`${this.#folder}${number}`, Buffer.from(JSON.stringify(this.#owner)), null, signal)
+      .then(() => true, onCode(false, 'object-exists'))
+  }
+
+  #deleteIfPermitted(objects: readonly LeaseObject[]): Promise<void> {
+    const names = objects.map(({ name }) => name)
+    return removeAtOnce(this.#bucket, names, AbortSignal.timeout(REQUEST_TIMEOUT_MS)).catch(() => {})
+  }
+
+  /** Throws `store-locked` unless the object that this kdr has just created is the one that counts. */
+  async #requireLast(signal: AbortSignal): Promise<void> {
+    const [last, before, ...old] = await this.#list(signal)
+    const { where } = this.#bucket.location
+    if (last?.number !== this.#number) throw leaseHeldError(where, await this.#readOwner(last, signal))
+    if (before !== undefined && before.number !== last.number + 1) {
+      // The bucket was emptied, and another kdr has begun a new row.
+      await this.#deleteIfPermitted([last])
+      throw leaseHeldError(where, await this.#readOwner(before, signal))
+    }
+    if (old.length >= MIN_OBJECTS_TO_DELETE) this.#deleting = this.#deleteIfPermitted(old)
+  }
+
+  /** Creates the next object. Throws `store-locked` if another kdr was faster. */
+  async #writeNext(signal: AbortSignal): Promise<void> {
+    const { where } = this.#bucket.location
+    for (let attempt = 1; !(await this.#create(this.#number - 1, signal)); attempt += 1) {
+      // The object may be from an own write whose answer was lost, perhaps long ago.
+      const [last] = await this.#list(signal)
+      const owner = await this.#readOwner(last, signal)
+      if (last === undefined || owner?.id !== this.#owner.id) throw leaseHeldError(where, owner)
+      if (attempt === MAX_WRITE_ATTEMPTS)
+        throw new KdrError(`${where} keeps refusing the next object of its lock`, { code: 'store-failed' })
+      this.#number = last.number
+    }
+    this.#number -= 1
+    if (!this.#isCertain() || this.#sinceListed() >= LIST_INTERVAL_MS) await this.#requireLast(signal)
+  }
+
+  /** The number of the last object. Throws `store-locked` unless that leaves the lock free. */
+  async findFreeNumber(signal: AbortSignal): Promise<number> {
+    const [last] = await this.#list(signal)
+    const age = this.#bucket.now() - (last?.modified ?? 0)
+    const owner = await this.#readOwner(last, signal)
+    if (last !== undefined && !isLeaseFree(owner, age)) throw leaseHeldError(this.#bucket.location.where, owner)
+    await this.#legacy?.requireFree(signal)
+    return last?.number ?? START_NUMBER
+  }
+
+  /** `testsServer`: one that ignores the condition would give the lock to every kdr, and would overwrite backups. */
+  async acquire(freeNumber: number, testsServer: boolean, signal: AbortSignal): Promise<this> {
+    const sinceSent = startStopwatch()
+    this.#number = freeNumber
+    await this.#writeNext(signal)
+    this.#sinceConfirmed = sinceSent
+    try {
+      if (testsServer && (await this.#create(this.#number, signal)))
+        throw noConditionalWritesError(this.#bucket.location)
+      await this.#legacy?.hold(signal)
+    } catch (error) {
+      await this.release()
+      throw error
+    }
+    // After an error the timer tries again; `check` counts how long it has not worked.
+    this.#timer = setInterval(() => this.#renew().catch(() => {}), this.#length / RENEWALS_PER_LEASE).unref()
+    return this
+  }
+
+  async #writeRenewal(): Promise<void> {
+    const [sinceSent, signal] = [startStopwatch(), AbortSignal.timeout(REQUEST_TIMEOUT_MS)]
+    try {
+      await this.#writeNext(signal)
+      await this.#legacy?.hold(signal)
+      this.#sinceConfirmed = sinceSent
+    } catch (error) {
+      if (!(error instanceof KdrError && hasCode(error, 'store-locked'))) throw error
+      this.#lost = error
+      clearInterval(this.#timer)
+    }
+  }
+
+  /** One renewal at a time: those of a long outage must not pile up. */
+  #renew(): Promise<void> {
+    this.#renewing ??= this.#writeRenewal().finally(() => {
+      this.#renewing = null
+    })
+    return this.#renewing
+  }
+
+  /** Throws `store-locked` if another kdr has the lock, or could have it. */
+  async check(): Promise<void> {
+    if (this.#lost === null && !this.#isCertain()) await this.#renew()
+    if (this.#lost !== null) throw lockLostError(this.#lost.message)
+    if (!this.#isCertain()) throw lockLostError(`kdr cannot renew it on ${this.#bucket.location.where} in time`)
+  }
+
+  /** Returns the number that leaves the lock free. undefined: that was not written, and the lock runs out instead. */
+  async release(): Promise<number | undefined> {
+    clearInterval(this.#timer)
+    await this.#renewing?.catch(() => {})
+    if (this.#lost !== null) return undefined
+    const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)
+    if (this.#isCertain()) await this.#legacy?.release(signal).catch(() => {})
+    this.#owner = { ...this.#owner, state: 'released' }
+    return this.#writeNext(signal).then(
+      async () => {
+        await this.#deleting
+        return this.#number
+      },
+      () => undefined,
+    )
+  }
+}
+
+/** Locks of one store. While one of them is lost, kdr must not write or remove anything. */
+export const createBucketLeases = (bucket: Bucket) => {
+  const held = new Set<BucketLease>()
+  /** How this kdr has left each lock. Most often it still is so, and kdr saves the requests for a look. */
+  const freeNumbers = new Map<string, number | undefined>()
+  let isServerTested = false
+  const acquire = async (key: string, owner: LeaseOwner, signal: AbortSignal): Promise<BucketLease> => {
+    const left = freeNumbers.get(key)
+    freeNumbers.delete(key)
+    const lease = new BucketLease(bucket, key, owner)
+    if (left === undefined) return lease.acquire(await lease.findFreeNumber(signal), !isServerTested, signal)
+    return (await lease.acquire(left, false, signal).catch(onCode(null, 'store-locked'))) ?? acquire(key, owner, signal)
+  }
+  return {
+    /** Whether kdr has seen the server refuse a second object of one name. */
+    isServerTested: () => isServerTested,
+    check: async (): Promise<void> => {
+      for (const lease of held) await lease.check()
+    },
+    /** Throws `store-locked` (exit 8), `store-unfit` where the server has no conditional writes. */
+    take: async (key: string, holder: string, signal: AbortSignal, length?: Millis): Promise<StoreLease> => {
+      const lease = await acquire(key, createLeaseOwner(holder, length), signal)
+      isServerTested = true
+      held.add(lease)
+      return {
+        check: () => lease.check(),
+        release: async () => {
+          if (held.delete(lease)) freeNumbers.set(key, await lease.release())
+        },
+      }
+    },
+  }
+}

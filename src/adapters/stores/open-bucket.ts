@@ -1,0 +1,95 @@
+// A bucket of any service, or a prefix of it, as a backup store.
+import { inChunks } from '../../collections.ts'
+import { hasCode, onCode } from '../../errors.ts'
+import type { BackupStore, ByteRange, StoredObject } from '../../ports/backup-store.ts'
+import { viewBucketAsOf } from './as-of.ts'
+import { type Bucket, type BucketOptions, removeAtOnce } from './bucket.ts'
+import { downloadRange, streamRange, truncatedObjectError } from './download.ts'
+import { createBucketLeases } from './lease.ts'
+import {
+  allocateRangeBuffer,
+  isValidObjectName,
+  lockAfterLeases,
+  noSuchObjectError,
+  requireObjectName,
+  requirePrefixFolder,
+} from './objects.ts'
+import { MAX_BUCKET_OBJECT_BYTES, uploadObject } from './upload.ts'
+
+/** S3's limit for one request. */
+const MAX_BATCH_OBJECTS = 1000
+
+/** Sends no request until a method is called. */
+export const openBucketStore = (current: Bucket, { asOf }: BucketOptions): BackupStore => {
+  const bucket = asOf === undefined ? current : viewBucketAsOf(current, asOf)
+  const { where } = bucket.location
+  const leases = createBucketLeases(bucket)
+  let isKnownToExist = false
+
+  async function* listValid<Listed extends StoredObject>(prefix: string, objects: AsyncIterable<Listed>) {
+    requirePrefixFolder(prefix)
+    for await (const object of objects) if (isValidObjectName(object.name)) yield object
+    isKnownToExist = true
+  }
+  /** An answer about an object does not show that the bucket is missing, and some servers create it at a write. */
+  const requireBucket = async (signal: AbortSignal): Promise<void> => {
+    if (isKnownToExist) return
+    await listValid('', bucket.list('.kdr-', signal)).next().catch(onCode(null, 'store-denied'))
+    isKnownToExist = true
+  }
+  const head = async (name: string, signal: AbortSignal): Promise<StoredObject | null> => {
+    const found = await bucket.head(requireObjectName(name), signal)
+    if (found === null) await requireBucket(signal)
+    return found
+  }
+  /** The range to download. Throws unless the object exists and reaches to its end. */
+  const resolveRange = async (name: string, range: ByteRange | null, signal: AbortSignal): Promise<ByteRange> => {
+    const found = await head(name, signal)
+    if (found === null) throw noSuchObjectError(where, name)
+    if (range !== null && found.bytes < range.end) throw truncatedObjectError(bucket, name, range.end)
+    return range ?? { start: 0, end: found.bytes }
+  }
+
+  return {
+    location: where,
+    now: bucket.now,
+    partLimit: MAX_BUCKET_OBJECT_BYTES,
+    ...(bucket.retention && { retention: bucket.retention }),
+    list: ({ prefix = '' }, signal) => listValid(prefix, bucket.list(prefix, signal)),
+    ...(asOf === undefined && {
+      listVersions: (prefix, signal) => listValid(prefix, bucket.listVersions(prefix, signal)),
+    }),
+    head,
+    read: async (name, range, signal, into) => {
+      const memory = allocateRangeBuffer(range, into)
+      if (memory.length === 0) return resolveRange(name, range, signal).then(() => memory)
+      try {
+        return await downloadRange(bucket, { name: requireObjectName(name) }, range.start, memory, signal)
+      } catch (error) {
+        if (hasCode(error, 'no-such-object')) await requireBucket(signal)
+        throw error
+      }
+    },
+    async *stream(name, range, signal) {
+      const wanted = range !== null && range.end > range.start ? range : await resolveRange(name, range, signal)
+      yield* streamRange(bucket, { name: requireObjectName(name) }, wanted, signal)
+    },
+    close: bucket.close,
+    put: async (name, source, signal) => {
+      requireObjectName(name)
+      await requireBucket(signal)
+      return { bytes: await uploadObject(bucket, name, source, leases, signal) }
+    },
+    remove: async (names, signal, { hide, atOnce = false } = { hide: false }) => {
+      names.forEach(requireObjectName)
+      for (const batch of inChunks(names, hide && atOnce ? MAX_BATCH_OBJECTS : 1)) {
+        await requireBucket(signal)
+        await leases.check()
+        await (hide ? removeAtOnce(bucket, batch, signal) : bucket.remove(batch[0] as string, false, signal))
+      }
+    },
+    removeUnfinished: bucket.removeUnfinished ?? ((_, signal) => requireBucket(signal).then(() => 0)),
+    lock: (key, holder, signal) => lockAfterLeases(() => leases.take(key, holder, signal), signal),
+    lease: (key, holder, length, signal) => leases.take(key, holder, signal, length),
+  }
+}

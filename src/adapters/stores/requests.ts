@@ -1,0 +1,125 @@
+// What the libraries of Google and Azure leave to their caller: a timeout for silence, the system's authorities and
+// proxy, retries that end with the signal, and errors that name the store and say what to do.
+import { setMaxListeners } from 'node:events'
+import { type ClientRequest, Agent as HttpAgent } from 'node:http'
+import { Agent as HttpsAgent } from 'node:https'
+import { omitUndefined } from '../../collections.ts'
+import { type ExitName, errorMessage, KdrError } from '../../errors.ts'
+import { raceAbort } from '../../ports/async.ts'
+import { retry } from '../../ports/retry.ts'
+import { formatDuration, type Millis, seconds } from '../../units.ts'
+import { isTransientStatus, openProxyAgents } from '../http/proxy.ts'
+import { systemClock } from '../system/clock.ts'
+import { getSecureContext } from '../system/tls.ts'
+import {
+  type BucketLocation,
+  type BucketOptions,
+  DEFAULT_REQUEST_ATTEMPTS,
+  FAILING_SERVER_HINT,
+  UNREACHABLE_STORE_HINT,
+} from './bucket.ts'
+
+const SOCKET_TIMEOUT_MS: Millis = seconds(20)
+
+/** An agent's own timeout only reports the silence: it does not end the request. */
+const endSilentRequests = (agent: HttpAgent, timeout: Millis): void => {
+  const { addRequest } = agent as HttpAgent & { addRequest(...args: readonly unknown[]): void }
+  Object.assign(agent, {
+    addRequest: (request: ClientRequest, ...rest: readonly unknown[]) => {
+      request.setTimeout(timeout, () => request.destroy(new Error(`silent for ${formatDuration(timeout)}`)))
+      addRequest.call(agent, request, ...rest)
+    },
+  })
+}
+
+/** `chooseAgent` knows the proxy only once `ready` has resolved. */
+const openAgents = ({ socketTimeout: timeout = SOCKET_TIMEOUT_MS }: BucketOptions) => {
+  const options = { keepAlive: true, maxSockets: 50, timeout, secureContext: getSecureContext({}) }
+  const agents = { httpAgent: new HttpAgent(options), httpsAgent: new HttpsAgent(options) }
+  return {
+    ready: openProxyAgents(process.env, options).then((proxied) => {
+      for (const agent of Object.values(Object.assign(agents, proxied))) endSilentRequests(agent, timeout)
+    }),
+    chooseAgent: ({ protocol }: URL): HttpAgent => (protocol === 'http:' ? agents.httpAgent : agents.httpsAgent),
+    close: async (): Promise<void> => {
+      for (const agent of Object.values(agents)) agent.destroy()
+    },
+  }
+}
+
+/** What a service makes of an error of its library. */
+export interface RequestFailure {
+  /** 0: the server has not answered. */
+  readonly status: number
+  /** Left out: the status decides. */
+  readonly code?: string
+  readonly hint?: string
+}
+
+/** `beyond-end` never leaves the adapter. */
+const CODES_BY_STATUS: Readonly<Record<number, string>> = {
+  0: 'store-unreachable',
+  404: 'no-such-object',
+  412: 'object-exists',
+  416: 'beyond-end',
+  507: 'store-full',
+}
+
+const EXITS_BY_CODE: Readonly<Record<string, ExitName>> = {
+  'no-such-store': 'noSuchStore',
+  'no-such-object': 'noSuchStore',
+  'object-locked': 'refused',
+}
+
+/** Has no cause, and no query of a URL: both may have a signature or a token. */
+const toStoreError = (error: unknown, failure: RequestFailure, { where, server }: BucketLocation, action: string) => {
+  const { status, code = CODES_BY_STATUS[status] ?? 'store-failed' } = failure
+  const detail = (errorMessage(error).split('\n')[0] ?? '').replaceAll(/\?\S+/g, '').slice(0, 400)
+  const silence = code === 'store-denied' ? 'needs a login' : 'did not answer'
+  const outcome = `${status === 0 ? silence : `answered ${status}`}${detail === '' ? '' : ` (${detail})`}`
+  const usualHint = status === 0 ? UNREACHABLE_STORE_HINT : undefined
+  const hint = failure.hint ?? (isTransientStatus(status) ? FAILING_SERVER_HINT : usualHint)
+  return new KdrError(`cannot ${action} in ${where}: ${server} ${outcome}`, {
+    code,
+    ...omitUndefined({ exit: EXITS_BY_CODE[code], hint }),
+  })
+}
+
+export const createRequestSender = <Answer>(
+  location: BucketLocation,
+  options: BucketOptions,
+  service: {
+    readonly classify: (error: unknown, action: string) => RequestFailure
+    readonly getDateHeader: (answer: Answer) => string | null | undefined
+  },
+) => {
+  const { attempts = DEFAULT_REQUEST_ATTEMPTS } = options
+  const { ready, ...agents } = openAgents(options)
+  let clockSkew = 0
+  return {
+    ...agents,
+    now: () => Date.now() + clockSkew,
+    /** `action` is for errors: `write orders.tar.gz`. Every request must be safe to repeat. */
+    send: async <T extends Answer>(action: string, signal: AbortSignal, request: () => Promise<T>): Promise<T> => {
+      await ready
+      signal.throwIfAborted()
+      // Many parallel requests use one signal: that is no leak.
+      setMaxListeners(0, signal)
+      const when = (error: unknown): boolean => {
+        const { status, code } = service.classify(error, action)
+        return code === undefined && (status === 0 || isTransientStatus(status))
+      }
+      const every = (attempt: number): Millis => 100 * 2 ** attempt * (0.5 + Math.random())
+      try {
+        // A library's own request for a token ignores the signal.
+        const answer = await retry(systemClock, () => raceAbort(request(), signal), { when, every, attempts, signal })
+        const date = Date.parse(service.getDateHeader(answer) ?? '')
+        if (!Number.isNaN(date)) clockSkew = date - Date.now()
+        return answer
+      } catch (error) {
+        signal.throwIfAborted()
+        throw toStoreError(error, service.classify(error, action), location, action)
+      }
+    },
+  }
+}

@@ -1,0 +1,56 @@
+// Object Lock protects single objects, but a backup is lost with any link of its chain. So after each backup, kdr locks
+// the whole chain for as long as that backup.
+import { onKdrError } from '../../errors.ts'
+import type { StoreRetention } from '../../ports/backup-store.ts'
+import { hours, type Instant, type Millis } from '../../units.ts'
+import type { BackupContext, CreateBackupPorts } from '../create/options.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { linkBackups, listChain } from '../read/links.ts'
+
+/** The date of new locks changes once a day. A merge that was under way at that moment still has the old one. */
+const RECHECK_INTERVAL_MS: Millis = hours(1)
+
+interface LockedChains {
+  readonly until: Instant
+  readonly files: Set<string>
+  /** By the id of the chain. */
+  readonly checkedAt: Map<string, Millis>
+}
+
+/** What this process has locked, so that kdr protect needs no request after most backups. */
+const lockedChains = new WeakMap<StoreRetention, LockedChains>()
+
+type ChainLockContext = Pick<BackupContext, 'report' | 'signal'> & {
+  readonly ports: Pick<CreateBackupPorts, 'store' | 'clock'>
+}
+
+/** A failure is a note: the backup itself is stored and locked. */
+export const extendChainLock = async (
+  { ports: { store, clock }, report, signal }: ChainLockContext,
+  { name, chain }: Pick<BackupManifest, 'name' | 'chain'>,
+): Promise<void> => {
+  const { retention } = store
+  if (retention === undefined) return
+  const [until, before] = [retention.until(), lockedChains.get(retention)]
+  const locked: LockedChains = before?.until === until ? before : { until, files: new Set(), checkedAt: new Map() }
+  lockedChains.set(retention, locked)
+  if (clock.monotonic() - (locked.checkedAt.get(chain.id) ?? Number.NEGATIVE_INFINITY) < RECHECK_INTERVAL_MS) return
+  locked.checkedAt.set(chain.id, clock.monotonic())
+  const extend = async (): Promise<void> => {
+    const listing = await scanBackupStore(store, signal)
+    const files = listing.backups
+      .flatMap((one) => (one.name === name ? listChain(one, linkBackups(listing)) : []))
+      .flatMap((link) => [toManifestFileName(link.name), ...link.parts.map((part) => part.name)])
+      .filter((file) => !locked.files.has(file))
+    await retention.extend(files, until, signal)
+    for (const file of files) locked.files.add(file)
+  }
+  await extend().catch(
+    onKdrError(signal, ({ message, code }) => {
+      const cure = code === 'store-denied' ? '; grant s3:GetObjectRetention and s3:PutObjectRetention' : ''
+      report({ type: 'note', text: `Object Lock does not cover the whole chain of ${name}: ${message}${cure}` })
+    }),
+  )
+}

@@ -1,0 +1,171 @@
+// The contract of backup stores on the buckets of one server, and what only buckets promise: a bad network loses
+// nothing, leases need only "create if absent", and a bucket with versions can be read as it was.
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import type { BucketOptions } from '../../src/adapters/stores/bucket.ts'
+import { findDeletedBackups } from '../../src/backup/read/deleted-backups.ts'
+import { verifyArchiveFiles } from '../../src/backup/verify/verify-file.ts'
+import type { BackupStore } from '../../src/ports/backup-store.ts'
+import { MIB } from '../../src/units.ts'
+import { writeSampleArchive } from '../helpers/sample-archive.ts'
+import { type FaultProxy, startFaultProxy } from '../lab/fault-proxy.ts'
+import {
+  describeBackupStoreContract,
+  listObjectNames,
+  makeRecycledSource,
+  readObject,
+  toSource,
+} from './backup-store.contract.ts'
+import { captureErrorCode } from './subject.ts'
+
+/** The server has the bucket `backups`; with `hasVersions`, also the bucket `versioned`. */
+interface BucketService {
+  getEndpoint(): string
+  open(options: BucketOptions, endpoint: string): BackupStore
+  readonly hasVersions: boolean
+  /** Omitted: the service discards unfinished uploads by itself. */
+  readonly abandonUpload?: (key: string) => Promise<void>
+}
+
+const signal = new AbortController().signal
+const isWrite = (line: string) => /^(PUT|POST)/.test(line)
+export const isDeletion = (line: string) => /^DELETE|[?&]delete\b/.test(line)
+
+export const describeBucketContract = (name: string, service: BucketService): void => {
+  const opened: BackupStore[] = []
+  let count = 0
+  const open = (change: Partial<BucketOptions> = {}, endpoint = service.getEndpoint()): BackupStore => {
+    opened.push(service.open({ bucket: 'backups', prefix: `kafka/prod ${count}`, ...change }, endpoint))
+    return opened.at(-1) as BackupStore
+  }
+  afterEach(async () => {
+    count += 1
+    await Promise.all(opened.splice(0).map((store) => store.close()))
+  })
+
+  const { abandonUpload } = service
+  describeBackupStoreContract(name, async () => ({
+    store: open(),
+    reopen: () => open({ prefix: `/kafka/prod ${count}/` }),
+    missing: open({ bucket: 'nobody-made-this' }),
+    ...(abandonUpload && { abandonUpload: (object) => abandonUpload(`kafka/prod ${count}/${object}`) }),
+  }))
+
+  describe(`${name}: bucket`, () => {
+    let proxy: FaultProxy
+    let store: BackupStore
+    beforeAll(async () => {
+      proxy = await startFaultProxy(service.getEndpoint())
+    })
+    afterAll(() => proxy?.stop())
+    beforeEach(() => {
+      proxy.heal()
+      store = open({}, proxy.endpoint)
+    })
+
+    it.each([32 * MIB, 33 * MIB])(
+      'keeps an object of several parts through errors and cuts (%i bytes)',
+      async (bytes) => {
+        let writes = 0
+        proxy.break((line) => isWrite(line) && ++writes % 2 === 0, { kind: 'answer', status: 503 }, 3)
+        const chunks: Buffer[] = []
+        await store.put(
+          'a',
+          makeRecycledSource(bytes, MIB, { seen: (chunk) => chunks.push(Buffer.from(chunk)) }),
+          signal,
+        )
+        proxy.break(() => true, { kind: 'cut-answer', after: 100_000 }, 3)
+        proxy.break(() => true, { kind: 'cut' }, 1)
+        expect((await readObject(store, 'a', { start: 0, end: bytes })).equals(Buffer.concat(chunks))).toBe(true)
+      },
+    )
+
+    it('does not overwrite an object that has appeared during an upload in parts', async () => {
+      async function* overtaken() {
+        // More parts than may be in transfer, so the upload has begun.
+        yield* makeRecycledSource(65 * MIB, MIB)
+        await open().put('a', toSource('first'), signal)
+      }
+      expect(await captureErrorCode(open().put('a', overtaken(), signal))).toBe('object-exists')
+      expect(String(await readObject(store, 'a'))).toBe('first')
+    })
+
+    it('finds its own object and its own lock after a lost answer', async () => {
+      proxy.break(isWrite, { kind: 'lose-answer' }, 1)
+      const lock = await store.lock('chain', 'ann', signal)
+      proxy.break(isWrite, { kind: 'lose-answer' }, 1)
+      await store.put('a', toSource('x'), signal)
+      expect(await captureErrorCode(store.put('a', toSource('y'), signal))).toBe('object-exists')
+      expect(await captureErrorCode(open().lock('chain', 'bob', signal))).toBe('store-locked')
+      await lock.release()
+    })
+
+    it('gives up a silent server, and says what it was denied', async () => {
+      proxy.break(() => true, { kind: 'hang' }, 1)
+      const impatient = open({ socketTimeout: 500, attempts: 1 }, proxy.endpoint)
+      expect(await captureErrorCode(listObjectNames(impatient))).toBe('store-unreachable')
+      proxy.heal()
+      proxy.break(isWrite, { kind: 'answer', status: 403 })
+      await expect(store.put('a', toSource('x'), signal)).rejects.toMatchObject({
+        code: 'store-denied',
+        message: expect.stringContaining(`cannot write a in ${store.location}`),
+      })
+    })
+
+    it('hands a lock on without any deletion', async () => {
+      proxy.break(isDeletion, { kind: 'answer', status: 403 })
+      const other = open({}, proxy.endpoint)
+      for (const holder of [store, store, other, other, store, other, store]) {
+        const lock = await holder.lock('chain', 'ann', signal)
+        expect(await captureErrorCode(open().lock('chain', 'bob', signal))).toBe('store-locked')
+        await lock.release()
+      }
+    })
+
+    it('gives away a lease that is not renewed, and stops its holder even after its objects are deleted', async () => {
+      const lease = await store.lease('chain', 'ann', 2000, signal)
+      proxy.break(() => true, { kind: 'answer', status: 403 })
+      const other = open()
+      for (let turn = 0; turn < 6; turn += 1) await (await other.lock('chain', 'bob', signal)).release()
+      const held = await other.lock('chain', 'bob', signal)
+      proxy.heal()
+      await expect.poll(() => captureErrorCode(lease.check()), { timeout: 30_000 }).toBe('store-locked')
+      expect(await captureErrorCode(store.put('a', toSource('x'), signal))).toBe('store-locked')
+      await lease.release()
+      await expect(open().lock('chain', 'eve', signal)).rejects.toThrow('locked by bob')
+      await held.release()
+    })
+
+    it.runIf(service.hasVersions)('names backups that were deleted, and reads them as they were', async () => {
+      const [pruned, kept, later] = [
+        'full_backup_20261121_031500',
+        'full_backup_20261122_031500',
+        'full_backup_20261123_031500',
+      ]
+      const live = open({ bucket: 'versioned' })
+      const nextSecond = () => sleep(1100)
+      for (const each of [pruned, kept]) await writeSampleArchive({ store: live, name: each })
+      await nextSecond()
+      await live.remove(await listObjectNames(live, pruned), signal)
+      expect(await findDeletedBackups(live, signal)).toBeNull()
+      await nextSecond()
+      await live.put('incremental_backup_20261122_041500.manifest.json', toSource('the last one'), signal)
+      const before = await listObjectNames(live)
+      await nextSecond()
+      await live.remove(before, signal, { hide: true, atOnce: true })
+      await nextSecond()
+      await live.put(`${kept}.tar.gz`, toSource('garbage'), signal)
+      await writeSampleArchive({ store: live, name: later })
+
+      const found = await findDeletedBackups(live, signal)
+      expect(found).toMatchObject({ full: kept, newest: 'incremental_backup_20261122_041500', count: 2 })
+      const past = open({ bucket: 'versioned', asOf: found?.asOf ?? 0 })
+      expect(await listObjectNames(past)).toEqual(before)
+      expect(await verifyArchiveFiles(past, kept, null, () => {}, signal)).toEqual([])
+      expect(await captureErrorCode(past.remove([`${later}.tar.gz`], signal))).toBe('store-denied')
+      expect(await captureErrorCode(past.lock('backups', 'ann', signal))).toBe('store-denied')
+      await past.put('restores/marker', toSource('x'), signal)
+      expect(await listObjectNames(past, 'restores/')).toEqual(['restores/marker'])
+    })
+  })
+}

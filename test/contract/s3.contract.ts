@@ -1,0 +1,156 @@
+// The contract of buckets on an S3 server, with Object Lock and with the lock that earlier versions of kdr know.
+import * as sdk from '@aws-sdk/client-s3'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
+import type { S3StoreOptions } from '../../src/adapters/s3/client.ts'
+import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
+import { systemClock } from '../../src/adapters/system/clock.ts'
+import { findBackup } from '../../src/backup/read/catalog.ts'
+import { extendChainLock } from '../../src/backup/write/chain-lock.ts'
+import { days } from '../../src/units.ts'
+import { writeSampleArchive } from '../helpers/sample-archive.ts'
+import { type FaultProxy, startFaultProxy } from '../lab/fault-proxy.ts'
+import type { S3Server } from '../lab/s3.ts'
+import { listObjectNames, toSource } from './backup-store.contract.ts'
+import { describeBucketContract, isDeletion } from './bucket.contract.ts'
+import { captureErrorCode } from './subject.ts'
+
+const signal = new AbortController().signal
+/** As kdr 0.2.0 writes it. */
+const EARLIER_OWNER = { id: '0011', holder: 'an earlier kdr', user: 'ann', host: 'far', pid: 1, since: 0, renewed: 0 }
+
+export const describeS3Contract = (name: string, start: () => Promise<S3Server>): void => {
+  let server: S3Server
+  let proxy: FaultProxy
+  beforeAll(async () => {
+    server = await start()
+    await server.bucket('backups')
+    await server.bucket('versioned', { objectLock: true })
+    proxy = await startFaultProxy(server.endpoint)
+  })
+  afterAll(async () => {
+    await proxy?.stop()
+    await server?.stop()
+  })
+
+  describeBucketContract(name, {
+    getEndpoint: () => server.endpoint,
+    open: (options, endpoint) => openS3Store({ ...options, endpoint }),
+    hasVersions: true,
+    // MinIO lists unfinished uploads only by their whole key, and discards them after a day.
+    ...(name !== 'MinIO' && {
+      abandonUpload: async (Key) => {
+        const what = { Bucket: 'backups', Key }
+        const { UploadId } = await server.client.send(new sdk.CreateMultipartUploadCommand(what))
+        await server.client.send(new sdk.UploadPartCommand({ ...what, UploadId, PartNumber: 1, Body: 'half' }))
+      },
+    }),
+  })
+
+  describe(`${name}: S3`, () => {
+    let count = 0
+    beforeEach(() => {
+      count += 1
+      proxy.heal()
+    })
+    afterEach(() => void vi.restoreAllMocks())
+    const open = (change: Partial<S3StoreOptions> = {}) => {
+      const store = openS3Store({ bucket: 'backups', prefix: `s3-${count}`, endpoint: proxy.endpoint, ...change })
+      onTestFinished(() => store.close())
+      return store
+    }
+    const lockObject = () => ({ Bucket: 'backups', Key: `s3-${count}/.kdr-chain.lock` })
+    const lockAsEarlierKdr = (more = {}) => {
+      const Body = JSON.stringify({ ...EARLIER_OWNER, ...more })
+      return server.client.send(new sdk.PutObjectCommand({ ...lockObject(), Body, IfNoneMatch: '*' }))
+    }
+    const readLock = async () =>
+      JSON.parse(
+        `${await (await server.client.send(new sdk.GetObjectCommand(lockObject()))).Body?.transformToString()}`,
+      )
+    /** For this process only: the server's clock goes on as it was. */
+    const passMinutes = (minutes: number) => {
+      const now = performance.now.bind(performance)
+      vi.spyOn(performance, 'now').mockImplementation(() => now() + minutes * 60_000)
+    }
+
+    it('keeps an earlier kdr out, and waits for one', async () => {
+      const store = open()
+      const lock = await store.lock('chain', 'bob', signal)
+      await expect(lockAsEarlierKdr()).rejects.toMatchObject({ $metadata: { httpStatusCode: 412 } })
+      expect(Object.keys(await readLock())).toEqual(expect.arrayContaining(Object.keys(EARLIER_OWNER)))
+      await lock.release()
+      await lockAsEarlierKdr()
+      for (const each of [store, open()])
+        await expect(each.lock('chain', 'bob', signal)).rejects.toThrow('locked by an earlier kdr')
+    })
+
+    it('takes over from an earlier kdr, and leaves it a lease that has run out if it may not delete', async () => {
+      await lockAsEarlierKdr({ lease: 1000 })
+      proxy.break(isDeletion, { kind: 'answer', status: 403 })
+      const lock = await open().lock('chain', 'bob', signal)
+      expect(await readLock()).toMatchObject({ holder: 'bob' })
+      await lock.release()
+      expect((await readLock()).lease).toBeLessThan(0)
+    })
+
+    it('has lost its lease if an earlier kdr has come and gone meanwhile', async () => {
+      const lease = await open().lease('chain', 'bob', 120_000, signal)
+      await server.client.send(new sdk.DeleteObjectCommand(lockObject()))
+      passMinutes(3)
+      expect(await captureErrorCode(lease.check())).toBe('store-locked')
+    })
+
+    it.each([
+      ['a quoted ETag, as Ceph does', /"/, 412, 1],
+      ['every If-Match', /./, 501, 0],
+    ])('renews a lock on a server that refuses %s', async (_, refused, status, renewed) => {
+      proxy.break((_line, headers) => refused.test(headers['if-match'] ?? ''), { kind: 'answer', status })
+      const store = open()
+      const lock = await store.lock('chain', 'ann', signal)
+      passMinutes(3)
+      await store.put('a', toSource('x'), signal)
+      expect(await readLock()).toMatchObject({ holder: 'ann', renewed })
+      await lock.release()
+      await lockAsEarlierKdr()
+    })
+
+    it('keeps only a few objects of a lock', async () => {
+      const store = open()
+      for (let turn = 0; turn < 12; turn += 1) await (await store.lock('chain', 'ann', signal)).release()
+      const all = await server.client.send(new sdk.ListObjectsV2Command({ Bucket: 'backups', Prefix: `s3-${count}/` }))
+      expect(all.Contents?.length).toBeLessThan(12)
+    })
+
+    it('locks a whole chain for as long as its last backup, and no other chain', async () => {
+      const lockFor = (days: number) => open({ bucket: 'versioned', objectLock: { mode: 'COMPLIANCE', days } })
+      const [earlier, store] = [lockFor(1), lockFor(30)]
+      const [other, full, last] = [
+        'full_backup_20261121_031500',
+        'full_backup_20261123_031500',
+        'incremental_backup_20261123_041500',
+      ]
+      for (const id of [other, full])
+        await writeSampleArchive({ store: earlier, name: id, chain: { id, sequence: 0, parent: null } })
+      const parent = { name: full, sha256: (await findBackup(store, full, signal)).manifest.sha256 }
+      const backup = { name: last, chain: { id: full, sequence: 1, parent } }
+      const due = Date.now() + days(30) - 2000
+      await writeSampleArchive({ store, ...backup })
+      const report = vi.fn()
+      const extend = (on = store) =>
+        extendChainLock({ ports: { store: on, clock: systemClock }, report, signal }, backup)
+      await extend()
+      await extend(earlier)
+      for (const file of await listObjectNames(store)) {
+        const command = new sdk.GetObjectRetentionCommand({ Bucket: 'versioned', Key: `s3-${count}/${file}` })
+        const until = Number((await server.client.send(command)).Retention?.RetainUntilDate)
+        expect(until >= due, file).toBe(!file.startsWith(other))
+      }
+      const requests = proxy.seen.length
+      await extend()
+      expect([proxy.seen.length, report.mock.calls]).toEqual([requests, []])
+      proxy.break((line) => line.includes('retention'), { kind: 'answer', status: 403 })
+      await extend(lockFor(40))
+      expect(report).toHaveBeenCalledWith({ type: 'note', text: expect.stringContaining('s3:PutObjectRetention') })
+    })
+  })
+}

@@ -100,6 +100,13 @@ export const describeBucketContract = (name: string, service: BucketService): vo
       await lock.release()
     })
 
+    it('asks for the rest of an answer that falls silent', async () => {
+      await store.put('a', toSource('0123456789'), signal)
+      proxy.break(() => true, { kind: 'cut-answer', after: 4, hangs: true }, 1)
+      const impatient = open({ socketTimeout: 2000 }, proxy.endpoint)
+      expect(String(await impatient.read('a', { start: 0, end: 10 }, signal))).toBe('0123456789')
+    })
+
     it('gives up a silent server, and says what it was denied', async () => {
       proxy.break(() => true, { kind: 'hang' }, 1)
       const impatient = open({ socketTimeout: 500, attempts: 1 }, proxy.endpoint)

@@ -12,8 +12,8 @@ type ProxyFault =
   | { readonly kind: 'cut' }
   /** The server handles the request, but its answer is lost. */
   | { readonly kind: 'lose-answer' }
-  /** The answer stops after this many bytes of its body. */
-  | { readonly kind: 'cut-answer'; readonly after: number }
+  /** The answer stops after this many bytes of its body. With `hangs`, the connection stays open. */
+  | { readonly kind: 'cut-answer'; readonly after: number; readonly hangs?: true }
 
 type RequestMatcher = (line: string, headers: IncomingMessage['headers']) => boolean
 
@@ -52,7 +52,7 @@ const forwardRequest = (
       if (left <= 0) return
       downstream.write(chunk.subarray(0, left))
       left -= chunk.length
-      if (left <= 0) setTimeout(() => incoming.socket.destroy(), 20)
+      if (left <= 0 && fault?.kind === 'cut-answer' && !fault.hangs) setTimeout(() => incoming.socket.destroy(), 20)
     })
     response.on('end', () => left > 0 && downstream.end())
     response.on('error', () => downstream.destroy())

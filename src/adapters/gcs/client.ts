@@ -76,11 +76,12 @@ export const connectToGcs = (options: GcsStoreOptions) => {
     ): Promise<T> =>
       send(action, signal, async () => {
         const token = Object.fromEntries((await credentials?.getRequestHeaders().catch(onLoginError)) ?? [])
+        signal.throwIfAborted()
         return request({ rootUrl, agent, signal, retry: false, headers: { ...token, ...headers } })
       }),
   }
 }
 
-/** The generated client gives headers as a plain object, and its transport as `Headers`. */
+/** The library gives headers as a plain object or as `Headers`. */
 export const getHeader = ({ headers }: { readonly headers: object }, name: string): string | undefined =>
   new Headers(headers as Record<string, string>).get(name) ?? undefined

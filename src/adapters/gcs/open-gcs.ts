@@ -55,31 +55,39 @@ const beginResumableUpload = async (
   mark: string,
   beginning: AbortSignal,
 ): Promise<PartUpload> => {
-  const request = (what: MethodOptions, signal: AbortSignal, headers = {}) =>
-    gcs.send(`write ${name}`, signal, (settings) => gcs.transport.request({ ...settings, ...what }), headers)
+  const request = (what: () => MethodOptions, signal: AbortSignal, headers = {}) =>
+    gcs.send(`write ${name}`, signal, (settings) => gcs.transport.request({ ...settings, ...what() }), headers)
   const failed = (what: string) => new KdrError(`${gcs.location.server} ${what} of ${name}`, { code: 'store-failed' })
   const data = describeNewObject(gcs, name, mark)
   const params = { uploadType: 'resumable', name: data.name, ...IF_ABSENT }
   const start = `${gcs.rootUrl}/upload/storage/v1/b/${gcs.options.bucket}/o`
-  const session = getHeader(await request({ url: start, method: 'POST', params, data }, beginning), 'location')
+  const session = getHeader(await request(() => ({ url: start, method: 'POST', params, data }), beginning), 'location')
   if (session === undefined) throw failed('did not start the upload')
   // Behind a private endpoint or a port mapping, the server may name an address that kdr cannot reach.
   const url = session.replace(/^https?:\/\/[^/]+/, gcs.rootUrl)
   let [stored, checksum] = [0, 0]
   let last: Buffer = Buffer.alloc(0)
   let sending = Promise.resolve()
+  // As a stream: after an error, the library would search a Buffer for secrets byte by byte.
+  const put = (
+    body: Buffer,
+    headers: Readonly<Record<string, string>>,
+    signal: AbortSignal,
+    more: MethodOptions = {},
+  ) =>
+    request(() => ({ url, method: 'PUT', data: Readable.from(body), ...more }), signal, {
+      ...headers,
+      'content-length': `${body.length}`,
+    })
   /** The service may keep only the beginning of a part. It ignores bytes that it already has. */
   const append = async (body: Buffer, signal: AbortSignal): Promise<void> => {
-    const validateStatus = (status: number) => status === PART_STORED_STATUS
+    const unfinished = {
+      redirect: 'manual',
+      validateStatus: (status: number) => status === PART_STORED_STATUS,
+    } as const
     for (const end = stored + body.length; stored < end; ) {
-      const part = {
-        url,
-        method: 'PUT',
-        data: body.subarray(stored - end),
-        redirect: 'manual',
-        validateStatus,
-      } as const
-      const answer = await request(part, signal, { 'content-range': `bytes ${stored}-${end - 1}/*` })
+      const range = { 'content-range': `bytes ${stored}-${end - 1}/*` }
+      const answer = await put(body.subarray(stored - end), range, signal, unfinished)
       const kept = Number(getHeader(answer, 'range')?.split('-')[1]) + 1
       if (!(kept > stored)) throw failed('did not keep a part')
       stored = kept
@@ -93,12 +101,10 @@ const beginResumableUpload = async (
       return sending
     },
     complete: async (bytes, signal) => {
-      await request({ url, method: 'PUT', data: last }, signal, {
-        'content-range': `bytes ${last.length === 0 ? '*' : `${stored}-${bytes - 1}`}/${bytes}`,
-        'x-goog-hash': `crc32c=${formatChecksum(checksum)}`,
-      })
+      const range = `bytes ${last.length === 0 ? '*' : `${stored}-${bytes - 1}`}/${bytes}`
+      await put(last, { 'content-range': range, 'x-goog-hash': `crc32c=${formatChecksum(checksum)}` }, signal)
     },
-    abandon: (signal) => request({ url, method: 'DELETE' }, signal),
+    abandon: (signal) => request(() => ({ url, method: 'DELETE' }), signal),
   }
 }
 

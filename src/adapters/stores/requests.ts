@@ -27,6 +27,8 @@ const endSilentRequests = (agent: HttpAgent, timeout: Millis): void => {
   Object.assign(agent, {
     addRequest: (request: ClientRequest, ...rest: readonly unknown[]) => {
       request.setTimeout(timeout, () => request.destroy(new Error(`silent for ${formatDuration(timeout)}`)))
+      // Google's HTTP client turns the timeout off when an answer begins.
+      request.once('response', () => queueMicrotask(() => request.setTimeout(timeout)))
       addRequest.call(agent, request, ...rest)
     },
   })

@@ -84,12 +84,17 @@ const FIRST_LINE = `\n//# sourceMappingURL=data:application/json;base64,${btoa('
  * function in a list. On Node 20, src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
  */
 const LATER = /(?<!typeof )\bimport\('[^']+'\)/g
+/** A run needs at most one of these, and adds it to the list itself. */
+const BUCKET_ADAPTER = /adapters\/(s3|gcs|azure)\//
 const listed = (source) => {
-  const imports = source.match(LATER) ?? []
+  const imports = (source.match(LATER) ?? []).filter((each) => !BUCKET_ADAPTER.test(each))
   return imports.length === 0
     ? source
     : `${source}\n;(globalThis.kdrParts ??= []).push(${imports.map((each) => `() => ${each}`).join(', ')})`
 }
+
+/** Google's HTTP client expects the named exports of this CommonJS package. */
+const PROXY_AGENT_IMPORT = /await import\((?='https-proxy-agent')/g
 
 const files = {
   name: 'files',
@@ -98,7 +103,7 @@ const files = {
       const source = readFileSync(file, 'utf8').replace(BUILTIN, fromNode).replace(REQUIRED, required(file))
       return file.endsWith('.ts')
         ? { contents: listed(bundleRequires(source, file)), loader: 'ts' }
-        : { contents: source + FIRST_LINE, loader: 'js' }
+        : { contents: source.replace(PROXY_AGENT_IMPORT, 'require(') + FIRST_LINE, loader: 'js' }
     })
     onResolve({ filter: UNUSED }, ({ path: name }) => ({ path: name, namespace: 'unused' }))
     onLoad({ filter: /./, namespace: 'unused' }, () => ({ contents: '' }))

@@ -151,7 +151,15 @@ export const UNFENCED_FLAG = {
 export const DRY_RUN_FLAG = { '-n, --dry-run': 'show every step, question and refusal; change nothing' } as const
 
 export const STORE_FLAG = {
-  '--store <where>': 'a folder, or s3://bucket/prefix (else backup.store of the configuration)',
+  '--store <where>':
+    'a folder, or a bucket: s3://NAME/prefix, gs://… or az://… (else backup.store of the configuration)',
+} as const
+
+export const STORE_AS_OF_FLAG = {
+  '--store-as-of <time>': {
+    help: 'read a bucket with versioning as it was at this time, before its backups were deleted',
+    parse: parseTimeFlag,
+  },
 } as const
 
 /** They name a cluster without a configuration and say how to log in. */
@@ -173,7 +181,9 @@ export const DEPLOYMENT_FLAG = {
 } as const
 
 /** The wiring reads these for every command. They are undefined where a command does not have the flag. */
-export type CommonOptions = OptionsOf<typeof STORE_FLAG & typeof CLUSTER_FLAGS & typeof DEPLOYMENT_FLAG>
+export type CommonOptions = OptionsOf<
+  typeof STORE_FLAG & typeof STORE_AS_OF_FLAG & typeof CLUSTER_FLAGS & typeof DEPLOYMENT_FLAG
+>
 
 export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS & typeof UNFENCED_FLAG>
 

@@ -100,7 +100,7 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
     const args = command.processedArgs.map(joinArgument)
     const invocation = { args, options, globals, terminal, env: host.env, interruption, program }
     setCommandSelection({
-      ...pick(options, ['config', 'store', 'deployment', 'timeout']),
+      ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),
     })
     exitCode = EXIT_CODES[await run(invocation)].code

@@ -1,25 +1,38 @@
 // The settings for backups and the location of their store. Those of the cluster override the general ones.
+import { omitUndefined } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
+import { formatInstant, type Instant, toInstantOrNull } from '../units.ts'
 import { type ConfigRequest, findClusterSection, getConfigBaseDir, type LoadedConfig } from './load.ts'
 import { createReferenceResolver, resolveConfigPath } from './references.ts'
 import type { BackupSection } from './section-schemas.ts'
 import type { ListenAddress } from './value-schemas.ts'
 
-const S3_URL_PATTERN = /^s3:\/\/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:\/(.*))?$/
+/** The names that each service allows for a bucket or container. */
+const BUCKET_NAME_PATTERNS = {
+  s3: /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/,
+  gs: /^[a-z0-9][a-z0-9._-]{1,220}[a-z0-9]$/,
+  az: /^(?!.*--)[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$/,
+} as const
+
+export type BucketScheme = keyof typeof BUCKET_NAME_PATTERNS
+
+/** --store-as-of becomes a part of the location, so that journals, pods and advice have it, too. */
+const BUCKET_URL_PATTERN = /^(s3|gs|az):\/\/([^/?]+)(?:\/(.*?))?(?:\?as-of=(.*))?$/
 
 /**
  * As for git and scp, a colon before the first slash means a remote location. `s3//bucket` has lost its colon. A remote
  * location that kdr cannot reach must not become a local folder: the backups would be on the machine that the disaster
  * takes.
  */
-const REMOTE_PATTERN = /^[^/]*:|^s3\/\//i
+const REMOTE_PATTERN = /^[^/]*:|^(s3|gs|az)\/\//i
 
 /** The first match gives the hint. */
 const SCHEME_HINTS: readonly (readonly [RegExp, string])[] = [
   [/^file:/i, 'write the path of the folder, without file://'],
+  [/^gcs:|^https:\/\/storage\.(googleapis|cloud\.google)\.com/i, 'for Google Cloud Storage, write gs://bucket/prefix'],
   [
-    /^gs:/i,
-    'for Google Cloud Storage, write s3://bucket/prefix and set backup.s3.endpoint to https://storage.googleapis.com',
+    /^(azure|azblob|abfss?|wasbs?):|\.core\.windows\.net/i,
+    'for Azure, write az://container/prefix and put the storage account into backup.azure.account',
   ],
   [/^https?:/i, 'for an S3 server, write s3://bucket/prefix and put the address of the server into backup.s3.endpoint'],
   [/^[^/]*:\/\//, 'use s3://bucket/prefix, or mount the storage and name its folder'],
@@ -31,10 +44,34 @@ const redactLocation = (location: string): string => location.replace(/\/\/[^/@:
 
 const badStoreError = (message: string, hint: string): KdrError => usageError(message, hint, 'bad-store')
 
+interface BucketAddress {
+  readonly scheme: BucketScheme
+  readonly bucket: string
+  readonly prefix: string
+  readonly asOf?: Instant
+}
+
 /** null for a folder. `location` comes from `resolveStoreLocation`. */
-export const parseS3Location = (location: string): { readonly bucket: string; readonly prefix: string } | null => {
-  const [, bucket, prefix = ''] = S3_URL_PATTERN.exec(location) ?? []
-  return bucket === undefined ? null : { bucket, prefix }
+export const parseBucketLocation = (location: string): BucketAddress | null => {
+  const [, name, bucket = '', prefix = '', time] = BUCKET_URL_PATTERN.exec(location) ?? []
+  const scheme = name as BucketScheme | undefined
+  if (scheme === undefined || !BUCKET_NAME_PATTERNS[scheme].test(bucket)) return null
+  // A pasted signature must not become a prefix, which kdr prints.
+  if (scheme !== 's3' && prefix.includes('?')) return null
+  const asOf = time === undefined ? undefined : toInstantOrNull(time)
+  return asOf === null ? null : omitUndefined({ scheme, bucket, prefix, asOf })
+}
+
+export const isBucketLocation = (location: string): boolean => parseBucketLocation(location) !== null
+
+/** The location of the store as it was at that time. Throws `bad-store` (exit 2) for a folder. */
+export const addTimeToLocation = (location: string, asOf: Instant | undefined): string => {
+  if (asOf === undefined) return location
+  if (isBucketLocation(location)) return `${location.replace(/\?as-of=.*/, '')}?as-of=${formatInstant(asOf)}`
+  throw badStoreError(
+    `--store-as-of needs a bucket that keeps versions, but ${location} is a folder`,
+    'name a snapshot of that folder with --store',
+  )
 }
 
 /**
@@ -46,15 +83,17 @@ export const resolveStoreLocation = (location: string, base: string, home: strin
     throw badStoreError('the name of the backup store is empty', 'name a folder or s3://bucket/prefix')
   if (!REMOTE_PATTERN.test(location)) return resolveConfigPath(location, base, home)
   const address = location.replace(/\/+$/, '')
-  if (parseS3Location(address) !== null) return address
+  if (isBucketLocation(address)) return address
   const quoted = redactLocation(location)
-  if (/^\s*s3[an]?[:/]/i.test(location))
+  const scheme = /^\s*(s3|gs|az)[an]?[:/]/i.exec(location)?.[1]?.toLowerCase()
+  const what = scheme === 'az' ? 'container' : 'bucket'
+  if (scheme !== undefined)
     throw usageError(
-      `${quoted} is not the address of a bucket`,
-      'write s3://bucket or s3://bucket/prefix; s3 and the bucket are in lower case',
+      `${quoted} is not the address of a ${what}`,
+      `write ${scheme}://${what} or ${scheme}://${what}/prefix; ${scheme} and the ${what} are in lower case`,
     )
   const hint = SCHEME_HINTS.find(([pattern]) => pattern.test(location))?.[1] ?? DEFAULT_STORE_HINT
-  throw badStoreError(`kdr cannot store backups in ${quoted}: it supports only folders and s3://`, hint)
+  throw badStoreError(`kdr cannot store backups in ${quoted}: it supports only folders, s3://, gs:// and az://`, hint)
 }
 
 export const DEFAULT_PROTECT_ADDRESS: ListenAddress = { host: '127.0.0.1', port: 9465 }
@@ -68,6 +107,8 @@ export interface BackupSettings {
     readonly sse: { readonly kind: 'AES256' | 'aws:kms'; readonly keyId: string | null } | null
     readonly objectLock: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number } | null
   }
+  readonly gcs: NonNullable<BackupSection['gcs']>
+  readonly azure: NonNullable<BackupSection['azure']>
   /** Public keys of age for the encryption; empty if kdr does not encrypt with keys. */
   readonly recipients: readonly string[]
   readonly hasPassphrase: boolean
@@ -75,6 +116,8 @@ export interface BackupSettings {
   readonly protect: NonNullable<BackupSection['protect']>
   readonly shareRuns: boolean
 }
+
+export type BucketSettings = Pick<BackupSettings, 's3' | 'gcs' | 'azure'>
 
 /** The keys for encrypted backups; null if not configured. */
 export interface BackupSecrets {
@@ -98,7 +141,15 @@ export const resolveConfiguredStore = (config: LoadedConfig, cluster: string | n
 }
 
 export const resolveBackupSettings = (config: LoadedConfig, cluster: string | null): BackupSettings => {
-  const { s3 = {}, encryption = {}, keep = {}, protect = {}, shareRuns = true } = mergeBackupSections(config, cluster)
+  const {
+    s3 = {},
+    gcs = {},
+    azure = {},
+    encryption = {},
+    keep = {},
+    protect = {},
+    shareRuns = true,
+  } = mergeBackupSections(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
   return {
     s3: {
@@ -109,6 +160,8 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
       sse: sse === undefined ? null : { kind: sse.kind, keyId: sse.keyId ?? null },
       objectLock,
     },
+    gcs,
+    azure,
     recipients: encryption.recipients ?? [],
     hasPassphrase: encryption.passphrase !== undefined,
     keep: { days: keep.days ?? null, full: keep.full ?? null },

@@ -89,9 +89,11 @@ export const platformSectionSchema = v.pipe(
 
 // `backup`: the store of the backups, their encryption and their retention.
 
+const endpointSchema = v.optional(patternSchema(/^https?:\/\/[^\s/@]+\/?$/, 'expected https://host:port'))
+
 /** The settings for an S3 server. Credentials come from the usual AWS sources, never from this file. */
 const s3Schema = strictObjectSchema({
-  endpoint: v.optional(patternSchema(/^https?:\/\/[^\s/@]+\/?$/, 'expected https://host:port')),
+  endpoint: endpointSchema,
   region: v.optional(textSchema('a region')),
   pathStyle: v.optional(booleanSchema),
   storageClass: v.optional(
@@ -111,6 +113,19 @@ const s3Schema = strictObjectSchema({
       days: minIntegerSchema(1),
     }),
   ),
+})
+
+const gcsSchema = strictObjectSchema({
+  endpoint: endpointSchema,
+  storageClass: v.optional(
+    choiceSchema(['STANDARD', 'NEARLINE', 'COLDLINE', 'ARCHIVE'], 'expected STANDARD, NEARLINE, COLDLINE or ARCHIVE'),
+  ),
+})
+
+const azureSchema = strictObjectSchema({
+  account: v.optional(patternSchema(/^[a-z0-9]{3,24}$/, 'expected the name of a storage account')),
+  endpoint: v.optional(patternSchema(/^https?:\/\/[^\s/@?]+(\/[a-z0-9]*)?$/, 'expected https://host:port')),
+  accessTier: v.optional(choiceSchema(['Hot', 'Cool', 'Cold'], 'expected Hot, Cool or Cold')),
 })
 
 const encryptionSchema = strictObjectSchema({
@@ -137,6 +152,8 @@ const protectSchema = strictObjectSchema({
 export const backupSectionSchema = strictObjectSchema({
   store: v.optional(pathSchema('a folder or s3://bucket/prefix')),
   s3: v.optional(s3Schema),
+  gcs: v.optional(gcsSchema),
+  azure: v.optional(azureSchema),
   encryption: v.optional(encryptionSchema),
   keep: v.optional(
     strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),

@@ -14,9 +14,9 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 
 # Where kdr keeps backups. A cluster can override each of these keys.
 # backup:
-#   # A folder, relative to this file, or s3://bucket/prefix. Flag: --store.
+#   # A folder, relative to this file, or s3://bucket/prefix, gs://bucket/prefix, az://container/prefix. Flag: --store.
 #   store: /var/kafka-backups
-#   # AWS credentials come from the environment, a profile or a role, never from this file.
+#   # Credentials come from the environment, a profile or a role, never from this file.
 #   s3:
 #     endpoint: https://minio.example:9000   # for servers other than Amazon S3
 #     region: eu-central-1
@@ -24,6 +24,8 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #     storageClass: STANDARD_IA
 #     sse: { kind: aws:kms, keyId: alias/backups }    # or { kind: AES256 }
 #     objectLock: { mode: GOVERNANCE, days: 30 }
+#   gcs: { endpoint: https://storage.europe-west3.rep.googleapis.com, storageClass: NEARLINE }
+#   azure: { account: kafkabackups, endpoint: https://kafkabackups.blob.core.windows.net, accessTier: Cool }
 #   # Encryption with age. Recipients are public keys; identity is the private key that reads the backups. Or use a passphrase.
 #   encryption:
 #     recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]

@@ -1,14 +1,14 @@
 // The commands that kdr advises, and their one printer. It adds the flags that select this process's cluster,
 // configuration, store and timeout, so that a command can be pasted as it is: without them it would work on the default
 // cluster. The command line sets the selection. It changes only how advice is spelt, never what is advised.
-import { type Millis, minutes, seconds } from '../units.ts'
+import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { shellQuote } from './escaping.ts'
 
 /**
  * `cluster`: all flags that name a cluster. `name`: only `--cluster`. `argument`: neither, if the command has an
  * argument, which names a run or a pair.
  */
-type Selector = 'cluster' | 'name' | 'argument' | 'config' | 'store' | 'timeout' | 'deployment'
+type Selector = 'cluster' | 'name' | 'argument' | 'config' | 'store' | 'store-as-of' | 'timeout' | 'deployment'
 
 const ON_CLUSTER: readonly Selector[] = ['cluster', 'config', 'store', 'timeout']
 const ON_STORE: readonly Selector[] = ['name', 'config', 'store']
@@ -17,7 +17,7 @@ const ON_PAIR: readonly Selector[] = ['argument', 'name', 'config', 'store', 'ti
 /** Every command, and the parts of the selection that it gets. */
 export const COMMAND_SELECTORS = {
   diagnose: [...ON_CLUSTER, 'deployment'],
-  recover: [...ON_CLUSTER, 'deployment'],
+  recover: [...ON_CLUSTER, 'deployment', 'store-as-of'],
   failover: ON_PAIR,
   failback: ON_PAIR,
   show: ['cluster', 'config', 'timeout'],
@@ -37,10 +37,10 @@ export const COMMAND_SELECTORS = {
   protect: ON_CLUSTER,
   'backup create': ON_CLUSTER,
   'backup seal': ON_STORE,
-  'backup list': ON_STORE,
-  'backup show': ON_STORE,
-  'backup verify': ['cluster', 'config', 'store'],
-  'backup restore': ON_CLUSTER,
+  'backup list': [...ON_STORE, 'store-as-of'],
+  'backup show': [...ON_STORE, 'store-as-of'],
+  'backup verify': ['cluster', 'config', 'store', 'store-as-of'],
+  'backup restore': [...ON_CLUSTER, 'store-as-of'],
   'backup prune': ON_STORE,
   'schemas export': ['cluster', 'config', 'timeout'],
   doctor: ON_CLUSTER,
@@ -83,6 +83,7 @@ export interface CommandSelection {
   readonly config?: string | undefined
   readonly store?: string | undefined
   readonly deployment?: readonly string[] | undefined
+  readonly storeAsOf?: Instant | undefined
   readonly timeout?: Millis | undefined
 }
 
@@ -134,6 +135,7 @@ export const addSelection = (words: readonly string[], cluster = selection?.clus
     ...flag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
     ...flag('store', selection?.store),
     ...(selection?.deployment ?? []).flatMap((path) => flag('deployment', path)),
+    ...flag('store-as-of', selection?.storeAsOf === undefined ? undefined : formatInstant(selection.storeAsOf)),
     ...flag('timeout', selection?.timeout === undefined ? undefined : formatTimeout(selection.timeout)),
   ]
 }

@@ -192,6 +192,43 @@ const checkBucketListing = async (kdr: BundledKdr): Promise<void> => {
   expect(signatures[0]).toContain('Credential=AKIDEXAMPLE/')
 }
 
+/** With a federated workload identity, whose token server is the test's own. */
+const checkGoogleBucket = async (kdr: BundledKdr): Promise<void> => {
+  const server = await startHttpServer(({ url, headers }, response) => {
+    const status = url === '/token' || headers.authorization === 'Bearer granted' ? 200 : 401
+    const answer = {
+      access_token: 'granted',
+      expires_in: 3600,
+      items: [{ name: 'full_backup_20261123_031500.manifest.json' }],
+    }
+    response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(answer))
+  })
+  const [endpoint, file] = [`http://${trackServer(server)}`, join(kdr.home, 'google.json')]
+  const login = { type: 'external_account', audience: 'kdr', subject_token_type: 'jwt', token_url: `${endpoint}/token` }
+  writeFileSync(file, JSON.stringify({ ...login, credential_source: { file } }))
+  const list = `backup list ${writeConfig(kdr, { backup: { store: 'gs://backups', gcs: { endpoint } } })}`
+  const env = { GOOGLE_APPLICATION_CREDENTIALS: file, METADATA_SERVER_DETECTION: 'none' }
+  expect(await expectSuccess(kdr, list, env)).toContain('full_backup_20261123_031500')
+  writeFileSync(file, 'secret key')
+  const { err } = await kdr.run(list, env)
+  expect([err.includes('GOOGLE_APPLICATION_CREDENTIALS'), err.includes('secret key')]).toEqual([true, false])
+}
+
+const checkAzureContainer = async (kdr: BundledKdr): Promise<void> => {
+  const blob =
+    '<Blob><Name>full_backup_20261123_031500.manifest.json</Name><Properties><Content-Length>0</Content-Length></Properties></Blob>'
+  const server = await startHttpServer(({ headers }, response) => {
+    response
+      .writeHead(headers.authorization?.startsWith('SharedKey acme:') ? 200 : 403, {
+        'content-type': 'application/xml',
+      })
+      .end(`<EnumerationResults><Blobs>${blob}</Blobs></EnumerationResults>`)
+  })
+  const account = `DefaultEndpointsProtocol=http;AccountName=acme;AccountKey=${btoa('key')}`
+  const env = { AZURE_STORAGE_CONNECTION_STRING: `${account};BlobEndpoint=http://${trackServer(server)}/acme` }
+  expect(await expectSuccess(kdr, 'backup list --store az://backups', env)).toContain('full_backup_20261123_031500')
+}
+
 const checkDecryption = async (kdr: BundledKdr): Promise<void> => {
   const identity = await generateIdentity()
   await writeSampleBackup(kdr, 'encrypted', {
@@ -303,6 +340,8 @@ export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promis
   '@aws-sdk/client-sts @aws-sdk/credential-provider-node @smithy/signature-v4 kafkajs': checkMskLogin,
   kerberos: checkKerberosLogin,
   '@aws-sdk/client-s3': checkBucketListing,
+  '@googleapis/storage': checkGoogleBucket,
+  '@azure/storage-blob': checkAzureContainer,
   '@node-rs/crc32 snappy': checkBatchDecoding(2),
   'lz4-napi': checkBatchDecoding(3),
   // From Node 22.15 on, kdr uses Node's own zstd.

@@ -1,5 +1,6 @@
 // Makes a backup. The order matters: first the cut, with the groups and the end offset of each partition, then the
 // records, and the manifest last. An interrupted backup leaves nothing that could pass for a backup.
+
 import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onCode, onKdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -33,6 +34,7 @@ import {
 } from '../shards/shard-files.ts'
 import { listStoredNames, listStoredObjects } from '../small-objects.ts'
 import { checkNewMetadata } from '../verify/check-manifest.ts'
+import { extendChainLock } from '../write/chain-lock.ts'
 import { withStoreLock } from '../write/store-lock.ts'
 import { type ArchiveWriter, openArchiveWriter } from '../write/write-archive.ts'
 import { type BackupPlan, buildProvisionalManifest, chooseBackupName, planBackup } from './backup-plan.ts'
@@ -327,6 +329,10 @@ export const createBackup = (
   const { store } = ports
   const context = { options, ports, report, signal: createSharedSignal(signal) }
   const schedule = { when: (error: unknown) => error instanceof CutLostError, every: 0, signal: context.signal }
-  const create = () => retry(ports.clock, (attempt) => attemptBackup(context, supervisor, attempt), schedule)
+  const create = async (): Promise<CreateBackupResult> => {
+    const result = await retry(ports.clock, (attempt) => attemptBackup(context, supervisor, attempt), schedule)
+    await extendChainLock(context, result)
+    return result
+  }
   return supervisor === undefined ? withStoreLock(store, { holder: options.holder }, context.signal, create) : create()
 }

@@ -1,5 +1,6 @@
 // Seals a sharded backup: reads what the shards have stored, compares it with the overall plan, adds the metadata, and
 // writes the manifest last. These are steps 4 and 5 of the protocol in plan-shards.ts.
+
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, toCanonicalJson } from '../../model/checksum.ts'
@@ -11,7 +12,12 @@ import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import { MIB } from '../../units.ts'
 import { buildGroupBackups, indexCommittedOffsets, serializeGroupBackups } from '../create/consumer-groups.ts'
 import { buildBackupResult, buildFinalManifest, writeMetadataEntries } from '../create/create-backup.ts'
-import type { CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../create/options.ts'
+import type {
+  BackupEventListener,
+  CreateBackupOptions,
+  CreateBackupPorts,
+  CreateBackupResult,
+} from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import {
   ArchiveDamageError,
@@ -31,6 +37,7 @@ import { hasObject, putSmallObject, removeIfPermitted } from '../small-objects.t
 import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../verify/check-manifest.ts'
 import { checkPartBoundaries, verifyArchiveFiles } from '../verify/verify-file.ts'
 import { verifyArchiveRecords } from '../verify/verify-records.ts'
+import { extendChainLock } from '../write/chain-lock.ts'
 import { readChecksummedLines, unreadableShardFileError } from '../write/marker-files.ts'
 import { type StoreLockRequest, withStoreLock } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
@@ -405,8 +412,10 @@ export const sealBackup = (
   ports: SealPorts,
   name: string,
   signal: AbortSignal,
-  lock: Pick<StoreLockRequest, 'wait'> = {},
+  { report = () => {}, ...lock }: Pick<StoreLockRequest, 'wait'> & { readonly report?: BackupEventListener } = {},
 ) =>
-  withStoreLock(ports.store, { ...lock, holder: options.holder }, signal, () =>
-    sealUnderLock(options, ports, name, signal),
-  )
+  withStoreLock(ports.store, { ...lock, holder: options.holder }, signal, async () => {
+    const result = await sealUnderLock(options, ports, name, signal)
+    await extendChainLock({ ports, report, signal }, result)
+    return result
+  })

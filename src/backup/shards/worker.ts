@@ -170,6 +170,9 @@ export const runBackupWorker = async (
   return {
     name,
     done,
-    result: await sealBackup(options, ports, name, signal, { wait: { clock, report, timeout: SEAL_LOCK_TIMEOUT_MS } }),
+    result: await sealBackup(options, ports, name, signal, {
+      report,
+      wait: { clock, report, timeout: SEAL_LOCK_TIMEOUT_MS },
+    }),
   }
 }

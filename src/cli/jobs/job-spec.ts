@@ -1,7 +1,9 @@
 // The specification of a Kubernetes Job that runs one kdr command, for --in-cluster and for CronJobs: its flags, its
 // pod, and the environment from which a worker reads its number.
+
 import type { BackupWorker } from '../../backup/shards/worker.ts'
 import { compact, omitUndefined } from '../../collections.ts'
+import { type BucketScheme, parseBucketLocation } from '../../config/backup.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -62,6 +64,8 @@ export interface KdrPodSettings {
   readonly configText: string
   readonly cluster: string
   readonly policy: PodPolicy
+  /** Of the bucket. */
+  readonly scheme?: BucketScheme | undefined
   /** A folder as store, and the claim that has it; null: a bucket. */
   readonly folder: { readonly path: string; readonly claim: string; readonly create: boolean } | null
 }
@@ -82,8 +86,16 @@ export interface WorkerCommand extends KdrPodCommand {
 
 export const KDR_POD_RESOURCES = { requests: { cpu: '100m', memory: '384Mi' }, limits: { memory: '1Gi' } }
 
-/** A service account with an IAM role needs none of them. */
-const AWS_CREDENTIAL_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN']
+/** A service account with a role or a workload identity needs none of them. */
+const BUCKET_VARIABLES: Readonly<Record<BucketScheme, readonly string[]>> = {
+  s3: ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 'AWS_SESSION_TOKEN'],
+  gs: [],
+  az: ['AZURE_STORAGE_ACCOUNT', 'AZURE_STORAGE_KEY', 'AZURE_STORAGE_SAS_TOKEN', 'AZURE_STORAGE_CONNECTION_STRING'],
+}
+
+/** AKS gives a pod the identity of its service account only with this label. */
+export const buildIdentityLabels = ({ scheme }: KdrPodSettings): Readonly<Record<string, string>> =>
+  scheme === 'az' ? { 'azure.workload.identity/use': 'true' } : {}
 
 /** The Secret may have a proxy for the bucket. In lower case, so that the cluster's own proxy variables win. */
 const PROXY_VARIABLES = ['https_proxy', 'no_proxy']
@@ -109,7 +121,7 @@ const listWorkerVariables = (needsCluster: boolean) =>
 /** `config`: where config.yaml comes from, as a source of a projected volume. */
 export const buildKdrPodSpec = (
   { args, needsCluster, workers }: KdrPodCommand,
-  { account, image, secret, config: own, cluster, folder, policy: { user, cpuLimit } }: KdrPodSettings,
+  { account, image, secret, config: own, cluster, folder, scheme = 's3', policy: { user, cpuLimit } }: KdrPodSettings,
   config: KubernetesManifest,
 ) => ({
   // The account may also be what lets the pod into the bucket, by a role of the cloud provider.
@@ -131,7 +143,7 @@ export const buildKdrPodSpec = (
         { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
         { name: 'XDG_STATE_HOME', value: '/state' },
         ...(workers === null ? [] : listWorkerVariables(needsCluster)),
-        ...[...new Set([...own.variables, ...(folder === null ? AWS_CREDENTIAL_VARIABLES : [])])].map((name) => ({
+        ...[...new Set([...own.variables, ...(folder === null ? BUCKET_VARIABLES[scheme] : [])])].map((name) => ({
           name,
           valueFrom: { secretKeyRef: { name: secret, key: name, optional: !own.variables.includes(name) } },
         })),
@@ -198,7 +210,7 @@ export const buildKdrPodSettings = (
     throw usageError(`${chosen.name} does not run on Kubernetes`, 'add --for cron or --for systemd')
   const { cluster, general, base, home } = readClusterSections(invocation, chosen)
   const name = toPodClusterName(chosen.name)
-  const bucket = store.where.startsWith('s3://')
+  const bucket = parseBucketLocation(store.where)
   // The volume with the backups is in another namespace than the drills.
   const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
   const backup = { ...general, ...cluster.backup, store: reached }
@@ -229,6 +241,7 @@ export const buildKdrPodSettings = (
     configText: formatYamlDocuments([config.settings]),
     cluster: name,
     policy: choosePodPolicy(invocation.options, seen),
+    scheme: bucket?.scheme,
     folder: bucket ? null : { path: store.where, claim: claim ?? DEFAULT_BACKUP_CLAIM, create: claim === undefined },
   }
 }
@@ -298,7 +311,11 @@ export const buildJobManifest = (
 ): KubernetesManifest => {
   const labels = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/job': name }
   const template = {
-    metadata: buildJobPodMetadata(setting.policy, labels, { [CONFIG_ANNOTATION]: setting.configText }),
+    metadata: buildJobPodMetadata(
+      setting.policy,
+      { ...labels, ...buildIdentityLabels(setting) },
+      { [CONFIG_ANNOTATION]: setting.configText },
+    ),
     spec: buildKdrPodSpec(command, setting, CONFIG_ANNOTATION_SOURCE),
   }
   return {

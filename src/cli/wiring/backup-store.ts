@@ -1,26 +1,33 @@
 // Chooses the backup store of a command (by flag, by path, or by the configuration; never by a guess), and opens the
 // store, its keys and its archives. Keys come by reference, from the configuration only; a run gets opened archives
 // and never the key. Adapters are imported on demand.
+
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { S3StoreOptions } from '../../adapters/s3/client.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
+import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
+import { omitUndefined } from '../../collections.ts'
 import {
+  addTimeToLocation,
   type BackupSecrets,
   type BackupSettings,
-  parseS3Location,
+  type BucketSettings,
+  parseBucketLocation,
   readBackupSecrets,
   resolveBackupSettings,
   resolveConfiguredStore,
   resolveStoreLocation,
 } from '../../config/backup.ts'
 import { type LoadedConfig, loadConfig } from '../../config/load.ts'
-import { type KdrError, onCode, usageError } from '../../errors.ts'
+import { KdrError, onCode, usageError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
+import { addPreloadedPart } from './preload.ts'
 
 export interface ChosenStore {
   /** A folder's absolute path, or `s3://bucket/prefix`. */
@@ -28,6 +35,18 @@ export interface ChosenStore {
   readonly settings: BackupSettings
   /** Reads the keys, only when a backup needs them. */
   secrets(): BackupSecrets
+}
+
+const BUCKET_ADAPTERS = {
+  s3: () => import('../../adapters/s3/open-s3.ts'),
+  gs: () => import('../../adapters/gcs/open-gcs.ts'),
+  az: () => import('../../adapters/azure/open-azure.ts'),
+}
+
+/** Their libraries are large, so a run keeps only the one of its store in memory. */
+const preloadAdapter = (where: string): void => {
+  const address = parseBucketLocation(where)
+  if (address !== null) addPreloadedPart(BUCKET_ADAPTERS[address.scheme])
 }
 
 /**
@@ -72,7 +91,12 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
       : null
   const where = named ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
   if (where === null) throw noStoreError(config.path)
-  return { where, settings, secrets: () => readBackupSecrets(config, cluster, request) }
+  preloadAdapter(where)
+  return {
+    where: addTimeToLocation(where, invocation.options.storeAsOf),
+    settings,
+    secrets: () => readBackupSecrets(config, cluster, request),
+  }
 }
 
 /** The same; null instead of `no-store`. */
@@ -89,7 +113,12 @@ export const findBackupStore = (invocation: Invocation): ChosenStore | null => {
  * still there. The run notices by their checksums if the archives are others.
  */
 export const chooseStoreByLocation = (invocation: Invocation, where: string): ChosenStore => {
-  if (invocation.options.store !== undefined && !existsSync(where)) return chooseBackupStore(invocation)
+  if (invocation.options.store !== undefined && !existsSync(where)) {
+    const moved = chooseBackupStore(invocation)
+    const asOf = parseBucketLocation(moved.where) === null ? undefined : parseBucketLocation(where)?.asOf
+    return { ...moved, where: addTimeToLocation(moved.where, asOf) }
+  }
+  preloadAdapter(where)
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)
@@ -136,23 +165,32 @@ const toS3Options = ({
  * once and which change every second. So they get no storage class and no Object Lock, and a failure shows at once.
  */
 export const openBackupStore = async (
-  { where, settings }: { readonly where: string; readonly settings: Pick<BackupSettings, 's3'> },
+  { where, settings }: { readonly where: string; readonly settings: BucketSettings },
   { create, forRuns = false }: { readonly create: boolean; readonly forRuns?: boolean },
 ): Promise<BackupStore> => {
-  const address = parseS3Location(where)
+  const address = parseBucketLocation(where)
   if (address === null)
     return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({
       path: where,
       create,
       forGroup: forRuns,
     })
-  const { bucket, prefix } = address
-  return (await import('../../adapters/s3/open-s3.ts')).openS3Store({
-    bucket,
-    ...(prefix === '' ? {} : { prefix }),
-    ...toS3Options(forRuns ? { ...settings.s3, storageClass: null, objectLock: null } : settings.s3),
-    ...(forRuns && { attempts: 2 }),
-  })
+  const { s3, gcs, azure } = settings
+  const options = { ...address, ...(forRuns && { attempts: 2 }) }
+  switch (address.scheme) {
+    case 's3': {
+      const own = toS3Options(forRuns ? { ...s3, storageClass: null, objectLock: null } : s3)
+      return (await BUCKET_ADAPTERS.s3()).openS3Store({ ...options, ...own })
+    }
+    case 'gs': {
+      const own = omitUndefined({ ...gcs, storageClass: forRuns ? 'STANDARD' : gcs.storageClass })
+      return (await BUCKET_ADAPTERS.gs()).openGcsStore({ ...options, ...own })
+    }
+    case 'az': {
+      const own = omitUndefined({ ...azure, accessTier: forRuns ? undefined : azure.accessTier })
+      return (await BUCKET_ADAPTERS.az()).openAzureStore({ ...options, ...own })
+    }
+  }
 }
 
 const isDryRun = ({ options }: Invocation): boolean => 'dryRun' in options && options.dryRun === true
@@ -164,10 +202,23 @@ export const openLeasedStore = async (invocation: Invocation, chosen: ChosenStor
   return (await import('../../backup/read/read-leases.ts')).leaseStore(store, systemClock)
 }
 
+const DELETED_BACKUPS_TIMEOUT_MS = minutes(1)
+
+/** For `catch`: if backups are missing because they were deleted, the hint says how to reach them. */
+const onMissingBackup =
+  (store: BackupStoreReader) =>
+  async (error: unknown): Promise<never> => {
+    if (!(error instanceof KdrError) || (error.code !== 'no-such-backup' && error.exit !== 'corrupt')) throw error
+    const deleted = await findDeletedBackups(store, AbortSignal.timeout(DELETED_BACKUPS_TIMEOUT_MS)).catch(() => null)
+    throw deleted === null ? error : Object.assign(error, { hint: describeDeletedBackups(deleted) })
+  }
+
 /** Opens a store that exists, and closes it after `use`. */
 export const withStore = async <T>(chosen: ChosenStore, use: (store: BackupStore) => Promise<T>): Promise<T> => {
   const store = await openBackupStore(chosen, { create: false })
-  return use(store).finally(() => store.close())
+  return use(store)
+    .catch(onMissingBackup(store))
+    .finally(() => store.close())
 }
 
 /** null if the configuration asks for no encryption. */
@@ -235,6 +286,7 @@ export const createLazyArchiveSource = (
   where: string,
 ): ArchiveSource & { close(): Promise<void> } => {
   let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
+  preloadAdapter(where)
   const openSource = async () => {
     const chosen = chooseStoreByLocation(invocation, where)
     const store = await openBackupStore(chosen, { create: false })

@@ -9,7 +9,7 @@ type PartImport = () => Promise<unknown>
 /**
  * Every `import()` of the parts loaded so far. build.mjs fills the list; the source has none, and only tests run that.
  */
-type BundleGlobals = { readonly kdrParts?: readonly PartImport[] }
+type BundleGlobals = { readonly kdrParts?: PartImport[] }
 /** The codecs whose packages have binaries: snappy and lz4. */
 const NATIVE_CODEC_IDS = [2, 3]
 
@@ -62,4 +62,12 @@ export const preloadAllModules = async (): Promise<void> => {
   if (registerHooks === undefined) await importAllParts(parts)
   else keepPartTexts(registerHooks)
   isPreloaded = true
+}
+
+/** For a part that build.mjs leaves out of the list, once kdr knows that it will need it. */
+export const addPreloadedPart = (load: PartImport): void => {
+  const parts = (globalThis as BundleGlobals).kdrParts
+  if (parts === undefined || registerHooks !== undefined || parts.includes(load)) return
+  parts.push(load)
+  if (isPreloaded) void importAllParts(parts)
 }

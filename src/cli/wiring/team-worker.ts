@@ -13,7 +13,7 @@ import type { RunTurn } from '../../backup/runs/journal-copy.ts'
 import type { CachedJournal, JournalKeys } from '../../backup/runs/team-store.ts'
 import type { TeamCalls, TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { parseJsonObject } from '../../collections.ts'
-import type { BackupSettings } from '../../config/backup.ts'
+import type { BucketSettings } from '../../config/backup.ts'
 import { type ExitName, errorCode, errorMessage, KdrError } from '../../errors.ts'
 import { INSTALL_PATHS } from '../../lab/installed.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
@@ -23,7 +23,7 @@ import { openBackupStore } from './backup-store.ts'
 
 export interface TeamWorkerSettings {
   readonly where: string
-  readonly settings: Pick<BackupSettings, 's3'>
+  readonly settings: BucketSettings
   readonly keys: JournalKeys
   /** The state folder, and the folder in it for this store. */
   readonly root: string

@@ -4,8 +4,9 @@ import { join } from 'node:path'
 import { installJournal } from '../../adapters/system/run-store.ts'
 import { parseAgeIdentities } from '../../backup/format/encryption.ts'
 import type { JournalKeys } from '../../backup/runs/team-store.ts'
-import { compact } from '../../collections.ts'
+import { compact, pick } from '../../collections.ts'
 import {
+  parseBucketLocation,
   readBackupSecrets,
   resolveBackupSettings,
   resolveConfiguredStore,
@@ -51,8 +52,13 @@ const openTeam = (
   if (where === null) return null
   const root = resolveStateDir(env)
   // Two servers may have a bucket of the same name.
-  const server =
-    where.startsWith('s3://') && (settings.s3.endpoint ?? env['AWS_ENDPOINT_URL_S3'] ?? env['AWS_ENDPOINT_URL'])
+  const servers = {
+    s3: settings.s3.endpoint ?? env['AWS_ENDPOINT_URL_S3'] ?? env['AWS_ENDPOINT_URL'],
+    gs: settings.gcs.endpoint ?? env['STORAGE_EMULATOR_HOST'],
+    az: settings.azure.account ?? env['AZURE_STORAGE_CONNECTION_STRING'] ?? env['AZURE_STORAGE_ACCOUNT'],
+  }
+  const address = parseBucketLocation(where)
+  const server = address !== null && servers[address.scheme]
   const folder = join(root, 'team', createHash('sha256').update(`${where} ${server}`).digest('hex').slice(0, 16))
   return {
     where,
@@ -61,7 +67,7 @@ const openTeam = (
     installJournal: (run: string, lines: readonly string[]) => installJournal(root, run, lines),
     startWorker: () => {
       const keys = readJournalKeys(settings.recipients, () => readBackupSecrets(config, cluster, request))
-      return startTeamWorker({ where, settings: { s3: settings.s3 }, keys, root, folder }, env)
+      return startTeamWorker({ where, settings: pick(settings, ['s3', 'gcs', 'azure']), keys, root, folder }, env)
     },
   }
 }

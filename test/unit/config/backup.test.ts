@@ -1,10 +1,14 @@
 // The location of a backup store is a folder or a bucket; no other remote location may become a folder.
 import { expect, it } from 'vitest'
-import { parseS3Location, resolveStoreLocation } from '../../../src/config/backup.ts'
+import { addTimeToLocation, parseBucketLocation, resolveStoreLocation } from '../../../src/config/backup.ts'
 
 it.each([
-  ['gs://bucket/prod', 'storage.googleapis.com'],
-  ['abfss://kafka@account/prod', 'mount the storage'],
+  ['gcs://bucket/prod', 'gs://bucket/prefix'],
+  ['https://acme.blob.core.windows.net/backups', 'az://container/prefix'],
+  ['abfss://kafka@account/prod', 'backup.azure.account'],
+  ['gs//bucket', 'write gs://bucket'],
+  ['az://My_Container', 'write az://container'],
+  ['s3://bucket?as-of=soon', 'write s3://bucket'],
   ['hdfs://namenode/prod', 'mount the storage'],
   ['https://minio:9000/bucket', 'backup.s3.endpoint'],
   ['file:///var/backups', 'without file://'],
@@ -26,7 +30,7 @@ it.each([
   )
 })
 
-it.each(['s3://KEY:s3cret/x@bucket', 'https://account.example/container?sig=s3cret'])(
+it.each(['s3://KEY:s3cret/x@bucket', 'az://backups/prod?sig=s3cret', 'https://account.example/container?sig=s3cret'])(
   'does not repeat the secret in %s',
   (named) => {
     expect(() => resolveStoreLocation(named, '/base')).toThrow(
@@ -41,8 +45,19 @@ it.each([
   ['./at-03:15', '/base/at-03:15', null],
   ['/mnt/host:/kafka', '/mnt/host:/kafka', null],
   ['~/backups', '/home/ann/backups', null],
-  ['s3://bucket/', 's3://bucket', { bucket: 'bucket', prefix: '' }],
-  ['s3://bucket/a/b', 's3://bucket/a/b', { bucket: 'bucket', prefix: 'a/b' }],
+  ['s3://bucket/', 's3://bucket', { scheme: 's3', bucket: 'bucket', prefix: '' }],
+  ['s3://bucket/a/b', 's3://bucket/a/b', { scheme: 's3', bucket: 'bucket', prefix: 'a/b' }],
+  ['gs://my_bucket/a/', 'gs://my_bucket/a', { scheme: 'gs', bucket: 'my_bucket', prefix: 'a' }],
+  ['az://backups', 'az://backups', { scheme: 'az', bucket: 'backups', prefix: '' }],
 ])('takes %s', (named, where, bucket) => {
-  expect([resolveStoreLocation(named, '/base', '/home/ann'), parseS3Location(where)]).toEqual([where, bucket])
+  expect([resolveStoreLocation(named, '/base', '/home/ann'), parseBucketLocation(where)]).toEqual([where, bucket])
+})
+
+it('keeps the time of --store-as-of in the location of a bucket, and refuses it for a folder', () => {
+  for (const [where, prefix] of [
+    ['s3://bucket', ''],
+    ['s3://bucket/a?as-of=2026-01-01', 'a'],
+  ] as const)
+    expect(parseBucketLocation(addTimeToLocation(where, 1234))).toMatchObject({ bucket: 'bucket', prefix, asOf: 1234 })
+  expect(() => addTimeToLocation('/backups', 1234)).toThrow('is a folder')
 })

@@ -1,22 +1,29 @@
 // kdr backup list: prints the backups of a store, oldest first, with those of the old script.
+
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
 import type { ClassifiedArchives } from '../../../backup/legacy/loose-archives.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
+import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup/read/links.ts'
 import type { UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
 import type { ExitName } from '../../../errors.ts'
 import { joinTruncatedBy } from '../../../judgement/findings.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { StoredObject } from '../../../ports/backup-store.ts'
-import { STORE_FLAG } from '../../flags.ts'
+import { formatInstant } from '../../../units.ts'
+import { STORE_AS_OF_FLAG, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { type BackupListRow, formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
 
 export const spec = defineCommand({
-  flags: STORE_FLAG,
-  examples: ['kdr backup list', 'kdr backup list --store s3://kafka-backups/prod --output json'],
+  flags: { ...STORE_FLAG, ...STORE_AS_OF_FLAG },
+  examples: [
+    'kdr backup list',
+    'kdr backup list --store s3://kafka-backups/prod --output json',
+    'kdr backup list --store-as-of 2026-11-23T03:00:00Z',
+  ],
 })
 
 const NO_LOOSE_ARCHIVES: ClassifiedArchives = { legacy: [], own: [], foreign: [] }
@@ -77,11 +84,19 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
       ...damaged.filter(({ name }) => !corrupt.has(name)).map(({ name }) => toBareListRow(name, 'corrupt')),
     ]
     const unfinished = own.flatMap(({ kind, parts }) => parts.map(({ name, bytes }) => ({ name, bytes, state: kind })))
+    const deleted = await lookForDeletedBackups(store, interruption.signal)
     if (terminal.format === 'json')
-      terminal.json({ schema: 'kdr/backups/1', store: store.location, backups, unfinished })
-    else if (backups.length === 0) terminal.err(`No backups in ${store.location} yet.`)
+      terminal.json({
+        schema: 'kdr/backups/1',
+        store: store.location,
+        backups,
+        unfinished,
+        ...(deleted && { deleted: { ...deleted, asOf: formatInstant(deleted.asOf) } }),
+      })
+    else if (backups.length === 0) terminal.err(`No backups in ${store.location}${deleted === null ? ' yet' : ''}.`)
     else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns))
     const note = (text: string): void => printWrapped(terminal, `note: ${text}`)
+    if (deleted !== null) note(describeDeletedBackups(deleted))
     for (const [name, why] of broken) note(`${name} is damaged: ${why}`)
     for (const [name, why] of unchained) if (!broken.has(name)) note(`kdr cannot restore ${name}: ${why}`)
     for (const [kind, describe] of UNLISTED_NOTES) {

@@ -25,7 +25,9 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const { clock, actor } = await openLocalState(invocation.env)
     const began = clock.monotonic()
     const options = { encryption: await loadEncryptionKeys(chosen), holder: formatStoreLockHolder(actor) }
-    const result = await sealBackup(options, { store, clock }, args[0] ?? '', interruption.signal)
+    const result = await sealBackup(options, { store, clock }, args[0] ?? '', interruption.signal, {
+      report: (event) => event.type === 'note' && printWrapped(terminal, `note: ${event.text}`),
+    })
     const took = clock.monotonic() - began
     if (terminal.format === 'text')
       printLines(terminal, formatBackupResult(result, store.location, null, terminal.columns))

@@ -24,7 +24,7 @@ import { type ExitName, KdrError, onKdrError, usageError } from '../../../errors
 import { type DeploymentSummary, summarizeDeployment } from '../../../model/rebuild.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { days, formatBytes, type Instant, plural } from '../../../units.ts'
-import { STORE_FLAG } from '../../flags.ts'
+import { STORE_AS_OF_FLAG, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import {
   formatLabelledValues,
@@ -42,7 +42,11 @@ import { formatBackupStatus, formatDeploymentLacks, formatDeploymentObjects, for
 
 export const spec = defineCommand({
   arguments: BACKUP_ARGUMENT,
-  flags: { ...STORE_FLAG, '--group <name>': 'print only the offsets of this group, and all of them' },
+  flags: {
+    ...STORE_FLAG,
+    ...STORE_AS_OF_FLAG,
+    '--group <name>': 'print only the offsets of this group, and all of them',
+  },
   examples: [
     'kdr backup show latest',
     'kdr backup show latest --group billing',

@@ -1,13 +1,11 @@
-// Checks the backups: the store must answer and accept writes, and a recovery from complete loss needs a complete,
+// Checks the backups: a recovery from complete loss needs a complete,
 // recent backup and the deployment. Writes nothing.
-import fs, { existsSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
 import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/choose/rebuild.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
-import { toEvidence } from '../../../model/evidence.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { Known } from '../../../model/known.ts'
-import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -15,57 +13,6 @@ import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } fr
 import type { World } from '../../wiring/world-type.ts'
 import { listOwnBrokerAddresses } from '../recover/choose-backup.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
-
-const STORE = defineDoctorCheck('backup-store', 'Backup store', 'optional')
-
-/** Why kdr may not write to the folder; null if it may, or if only a real write could tell, as with S3. */
-const findWriteProblem = ({ where }: ChosenStore): string | null => {
-  if (where.startsWith('s3://')) return null
-  try {
-    fs.accessSync(where, fs.constants.W_OK | fs.constants.X_OK)
-    return null
-  } catch (error) {
-    return errorMessage(error)
-  }
-}
-
-const getStoreHint = (error: unknown): string =>
-  error instanceof Error && 'hint' in error && typeof error.hint === 'string' ? error.hint : kdr('backup', 'list', '-v')
-
-const isStoreEmpty = async (store: BackupStoreReader, signal: AbortSignal): Promise<boolean> => {
-  for await (const _ of store.list({}, signal)) return false
-  return true
-}
-
-const checkStoreAccess = async (chosen: ChosenStore, signal: AbortSignal): Promise<DoctorFinding> => {
-  try {
-    const isEmpty = await withStore(chosen, (store) => isStoreEmpty(store, signal))
-    const refused = findWriteProblem(chosen)
-    if (refused !== null) return STORE.fail(refused, `let this user write to ${chosen.where}`)
-    const written = chosen.where.startsWith('s3://') ? '; only a backup shows whether kdr may write there' : ''
-    return STORE.pass(toEvidence(1, 'store'), `${chosen.where} answers${isEmpty ? ' and is empty' : ''}${written}`)
-  } catch (error) {
-    signal.throwIfAborted()
-    return STORE.fail(errorMessage(error), getStoreHint(error))
-  }
-}
-
-/** A store is not required for a recovery: the operator may make backups with other tools. */
-export const checkBackupStore = async (invocation: Invocation): Promise<DoctorFinding> => {
-  let chosen: ChosenStore
-  try {
-    chosen = chooseBackupStore(invocation)
-  } catch (error) {
-    // A store that is named wrongly is a mistake, not a choice: every scheduled backup fails.
-    if (hasCode(error, 'bad-store', 'usage'))
-      return { ...STORE.fail(errorMessage(error), getStoreHint(error)), required: true }
-    return STORE.unknown(
-      errorMessage(error),
-      'name a folder or s3://bucket/prefix with --store, or set backup: { store: … } in the configuration',
-    )
-  }
-  return checkStoreAccess(chosen, invocation.interruption.signal)
-}
 
 const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'optional')
 const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')

@@ -1,4 +1,5 @@
 // kdr doctor: checks everything that a recovery needs, before there is an incident.
+
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { isFailedOrUnknown } from '../../../judgement/findings.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
@@ -6,10 +7,11 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import type { Terminal } from '../../terminal.ts'
 import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
-import { checkBackupStore, checkRebuildInputs } from './backups.ts'
+import { checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
+import { checkBackupStore } from './store.ts'
 
 export const spec = defineCommand({
   flags: { ...STORE_FLAG, ...CLUSTER_FLAGS },

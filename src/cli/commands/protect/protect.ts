@@ -16,7 +16,7 @@ import {
 } from '../../../backup/protect/status.ts'
 import type { PrunePolicy } from '../../../backup/prune/retention-rules.ts'
 import { omitUndefined } from '../../../collections.ts'
-import { DEFAULT_PROTECT_ADDRESS } from '../../../config/backup.ts'
+import { DEFAULT_PROTECT_ADDRESS, isBucketLocation } from '../../../config/backup.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-schemas.ts'
 import { type ExitName, errorMessage, onCode, usageError } from '../../../errors.ts'
@@ -119,7 +119,7 @@ const createEventPrinter =
  */
 const createFolderOnce = ({ env }: ProtectInvocation, where: string, status: ProtectStatus): void => {
   const used = join(resolveStateDir(env), 'stores', createHash('sha256').update(where).digest('hex').slice(0, 32))
-  if (where.startsWith('s3://') || existsSync(used)) return
+  if (isBucketLocation(where) || existsSync(used)) return
   try {
     if (mkdirSync(where, { recursive: true, mode: 0o700 }) !== undefined)
       status.log('info', `created ${where} as a new store`)

@@ -12,6 +12,7 @@ import {
   type FlagTable,
   parseBrokerIdFlag,
   parseTimeFlag,
+  STORE_AS_OF_FLAG,
   STORE_FLAG,
   STREAMING_FORMATS,
 } from '../../flags.ts'
@@ -50,6 +51,7 @@ const SHARED_FLAGS = {
   '--assume-failure': 'with --dry-run: show the plan as if this failure had happened',
   ...STORE_FLAG,
   ...DEPLOYMENT_FLAG,
+  ...STORE_AS_OF_FLAG,
   ...groupFlags('Approvals and the journal:', APPROVAL_FLAGS),
   ...groupFlags('A cluster without a configuration:', CLUSTER_FLAGS),
 }

@@ -1,8 +1,10 @@
 // kdr backup create --in-cluster: pods beside the brokers read and store the records. This machine only follows them,
 // and shows their progress as one.
+
 import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../../backup/create/options.ts'
 import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
 import { compact, sumBy } from '../../../../collections.ts'
+import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/kdr-command.ts'
 import { minutes, plural, seconds } from '../../../../units.ts'
@@ -167,7 +169,7 @@ const discardUnfinishedBackup = async (
     `The unfinished files of ${name} stay in ${chosen.where}; ` +
     `${kdr('backup', 'prune')} deletes them when they are a week old.`
   // On this machine, the same path is another folder than in the pods.
-  if (!chosen.where.startsWith('s3://')) return left
+  if (!isBucketLocation(chosen.where)) return left
   try {
     const { clock, actor } = await openLocalState(invocation.env)
     const options = {

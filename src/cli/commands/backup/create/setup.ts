@@ -1,4 +1,5 @@
 // What a whole backup, a shard, a worker and kdr backup seal share: the options, the progress and the result.
+
 import { existsSync } from 'node:fs'
 import type {
   BackupEvent,
@@ -9,6 +10,7 @@ import type {
 } from '../../../../backup/create/options.ts'
 import { formatBackupGap } from '../../../../backup/format/gaps.ts'
 import { compact, omitUndefined, pick } from '../../../../collections.ts'
+import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
 import type { SavedDeployment } from '../../../../model/rebuild.ts'
 import { formatBytes, formatDuration, formatInstant, type Millis, minutes, plural } from '../../../../units.ts'
@@ -267,6 +269,6 @@ export const withBackupSetup = async (
 
 /** A mistyped path, or one whose volume is not mounted, would become a store on the wrong disk. */
 export const noteNewStore = (where: string, line: TransferLine): void => {
-  if (!where.startsWith('s3:') && !existsSync(where))
+  if (!isBucketLocation(where) && !existsSync(where))
     line.note(`${where} does not exist yet: kdr creates it as a new store`)
 }

@@ -7,7 +7,7 @@ import { planStorePrune } from '../../../../backup/prune/plan-store.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
 import { type CatalogCache, createCatalogCache } from '../../../../backup/read/catalog.ts'
-import { withStoreLock } from '../../../../backup/write/store-lock.ts'
+import { withDeletionLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
 import type { Gate } from '../../../../engine/events.ts'
@@ -236,7 +236,7 @@ const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: 
  */
 const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJournal): Promise<PruneResult> => {
   const { localState, store, signal } = task
-  return withStoreLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async () => {
+  return withDeletionLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async (locked) => {
     const now = await makePrunePlan(task)
     if (computePruneDigest(now) !== computePruneDigest(approved))
       throw new KdrError(`the store ${store.location} has changed since kdr showed the plan`, {
@@ -244,7 +244,7 @@ const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJou
         exit: 'refused',
         hint: 'kdr deleted nothing; run kdr backup prune again',
       })
-    return removeBackups(store, listBackupRemovals(now), run.record, signal)
+    return removeBackups(locked, listBackupRemovals(now), run.record, signal)
   })
 }
 

@@ -3,10 +3,12 @@
 //
 // This kdr is the coordinator: it checks, asks, keeps the journal and verifies. So it reads the store, too: lists,
 // settings, and single records of topics that already exist.
+
 import { existsSync } from 'node:fs'
 import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
 import { listVerifications } from '../../../../backup/verify/results.ts'
 import { omitUndefined, sumBy } from '../../../../collections.ts'
+import { isBucketLocation } from '../../../../config/backup.ts'
 import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/kdr-command.ts'
 import { raceAbort } from '../../../../ports/async.ts'
@@ -278,7 +280,7 @@ const unmountedStoreError = (where: string, claim: string | null): KdrError => {
 /** Throws `usageError` for a folder that only the pods can see. */
 export const parseRestorePodOptions = ({ options }: PodInvocation, { where }: ChosenStore): RestorePodOptions => {
   const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = options
-  if (!where.startsWith('s3://') && !existsSync(where)) throw unmountedStoreError(where, claim)
+  if (!isBucketLocation(where) && !existsSync(where)) throw unmountedStoreError(where, claim)
   return { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) }
 }
 

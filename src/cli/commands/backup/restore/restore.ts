@@ -29,6 +29,7 @@ import {
   createTimeoutParser,
   DRY_RUN_FLAG,
   parseTimeFlag,
+  STORE_AS_OF_FLAG,
   STORE_FLAG,
   STREAMING_FORMATS,
 } from '../../../flags.ts'
@@ -66,6 +67,7 @@ export const spec = defineCommand({
   },
   flags: {
     ...STORE_FLAG,
+    ...STORE_AS_OF_FLAG,
     ...IN_CLUSTER_FLAGS,
     '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
     '--topic-prefix <prefix>': 'put this before the name of every restored topic',

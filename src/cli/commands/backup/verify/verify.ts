@@ -22,7 +22,7 @@ import {
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
 import { nameCommand } from '../../../../model/kdr-command.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
-import { CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
+import { CLUSTER_FLAGS, STORE_AS_OF_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { FOLLOW_JOB_FLAG, IN_CLUSTER_FLAGS, isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import {
@@ -42,6 +42,7 @@ export const spec = defineCommand({
   arguments: BACKUP_ARGUMENT,
   flags: {
     ...STORE_FLAG,
+    ...STORE_AS_OF_FLAG,
     ...IN_CLUSTER_FLAGS,
     ...FOLLOW_JOB_FLAG,
     '--level <level>': {

@@ -1,6 +1,7 @@
 // kdr readiness install: prints what keeps a cluster ready, and changes nothing itself. For Kubernetes, everything at
 // once for kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their
 // own.
+import { isAbsolute } from 'node:path'
 import process from 'node:process'
 import { InvalidArgumentError } from 'commander'
 import { type ExitName, usageError } from '../../../../errors.ts'
@@ -120,8 +121,7 @@ const buildMetricsJob = (invocation: InstallInvocation, { name }: ChosenCluster)
 }
 
 /** False without a store: the alert rules need none. */
-const isFolderStore = (invocation: Invocation): boolean =>
-  findBackupStore(invocation)?.where.startsWith('s3://') === false
+const isFolderStore = (invocation: Invocation): boolean => isAbsolute(findBackupStore(invocation)?.where ?? '')
 
 const chooseScheduler = ({ options }: InstallInvocation, namespace: string | null): string =>
   options.for ?? (namespace === null ? 'cron' : 'kubernetes')

@@ -12,6 +12,7 @@ import { type Millis, seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import {
   BACKUP_SERVICE_ACCOUNT,
+  buildIdentityLabels,
   buildIndexedJobSpec,
   buildKdrPodSettings,
   buildKdrPodSpec,
@@ -88,7 +89,7 @@ const SAME_MACHINE_AFFINITY = {
 
 const buildCronJobSpec = (job: ScheduledJob, setting: SchedulePodSettings): KubernetesManifest => {
   const template = {
-    metadata: buildJobPodMetadata(setting.policy, INSTALL_LABELS),
+    metadata: buildJobPodMetadata(setting.policy, { ...INSTALL_LABELS, ...buildIdentityLabels(setting) }),
     spec: {
       ...buildKdrPodSpec(job, setting, { configMap: { name: getConfigMapName(setting) } }),
       ...(setting.folder !== null && job.workers === null ? { affinity: SAME_MACHINE_AFFINITY } : {}),
@@ -182,7 +183,7 @@ const METRICS_PORT = 9464
 
 interface ServingDeployment {
   readonly name: string
-  readonly namespace: string
+  readonly setting: KdrPodSettings
   readonly port: number
   readonly pod: ReturnType<typeof buildKdrPodSpec>
   readonly strategy?: 'Recreate'
@@ -190,10 +191,10 @@ interface ServingDeployment {
 
 /** A Deployment of one pod that serves /metrics. */
 const buildServingManifests = (
-  { name, namespace, port, pod: { containers, ...pod }, strategy }: ServingDeployment,
+  { name, setting, port, pod: { containers, ...pod }, strategy }: ServingDeployment,
   hasOperator: boolean,
 ): readonly KubernetesManifest[] => {
-  const metadata = { name, namespace, labels: INSTALL_LABELS }
+  const metadata = { name, namespace: setting.namespace, labels: INSTALL_LABELS }
   const labels = { ...INSTALL_LABELS, 'app.kubernetes.io/component': name.slice(`${DEFAULT_NAME_PREFIX}-`.length) }
   const [container] = containers
   const serving = {
@@ -203,7 +204,7 @@ const buildServingManifests = (
   }
   const annotations = { 'prometheus.io/scrape': 'true', 'prometheus.io/port': String(port) }
   const template = {
-    metadata: { labels, annotations },
+    metadata: { labels: { ...labels, ...buildIdentityLabels(setting) }, annotations },
     spec: { ...pod, restartPolicy: 'Always', containers: [serving] },
   }
   const deployment = {
@@ -240,10 +241,7 @@ export const buildMetricsManifests = (
     { ...setting, folder: null },
     { configMap: { name: getConfigMapName(setting) } },
   )
-  return buildServingManifests(
-    { name: `${setting.prefix}-metrics`, namespace: setting.namespace, port: METRICS_PORT, pod },
-    hasOperator,
-  )
+  return buildServingManifests({ name: `${setting.prefix}-metrics`, setting, port: METRICS_PORT, pod }, hasOperator)
 }
 
 /**
@@ -259,7 +257,7 @@ export const buildProtectManifests = (
   const command = { args: [...args, '--listen', `*:${port}`], needsCluster: true, workers: null }
   const pod = buildKdrPodSpec(command, setting, { configMap: { name: getConfigMapName(setting) } })
   return buildServingManifests(
-    { name: `${setting.prefix}-protect`, namespace: setting.namespace, port, pod, strategy: 'Recreate' },
+    { name: `${setting.prefix}-protect`, setting, port, pod, strategy: 'Recreate' },
     hasOperator,
   )
 }
@@ -269,10 +267,14 @@ const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {
   return command === null ? [] : ['# First create the Secret with the credentials:', `#   ${command}`]
 }
 
-const formatBucketNote = ({ folder, secret }: KdrPodSettings): readonly string[] =>
-  folder === null
-    ? [`# Without a role for the bucket, the Secret ${secret} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`]
-    : []
+const formatBucketNote = ({ scheme, secret, account }: KdrPodSettings): readonly string[] => {
+  const notes = {
+    s3: `# Without a role for the bucket, the Secret ${secret} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
+    gs: `# The service account ${account} needs a workload identity with the role Storage Object User on the bucket.`,
+    az: `# Without a workload identity for ${account}, the Secret ${secret} needs AZURE_STORAGE_CONNECTION_STRING.`,
+  }
+  return scheme === undefined ? [] : [notes[scheme]]
+}
 
 const POLICY_TIMEOUT_MS = seconds(10)
 

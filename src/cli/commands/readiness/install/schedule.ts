@@ -1,7 +1,9 @@
 // What runs when: the same jobs for Kubernetes, systemd and cron. Prints them as lines of a crontab, or as a script
 // that writes systemd timers. Cron and systemd start a job with none of the operator's environment variables, so kdr
 // lists those that the jobs need.
+
 import { compact, unique } from '../../../../collections.ts'
+import { parseBucketLocation } from '../../../../config/backup.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
@@ -100,6 +102,8 @@ const AWS_SDK_VARIABLES: ReadonlySet<string> = new Set([
   'AWS_CONFIG_FILE',
   'AWS_SHARED_CREDENTIALS_FILE',
 ])
+const GOOGLE_VARIABLES = ['GOOGLE_APPLICATION_CREDENTIALS', 'STORAGE_EMULATOR_HOST']
+const AZURE_VARIABLE_PATTERN = /^AZURE_(STORAGE|TENANT|CLIENT|FEDERATED|AUTHORITY|TOKEN)_/
 /** For a bucket, a token server or an API server. */
 const PROXY_VARIABLE_PATTERN = /^(?:https?|no)_proxy$/i
 const TRUST_VARIABLES = ['NODE_EXTRA_CA_CERTS', 'SSL_CERT_FILE', 'SSL_CERT_DIR']
@@ -127,10 +131,13 @@ export const listScheduleVariables = (
     steps: null,
   }))
   const mechanism: string | undefined = sasl?.mechanism
-  const usesAws = store.startsWith('s3://') || mechanism === 'aws-msk-iam'
-  const usesHttp = usesAws || mechanism === 'oauthbearer' || platform.kind === 'kubernetes'
+  const scheme = parseBucketLocation(store)?.scheme
+  const usesAws = scheme === 's3' || mechanism === 'aws-msk-iam'
+  const usesHttp = usesAws || scheme !== undefined || mechanism === 'oauthbearer' || platform.kind === 'kubernetes'
   const inherited = [
     ...(usesAws ? AWS_SDK_VARIABLES : []),
+    ...(scheme === 'gs' ? GOOGLE_VARIABLES : []),
+    ...(scheme === 'az' ? Object.keys(env).filter((each) => AZURE_VARIABLE_PATTERN.test(each)) : []),
     ...(usesHttp ? Object.keys(env).filter((each) => PROXY_VARIABLE_PATTERN.test(each)) : []),
     ...(usesHttp || tls !== null ? TRUST_VARIABLES : []),
     ...(mechanism === 'gssapi' ? KERBEROS_VARIABLES : []),

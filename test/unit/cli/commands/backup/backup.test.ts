@@ -459,11 +459,11 @@ describe('a store that is neither a folder nor s3://', () => {
   const CLUSTER = 'clusters:\n  prod:\n    kafka: { bootstrap: ["127.0.0.1:1"] }\n'
 
   it('is refused from the configuration, a flag and the path of a backup, and becomes no folder', async () => {
-    config(`backup:\n  store: gs://company/prod\n${CLUSTER}`)
+    config(`backup:\n  store: b2://company/prod\n${CLUSTER}`)
     const before = readdirSync(kdr.home)
-    for (const args of ['create', 'create --store gs://company/prod', `verify gs://company/prod/${FULL}.tar.gz`]) {
+    for (const args of ['create', 'create --store b2://company/prod', `verify b2://company/prod/${FULL}.tar.gz`]) {
       const { code, err } = await kdr(['backup', ...args.split(' ')])
-      expect([code, err], args).toEqual([2, expect.stringContaining('cannot store backups in gs://company/prod')])
+      expect([code, err], args).toEqual([2, expect.stringContaining('cannot store backups in b2://company/prod')])
     }
     expect(readdirSync(kdr.home).filter((name) => name !== 'state')).toEqual(before)
     expect((await kdr(['backup', 'list', '--store', folder])).code).toBe(0)

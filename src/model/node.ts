@@ -16,6 +16,9 @@ export interface TargetIdentity {
   readonly identity: string
 }
 
+/** The identity of a cluster that kdr knows only through Kafka. */
+export const toKafkaIdentity = (clusterId: string): string => `kafka cluster ${clusterId}`
+
 /** What differs between two operators of one cluster: context and address, the user of ssh, the path of a lab. */
 const PERSONAL_IDENTITY_PARTS: Readonly<Record<string, RegExp>> = {
   kubernetes: /^.*\|/s,

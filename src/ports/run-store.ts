@@ -1,5 +1,7 @@
 // Stores the journal and the evidence of runs and the locks on targets, on this machine and for a team.
+
 import type { TargetIdentity } from '../model/node.ts'
+import type { Survey } from '../model/survey.ts'
 import type { Instant } from '../units.ts'
 
 /** Append-only, one line for each entry. A line is on disk when `append` returns. */
@@ -98,6 +100,8 @@ export interface RunSharing {
   readonly store: string
   /** Call it under the cluster's own lock, after the first line of this process. */
   begin(folder: RunFolder, targets: readonly TargetIdentity[], note: (text: string) => void): void
+  /** Also locks the cluster ids that this survey shows. */
+  lockClusterIds(survey: Survey): void
   /** Aborted with `lock-lost` once the store shows that another kdr works on the cluster, or on this run. */
   readonly lost: AbortSignal
   /** Looks at the lock, before the first step and before each change. Throws the reason of `lost`. */

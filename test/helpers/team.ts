@@ -7,7 +7,7 @@ import { onTestFinished } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { createFileRunStore, installJournal } from '../../src/adapters/system/run-store.ts'
-import { createRunSharing } from '../../src/backup/runs/sharing.ts'
+import { createRunSharing, observeAndLock } from '../../src/backup/runs/sharing.ts'
 import type { JournalKeys } from '../../src/backup/runs/team-store.ts'
 import { createTeamCalls } from '../../src/backup/runs/worker-calls.ts'
 import { mergeRunHistory, readTeamView } from '../../src/cli/run/team-history.ts'
@@ -130,7 +130,8 @@ export const createTeamMachine = (
       sharing,
       interrupt: { signal: sharing.lost, cause: () => null },
     }
-    const all = { ...deps, ...more?.(deps) }
+    const changed = { ...deps, ...more?.(deps) }
+    const all = { ...changed, observe: observeAndLock(changed.observe, sharing) }
     const result = resume === undefined ? startRun(all) : resumeRun(all, resume)
     const listNotes = () => events.flatMap((event) => (event.type === 'note' ? [event.text] : []))
     const kill = (): Promise<void> => worker.finish()

@@ -45,6 +45,8 @@ export interface RunTurn {
   readonly process: ProcessIdentity
   readonly begins: JournalPosition
   readonly targets: readonly TargetIdentity[]
+  /** The ids that the run has seen its targets have. */
+  readonly clusterIds?: readonly { readonly target: TargetIdentity; readonly id: string }[]
   readonly takeOver: string | null
 }
 

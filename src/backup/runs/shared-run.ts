@@ -5,11 +5,12 @@ import type { TeamLock } from '../../ports/run-store.ts'
 import { compareWithCopy, type JournalCopyHeader, type RunTurn } from './journal-copy.ts'
 import {
   isSameProcess,
+  listLockClaims,
   mayTakeTeamLock,
   parseTeamLock,
   TEAM_LOCK_RENEWAL_MS,
+  type TeamLockClaim,
   type TeamLockRecord,
-  toTeamLockName,
 } from './team-lock.ts'
 import type { TeamStore } from './team-store.ts'
 import { findLatestVersion, readVersion, type VersionContent, writeNextVersion } from './versions.ts'
@@ -28,7 +29,7 @@ const toContinued = (header: JournalCopyHeader | null): RunConflict | null =>
 
 export class SharedRun {
   readonly #team: TeamStore
-  readonly #turn: RunTurn
+  #turn: RunTurn
   readonly #since: number
   /** The locks that this run has had, with their version and the time of that write. */
   readonly #claimed = new Map<string, { readonly version: number; readonly at: number }>()
@@ -46,6 +47,11 @@ export class SharedRun {
     this.#team = team
     this.#turn = turn
     this.#since = team.parts.clock.now()
+  }
+
+  /** The run has seen another cluster id. The next `hold` claims its lock. */
+  update(turn: RunTurn): void {
+    this.#turn = turn
   }
 
   /** Claims, checks or renews the locks. `isChanging`: the run has begun its changes. */
@@ -66,9 +72,8 @@ export class SharedRun {
         return toContinued(header)
     }
     let stale: RunConflict | null = null
-    // In one order, so that two runs on the same clusters do not get one lock each.
-    for (const target of this.#turn.targets.toSorted((a, b) => (toTeamLockName(a) < toTeamLockName(b) ? -1 : 1))) {
-      const conflict = await this.#holdLock(target, isChanging, signal)
+    for (const claim of listLockClaims(this.#turn)) {
+      const conflict = await this.#holdLock(claim, isChanging, signal)
       if (conflict?.kind === 'stale-lock' && isChanging) stale = conflict
       else if (conflict !== null) return conflict
     }
@@ -76,21 +81,20 @@ export class SharedRun {
   }
 
   async #holdLock(
-    target: RunTurn['targets'][number],
+    { name, cluster, platform, aliasOf }: TeamLockClaim,
     isChanging: boolean,
     signal: AbortSignal,
   ): Promise<RunConflict | null> {
     const { store, clock } = this.#team.parts
     const { run, process } = this.#turn
-    const name = toTeamLockName(target)
-    const record: TeamLockRecord = { run, cluster: target.cluster, process, since: this.#since, state: 'held' }
+    const record: TeamLockRecord = { run, cluster, process, since: this.#since, state: 'held', aliasOf }
     for (;;) {
       const listed = await findLatestVersion(store, name, signal)
       const claim = this.#claimed.get(name)
       const isFresh = claim !== undefined && clock.monotonic() - claim.at < TEAM_LOCK_RENEWAL_MS
       if (isFresh && listed?.version === claim.version) return null
       const found = await readVersion(store, listed, signal)
-      const conflict = found && this.#judgeHolder(found, target.platform, isChanging)
+      const conflict = found && (await this.#judgeHolder(found, platform, isChanging, signal))
       if (conflict !== null) return conflict
       const written = await writeNextVersion(store, name, found, JSON.stringify(record), signal)
       if (written === null) continue
@@ -100,12 +104,17 @@ export class SharedRun {
   }
 
   /** null: this run may write the lock. */
-  #judgeHolder(found: VersionContent, platform: string, isChanging: boolean): RunConflict | null {
+  async #judgeHolder(
+    found: VersionContent,
+    platform: string,
+    isChanging: boolean,
+    signal: AbortSignal,
+  ): Promise<RunConflict | null> {
     const { name, version } = found
     const { run, process } = parseTeamLock(this.#team.parts.store, found)
     if (run === this.#turn.run && isSameProcess(process, this.#turn.process)) return null
     if (this.#claimed.has(name)) return { kind: 'taken-over', run, by: `${process.user}@${process.host}` }
-    const judged = this.#team.judgeLock(found)
+    const judged = await this.#team.judgeLock(found, signal)
     if (judged === null) return null
     const first = this.#firstSeen.get(name) ?? version
     this.#firstSeen.set(name, first)

@@ -2,6 +2,7 @@
 // the requests. A run waits for a store only while that answers at once. The exception is its first answer, without
 // which no second run could be refused: that gets a second, beside the preflight.
 
+import type { SurveyTaker } from '../../engine/interaction.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -80,6 +81,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
   const stopped = AbortSignal.any([lost.signal, ended.signal])
   let begun: { readonly run: string; readonly note: (text: string) => void } | null = null
   let firstAnswer: Promise<unknown> = Promise.resolve()
+  let turn: RunTurn | null = null
   let isChanging = false
   /** How long the last answers about the lock took; empty after a failure or a silence. */
   let answerTimes: readonly Millis[] = []
@@ -140,6 +142,26 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     poll(clock, work, { until: () => stopped.aborted, every, signal: stopped }).catch(() => {})
   }
 
+  const sendTurn = (next: RunTurn): void => {
+    turn = next
+    try {
+      team.owed.write(toTurnFileName(turn), turn)
+    } catch {
+      // A full disk must not stop the run. Only a later command could not catch up.
+    }
+    calls.begin(turn).catch(() => {})
+  }
+
+  const lockClusterIds: RunSharing['lockClusterIds'] = ({ target: seen, clusterId, pair }) => {
+    if (pair !== undefined) lockClusterIds(pair.source)
+    if (turn === null || !clusterId.known || stopped.aborted) return
+    const { targets, clusterIds = [] } = turn
+    const target = targets.find(({ identity }) => identity === seen.identity)
+    if (target === undefined || clusterIds.some(({ id }) => id === clusterId.value)) return
+    sendTurn({ ...turn, clusterIds: [...clusterIds, { target, id: clusterId.value }] })
+    firstAnswer = firstAnswer.then(() => isPrompt() && awaitAnswer(holdLock()))
+  }
+
   const start = async (): Promise<void> => {
     await endsWithin(clock, worker.ready, WAIT_MS.worker)
     const claiming = holdLock()
@@ -157,16 +179,11 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     lost: createSharedSignal(lost.signal),
     begin: (folder, targets, note) => {
       const { process, takeOver } = setup
-      const turn: RunTurn = { run: folder.id, process, begins: findLastTurn(folder.read().lines), targets, takeOver }
       begun = { run: folder.id, note }
-      try {
-        team.owed.write(toTurnFileName(turn), turn)
-      } catch {
-        // A full disk must not stop the run. Only a later command could not catch up.
-      }
-      calls.begin(turn).catch(() => {})
+      sendTurn({ run: folder.id, process, begins: findLastTurn(folder.read().lines), targets, takeOver })
       firstAnswer = start()
     },
+    lockClusterIds,
     confirm: async (before) => {
       if (before === 'start' && !setup.isSilent) await firstAnswer
       else if (before === 'change' && isPrompt()) await awaitAnswer(holdLock())
@@ -190,3 +207,12 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     },
   }
 }
+
+/** The same surveys. The run locks each cluster id as soon as one of them shows it. */
+export const observeAndLock =
+  (observe: SurveyTaker, sharing: RunSharing): SurveyTaker =>
+  async (...asked) => {
+    const survey = await observe(...asked)
+    sharing.lockClusterIds(survey)
+    return survey
+  }

@@ -1,14 +1,16 @@
 // The lock of a cluster in the backup store. It never expires: its holder goes on when it cannot reach the store, so
 // silence proves nothing. Times only choose the words; a lock changes hands by proof, or by --take-over.
+
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
-import { type TargetIdentity, toSharedIdentity } from '../../model/node.ts'
+import { type TargetIdentity, toKafkaIdentity, toSharedIdentity } from '../../model/node.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TeamLock } from '../../ports/run-store.ts'
 import type { ProcessIdentity, ProcessLiveness } from '../../ports/workers.ts'
 import { formatInstant, type Instant, isInstant, type Millis, seconds } from '../../units.ts'
 import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
+import type { RunTurn } from './journal-copy.ts'
 import type { VersionContent } from './versions.ts'
 
 export const TEAM_LOCKS_FOLDER = 'runs/locks/'
@@ -19,6 +21,25 @@ const SILENCE_MS: Millis = 4 * TEAM_LOCK_RENEWAL_MS
 
 export const toTeamLockName = (target: Pick<TargetIdentity, 'platform' | 'identity'>): string =>
   `${TEAM_LOCKS_FOLDER}${createHash('sha256').update(toSharedIdentity(target)).digest('hex').slice(0, 32)}`
+
+export interface TeamLockClaim extends Pick<TargetIdentity, 'platform' | 'cluster'> {
+  readonly name: string
+  readonly aliasOf?: string
+}
+
+/**
+ * Colleagues may reach one cluster in different ways, so a run also locks its id, as a run with --bootstrap does. The
+ * order is fixed, so that two runs on the same clusters do not get one lock each.
+ */
+export const listLockClaims = ({ targets, clusterIds = [] }: RunTurn): readonly TeamLockClaim[] => {
+  const byName = (one: TeamLockClaim, other: TeamLockClaim) => (one.name < other.name ? -1 : 1)
+  const own = targets.map((target) => ({ ...target, name: toTeamLockName(target) }))
+  const aliases = clusterIds.map(({ target, id }) => {
+    const alias = { cluster: target.cluster, platform: 'process', identity: toKafkaIdentity(id) } as const
+    return { ...alias, name: toTeamLockName(alias), aliasOf: toTeamLockName(target) }
+  })
+  return [...own.sort(byName), ...aliases.filter(({ name, aliasOf }) => name !== aliasOf).sort(byName)]
+}
 
 const recordSchema = v.object({
   run: v.string(),
@@ -35,6 +56,8 @@ const recordSchema = v.object({
   since: v.custom<Instant>(isInstant),
   /** `crashed`: the process has ended, but the run has not. */
   state: v.picklist(['held', 'crashed', 'released']),
+  /** In the lock of a cluster id: the run's other lock. This one counts only while the same process has that. */
+  aliasOf: v.optional(v.string()),
 })
 export type TeamLockRecord = v.InferOutput<typeof recordSchema>
 

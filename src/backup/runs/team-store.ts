@@ -30,7 +30,7 @@ import {
   readLocalLines,
   toTurnFileName,
 } from './journal-copy.ts'
-import { isSameProcess, parseTeamLock, TEAM_LOCKS_FOLDER, toTeamLock, toTeamLockName } from './team-lock.ts'
+import { isSameProcess, listLockClaims, parseTeamLock, TEAM_LOCKS_FOLDER, toTeamLock } from './team-lock.ts'
 import {
   findLatestVersion,
   listLatestVersions,
@@ -93,23 +93,25 @@ export class TeamStore {
   async listLocks(signal: AbortSignal): Promise<readonly TeamLock[]> {
     const { store } = this.parts
     const found = await listLatestVersions(store, TEAM_LOCKS_FOLDER, signal)
-    const all = await mapConcurrently(found, FETCH_CONCURRENCY, (each) => readVersion(store, each, signal))
-    return compact(all).flatMap((each) => {
-      try {
-        return this.judgeLock(each) ?? []
-      } catch (error) {
-        // A run on its cluster reports it. It must not hide the other locks.
-        return onCode([], 'lock-unreadable')(error)
-      }
+    const locks = await mapConcurrently(found, FETCH_CONCURRENCY, async (listed) => {
+      const lock = await readVersion(store, listed, signal)
+      // A run on its cluster reports it. It must not hide the other locks.
+      return lock && this.judgeLock(lock, signal).catch(onCode(null, 'lock-unreadable'))
     })
+    return compact(locks)
   }
 
   /** null: it is free, or its run has ended on this machine without reaching the store. */
-  judgeLock(found: VersionContent): TeamLock | null {
+  async judgeLock(found: VersionContent, signal: AbortSignal): Promise<TeamLock | null> {
     const { store, clock, processes } = this.parts
     const record = parseTeamLock(store, found)
     const own = this.#listOwedTurns().find((turn) => isSameProcess(turn.process, record.process))
     if (own !== undefined && findTurnEnd(this.readTurn(own)) !== null) return null
+    if (record.aliasOf !== undefined && record.state !== 'released') {
+      const main = await readVersion(store, await findLatestVersion(store, record.aliasOf, signal), signal)
+      const holder = main && parseTeamLock(store, main)
+      if (holder === null || holder.state === 'released' || !isSameProcess(holder.process, record.process)) return null
+    }
     return toTeamLock(found.name, record, (store.now?.() ?? clock.now()) - found.object.modified, processes)
   }
 
@@ -191,7 +193,7 @@ export class TeamStore {
     const sending = sendsJournal ? this.sendJournal(turn, true, signal) : null
     await sending?.catch(unlessAborted(signal, () => {}))
     const state = findTurnEnd(this.readTurn(turn)) === null ? 'crashed' : 'released'
-    for (const name of turn.targets.map(toTeamLockName))
+    for (const { name } of listLockClaims(turn).toReversed())
       for (let isDone = false; !isDone; ) {
         const found = await readVersion(store, await findLatestVersion(store, name, signal), signal)
         const record = found && parseTeamLock(store, found)

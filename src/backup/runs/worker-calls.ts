@@ -27,7 +27,8 @@ export const createTeamCalls = (parts: TeamStoreParts) => {
     fetchJournals: () => askStore(JOURNAL_TIMEOUT_MS, (signal) => team.fetchJournals(signal)),
     catchUp: () => askStore(JOURNAL_TIMEOUT_MS, (signal) => team.catchUp(signal)),
     begin: async (turn: RunTurn): Promise<void> => {
-      run = new SharedRun(team, turn)
+      if (run === null) run = new SharedRun(team, turn)
+      else run.update(turn)
     },
     hold: (isChanging: boolean) => askStore(LOCK_TIMEOUT_MS, async (signal) => run?.hold(isChanging, signal) ?? null),
     send: () => askStore(JOURNAL_TIMEOUT_MS, async (signal) => run?.send(signal) ?? null),

@@ -233,7 +233,7 @@ export const buildRunDeps = async <Options>(
   if (world.write === null) throw new Error('a run needs a world with a write half')
   const asks = canAskOperator(invocation)
   const grants = parseGrants(invocation)
-  const team = await buildTeamDeps(invocation, { ...world, name: storeOf }, resumed)
+  const team = await buildTeamDeps(invocation, { ...world, name: storeOf, observe: session.observe }, resumed)
   const prompter = createPrompter({
     terminal,
     style,

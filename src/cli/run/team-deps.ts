@@ -1,6 +1,6 @@
 // What a run needs to be shared with the team: its worker, and a lock that knows of runs that colleagues have finished.
 
-import { createRunSharing } from '../../backup/runs/sharing.ts'
+import { createRunSharing, observeAndLock } from '../../backup/runs/sharing.ts'
 import type { RunDeps } from '../../engine/interaction.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { createSharedSignal } from '../../ports/async.ts'
@@ -55,7 +55,7 @@ export const buildTeamDeps = async (
   invocation: ApprovalInvocation,
   world: World,
   resumed: ResumedRun | undefined,
-): Promise<Partial<Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'interrupt'>>> => {
+): Promise<Partial<Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt'>>> => {
   const { terminal, interruption } = invocation
   const { lock, ports } = world
   const warn = (text: string): void => printWrapped(terminal, `note: ${text}`)
@@ -82,6 +82,7 @@ export const buildTeamDeps = async (
     ...(store && { store }),
     lock: skipLeftLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
     sharing,
+    observe: observeAndLock(world.observe, sharing),
     interrupt: { signal: createSharedSignal(interruption.signal, sharing.lost), cause: () => interruption.cause() },
   }
 }

@@ -7,7 +7,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
 import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { known, unknown } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { type ClusterNode, toKafkaIdentity } from '../../model/node.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
@@ -103,7 +103,7 @@ export const withKafkaNodeList = (
     const target = await platform.identity(signal)
     const id = (await kafka.partialMetadata([], signal).catch(() => null))?.clusterId ?? null
     signal.throwIfAborted()
-    return id === null ? target : { ...target, identity: `kafka cluster ${id}` }
+    return id === null ? target : { ...target, identity: toKafkaIdentity(id) }
   },
 })
 

@@ -88,7 +88,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
   const open = runs.find(isResumable)
   if (open !== undefined) terminal.err(formatOpenRun(open))
-  for (const lock of locks)
-    if (!runs.some((each) => each.run === lock.holder.run)) printWrapped(terminal, describeTeamLock(lock))
+  const unlisted = locks.filter(({ holder }) => !runs.some((each) => each.run === holder.run))
+  for (const line of new Set(unlisted.map(describeTeamLock))) printWrapped(terminal, line)
   return 'ok'
 }

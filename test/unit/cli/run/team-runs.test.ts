@@ -47,6 +47,44 @@ const setUp = () => {
   return { folder, room, runbook, ana, bob, see, startWaiting, listObjects, finish }
 }
 
+/** For a run that reaches the cluster with this id by this platform and address. */
+const reachBy = (platform: PlatformKind, identity: string, id = 'one'): Parameters<Machine['run']>[2] => {
+  const target = { platform, identity, cluster: 'prod' }
+  return {
+    more: ({ ports, observe }) => ({
+      ports: { ...ports, platform: { ...ports.platform, identity: async () => target } },
+      observe: async (...asked) => ({ ...(await observe(...asked)), target, clusterId: known(id, 'kafka') }),
+    }),
+  }
+}
+
+describe('the id of a cluster', () => {
+  it.each([
+    ['--bootstrap', reachBy('process', 'kafka cluster one')],
+    ['another name of its host', reachBy('hosts', 'kafka-1.example')],
+  ])('keeps out a colleague who reaches it by %s', async (_, otherWay) => {
+    const { ana, bob, room, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana, reachBy('hosts', 'kafka-1'))
+    expect(await finish(bob, otherWay)).toMatchObject({ exit: 'locked', why: expect.stringContaining(first.id) })
+    expect(room.switched).toEqual(['hall'])
+    expect(await finish(bob, reachBy('hosts', 'staging-1', 'two'))).toMatchObject({ outcome: 'recovered' })
+    first.reply(false)
+    await first.result
+    expect(await finish(bob, otherWay)).toMatchObject({ outcome: 'recovered' })
+  })
+
+  it('is free after a take-over that has never seen it', async () => {
+    const { ana, bob, startWaiting, finish } = setUp()
+    const first = await startWaiting(ana, reachBy('hosts', 'kafka-1'))
+    await first.kill()
+    expect(await finish(bob, reachBy('process', 'kafka cluster one'))).toMatchObject({ exit: 'locked' })
+    await finish(bob, { ...reachBy('hosts', 'kafka-1', 'rebuilt'), takeOver: first.id })
+    expect((await bob.readHistory()).views.flatMap(({ locks }) => locks)).toEqual([])
+    first.reply(false)
+    await first.result
+  })
+})
+
 describe('a colleague', () => {
   it('sees a run live, is refused a run of their own, and sees the end', async () => {
     const { ana, bob, room, see, startWaiting, finish, listObjects } = setUp()

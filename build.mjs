@@ -99,7 +99,7 @@ const PROXY_AGENT_IMPORT = /await import\((?='https-proxy-agent')/g
 const files = {
   name: 'files',
   setup({ onLoad, onResolve }) {
-    onLoad({ filter: /\.(ts|m?js)$/, namespace: 'file' }, ({ path: file }) => {
+    onLoad({ filter: /\.(ts|[cm]?js)$/, namespace: 'file' }, ({ path: file }) => {
       const source = readFileSync(file, 'utf8').replace(BUILTIN, fromNode).replace(REQUIRED, required(file))
       return file.endsWith('.ts')
         ? { contents: listed(bundleRequires(source, file)), loader: 'ts' }

@@ -158,7 +158,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const history = await openRunHistory(invocation)
   const { store, views } = history
   const summary = adoptClusterOfRun(invocation, chooseRunToHandOver(store, args[0], invocation.globals.cluster))
-  const rules = SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis ?? []
+  const rules = SCENARIOS.find((each) => each.id === summary.started?.scenario)?.diagnosis?.rules ?? []
   const handover = buildHandover({
     ...summary,
     ...(await readClusterState(invocation, history, summary)),

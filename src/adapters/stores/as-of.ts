@@ -1,6 +1,7 @@
 // A bucket as it was at an earlier time, from the versions that it has kept. Only the backups and what describes them
 // come from that time. The files through which running kdr talk to each other are those of today.
 import { KdrError } from '../../errors.ts'
+import { nameCommand } from '../../model/kdr-command.ts'
 import type { StoredVersion } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant } from '../../units.ts'
 import type { Bucket } from './bucket.ts'
@@ -34,7 +35,7 @@ export const viewBucketAsOf = (bucket: Bucket, at: Instant): Bucket => {
     if (LIVE_NAME_PATTERN.test(name)) return name
     throw new KdrError(`kdr cannot change ${bucket.location.where} while it reads it as of ${formatInstant(at)}`, {
       code: 'store-denied',
-      hint: 'leave out --store-as-of, or use kdr backup restore, which saves nothing in the store',
+      hint: `leave out --store-as-of, or use ${nameCommand('backup restore')}, which saves nothing in the store`,
     })
   }
   return {

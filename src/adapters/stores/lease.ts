@@ -206,7 +206,9 @@ export const createBucketLeases = (bucket: Bucket) => {
     freeNumbers.delete(key)
     const lease = new BucketLease(bucket, key, owner)
     if (left === undefined) return lease.acquire(await lease.findFreeNumber(signal), !isServerTested, signal)
-    return (await lease.acquire(left, false, signal).catch(onCode(null, 'store-locked'))) ?? acquire(key, owner, signal)
+    // A full store must not hide that another kdr holds the lock.
+    const taken = await lease.acquire(left, false, signal).catch(onCode(null, 'store-locked', 'store-full'))
+    return taken ?? acquire(key, owner, signal)
   }
   return {
     /** Whether kdr has seen the server refuse a second object of one name. */

@@ -1,5 +1,6 @@
 // Saves kdr protect most of its requests to the store. Its tasks share one listing, and a small archive is fetched once
 // for the next backup, its verification and its merge. No listing from before the lock of the store counts under it.
+import { hasCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { type Instant, MIB, minutes } from '../../units.ts'
@@ -121,7 +122,11 @@ export const createCachedStore = (store: BackupStore, clock: Pick<Clock, 'now'>)
       for (const name of names) noteChange(name, null)
     },
     lease: async (key, holder, length, signal) => {
-      const lease = await store.lease(key, holder, length, signal)
+      const lease = await store.lease(key, holder, length, signal).catch((error: unknown) => {
+        // In a full store, deletions begin without the lock.
+        if (hasCode(error, 'store-full')) listings.clear()
+        throw error
+      })
       if (key === BACKUP_STORE_LOCK_KEY) listings.clear()
       return lease
     },

@@ -14,7 +14,7 @@ import { planStorePrune } from '../prune/plan-store.ts'
 import { listBackupRemovals, removeBackups, removeReplacedArchives } from '../prune/remove.ts'
 import { listThinnedSurveyFiles } from '../saved-surveys.ts'
 import { listStoredNames, removeIfPermitted } from '../small-objects.ts'
-import { withStoreLock } from '../write/store-lock.ts'
+import { withDeletionLock } from '../write/store-lock.ts'
 import { hasElapsed, type ProtectDeletions, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
@@ -161,7 +161,7 @@ export class StoreUpkeep {
       return (await list()).filter(({ name, parent }) => !(staying.has(name) && staying.add(parent)))
     }
     if ((await listRemovable()).length === 0) return
-    await withStoreLock(store, { holder: options.holder, lease: DELETION_LEASE_MS }, signal, async () => {
+    await withDeletionLock(store, { holder: options.holder, lease: DELETION_LEASE_MS }, signal, async (held) => {
       const removals = await listRemovable()
       if (removals.length === 0) return
       await deletions.journal(
@@ -170,8 +170,8 @@ export class StoreUpkeep {
         async () => {
           const removing =
             kind === 'merged'
-              ? removeReplacedArchives(store, removals, signal)
-              : removeBackups(store, removals, BATCH_JOURNAL, signal)
+              ? removeReplacedArchives(held, removals, signal)
+              : removeBackups(held, removals, BATCH_JOURNAL, signal)
           const { removed, locked } = await removing.catch((error: unknown) => {
             if (!hasCode(error, 'store-denied', 'object-locked')) throw error
             if (hasCode(error, 'store-denied')) this.#deniedAt = clock.now()

@@ -7,6 +7,7 @@ import { withRebuildOmissions } from '../../../backup/choose/omissions.ts'
 import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../../backup/choose/rebuild.ts'
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
+import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
@@ -140,6 +141,8 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
       const keyring = await loadDecryptionKeys(chosen)
       const { selected, all } = await chooseRebuildBackup(store, criteria, keyring, signal)
       printCandidates(invocation, all, selected, criteria)
+      const deleted = await lookForDeletedBackups(store, signal)
+      if (deleted !== null) printWrapped(invocation.terminal, `note: ${describeDeletedBackups(deleted)}`)
       if (selected === null) return NO_BACKUP
       const options = {
         ...buildFullRestoreOptions(chosen.where, selected, criteria.toTime),

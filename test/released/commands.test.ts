@@ -1,4 +1,4 @@
-// Every command and flag that 246e94d and 7d68559 had is still taken, and the exit codes mean what they meant.
+// Every command and flag that a released kdr had is still taken, and the exit codes mean what they meant.
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
@@ -34,6 +34,7 @@ const VALUES: Readonly<Record<string, string>> = {
   '--shard-timeout': '10m',
   '--detected': '2026-11-23T03:15:00Z',
   '--shard': '2/8',
+  '--step': 'dns=done',
 }
 const ARGUMENTS: Readonly<Record<string, string>> = {
   '<what>': 'all',
@@ -78,12 +79,13 @@ it.each(typed)('kdr $command, with each of its flags', async ({ command, before,
   }
 })
 
-const samples = unpackReleasedSamples('7d68559')
 /** By command: its flags, long and short, without their values. */
-const flagsAt7d68559: Readonly<Record<string, readonly string[]>> = JSON.parse(
-  readFileSync(join(samples.folder, 'flags.json'), 'utf8'),
-)
-samples.remove()
+const releasedFlags = (['7d68559', '1cfabf4'] as const).flatMap((commit) => {
+  const samples = unpackReleasedSamples(commit)
+  const flags: Record<string, readonly string[]> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
+  samples.remove()
+  return Object.entries(flags).map(([name, each]) => [name, commit, each] as const)
+})
 
 const SHORT: Readonly<Record<string, string>> = {
   '-V': '--version',
@@ -109,7 +111,7 @@ const lineageOf = (words: readonly string[]): readonly Command[] => {
   return lineage
 }
 
-it.each(Object.entries(flagsAt7d68559))('kdr %s, with each flag of 7d68559', async (name, flags) => {
+it.each(releasedFlags)('kdr %s, with each flag of %s', async (name, _, flags) => {
   const words = name.split(' ').filter((word) => word !== '')
   const lineage = lineageOf(words)
   expect(lineage).toHaveLength(words.length + 1)
@@ -130,7 +132,10 @@ it.each(Object.entries(flagsAt7d68559))('kdr %s, with each flag of 7d68559', asy
       continue
     }
     const option = lineage.flatMap(({ options }) => options).find((each) => each.long === long)
-    const value = option?.required === true ? [option.argChoices?.[0] ?? VALUES[long] ?? '1'] : []
+    const value =
+      option?.required === true
+        ? [option.argChoices?.[0] ?? VALUES[long] ?? (/duration|time|interval/.test(option.flags) ? '10m' : '1')]
+        : []
     const [without, given] = [await told(typedWith()), await told(typedWith(flag, ...value))]
     expect(given?.options, flag).toHaveProperty(option?.attributeName() ?? long)
     // A flag that repeats the default changes nothing.

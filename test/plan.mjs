@@ -39,7 +39,7 @@ const SLOW_FILES = take(
   'unit/backup/(verify/worker-results|shards/worker)',
   // They play hundreds of runs.
   'simulated/(multi-broker|failover-edges|failover-seeds|recover-topic|restore-operators|folders|ordinals)',
-  'simulated/(diagnose-screen|running-brokers|impolite-majorities|power-cut)',
+  'simulated/(endings|diagnose-screen|running-brokers|impolite-majorities|power-cut)',
   'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions|restore-backup|complete-loss*)',
 )
 
@@ -60,7 +60,7 @@ const CI = [
     files: take(
       'real/failover-drill',
       'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-transactions-4|backup-stores|released-4)',
-      'real/(manual|installed|alerts|printed-commands|terminal|screen|secrets|recover-data|managed-service|client-properties)',
+      'real/(manual|installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),
   },
 ]

@@ -1,0 +1,23 @@
+// The last check of a recovery claims health only for a period in which every survey was healthy.
+import { expect, it } from 'vitest'
+import { executeRun } from '../../src/engine/runner.ts'
+import { unknown } from '../../src/model/known.ts'
+import { composeRun, openSimulation } from './harness.ts'
+
+it('begins its interval again after a survey that is not healthy', async () => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  await simulation.faults.inject('kill-broker', { broker: 2 }, new AbortController().signal)
+  const { deps, events } = composeRun(simulation)
+  let spoiltAt = 0
+  const observe: typeof deps.observe = async (...asked) => {
+    const now = await deps.observe(...asked)
+    const began = events.find((event) => event.type === 'step.started' && event.step === 'check-stability')
+    if (began === undefined || spoiltAt > 0 || now.takenAt < Date.parse(began.at) + 3000) return now
+    spoiltAt = now.takenAt
+    return { ...now, partitions: unknown('no answer', 'test') }
+  }
+  expect((await executeRun({ ...deps, observe })).exit).toBe('ok')
+  const end = events.findLast((event) => event.type === 'step.settled')
+  expect(end?.detail).toContain('after 1 interruption')
+  expect(Date.parse(end?.at ?? '') - spoiltAt).toBeGreaterThanOrEqual(deps.options.stability)
+})

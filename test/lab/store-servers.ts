@@ -1,22 +1,18 @@
 // MinIO, Azurite and fake-gcs-server on loopback. Each is installed into kdr's cache at its first use, runs without
 // telemetry, and has credentials that the test names: no library looks for those of a cloud.
-import { execFileSync, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { BlobServiceClient, StorageSharedKeyCredential } from '@azure/storage-blob'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { claimLabPorts, releaseLabPorts } from '../../src/lab/setup-claims.ts'
 import { poll } from '../../src/ports/retry.ts'
-import { KDR_CACHE_FOLDER } from './real-lab.ts'
+import { installIntoCache } from './install.ts'
 
 interface ServerRecipe {
-  /** Below the cache, with the version. */
-  readonly folder: string
-  /** Below that folder. */
   readonly program: string
-  install(folder: string): readonly [string, ...string[]]
   listArguments(data: string, port: number): readonly string[]
   readonly env?: Readonly<Record<string, string>>
   /** Relative to the first port. */
@@ -25,24 +21,8 @@ interface ServerRecipe {
   readonly healthPath: string
 }
 
-/** Another test file may install the same at this moment. */
-const installServer = ({ folder, program, install }: ServerRecipe): string => {
-  const home = join(KDR_CACHE_FOLDER, folder)
-  if (existsSync(join(home, program))) return join(home, program)
-  mkdirSync(dirname(home), { recursive: true })
-  const temporary = mkdtempSync(join(dirname(home), '.fetching-'))
-  try {
-    const [command, ...args] = install(join(temporary, 'new'))
-    execFileSync(command, args, { cwd: temporary, stdio: 'pipe' })
-    if (!existsSync(join(home, program))) renameSync(join(temporary, 'new'), home)
-  } finally {
-    rmSync(temporary, { recursive: true, force: true })
-  }
-  return join(home, program)
-}
-
 export const startStoreServer = async (recipe: ServerRecipe) => {
-  const program = installServer(recipe)
+  const { program } = recipe
   const data = mkdtempSync(join(tmpdir(), 'kdr-store-'))
   const port = await claimLabPorts(data, recipe.ports ?? [0])
   const endpoint = `http://127.0.0.1:${port}`
@@ -61,14 +41,24 @@ export const startStoreServer = async (recipe: ServerRecipe) => {
   if (await poll(systemClock, isReady, { until, every: 100, timeout: 60_000 })) return { endpoint, port, child, stop }
   const ending = child.exitCode === null ? '' : `: it ended with ${child.exitCode}`
   await stop()
-  throw new Error(`${recipe.program} did not come up at ${endpoint}${ending}`)
+  throw new Error(`${program} did not come up at ${endpoint}${ending}`)
 }
 
 export const startMinio = (user: string, password: string) =>
   startStoreServer({
-    folder: 'stores/minio-2025.01.20',
-    program: 'bin/minio',
-    install: (folder) => ['micromamba', 'create', '-qy', '-p', folder, '-c', 'conda-forge', 'minio-server=2025.01.20'],
+    program: join(
+      installIntoCache('stores/minio-2025.01.20', (folder) => [
+        'micromamba',
+        'create',
+        '-qy',
+        '-p',
+        folder,
+        '-c',
+        'conda-forge',
+        'minio-server=2025.01.20',
+      ]),
+      'bin/minio',
+    ),
     listArguments: (data, port) => ['server', '--quiet', '--address', `127.0.0.1:${port}`, join(data, 'disk')],
     env: {
       ...{ MINIO_ROOT_USER: user, MINIO_ROOT_PASSWORD: password },
@@ -81,9 +71,18 @@ export const startMinio = (user: string, password: string) =>
 export const startAzurite = async () => {
   const [account, key] = ['kdrlab', btoa('the key of this test')]
   const server = await startStoreServer({
-    folder: 'stores/azurite-3.35.0',
-    program: 'node_modules/.bin/azurite-blob',
-    install: (folder) => ['npm', 'install', '--prefix', folder, '--ignore-scripts', '--no-audit', 'azurite@3.35.0'],
+    program: join(
+      installIntoCache('stores/azurite-3.35.0', (folder) => [
+        'npm',
+        'install',
+        '--prefix',
+        folder,
+        '--ignore-scripts',
+        '--no-audit',
+        'azurite@3.35.0',
+      ]),
+      'node_modules/.bin/azurite-blob',
+    ),
     listArguments: (_, port) => [
       ...['--blobHost', '127.0.0.1', '--blobPort', `${port}`],
       ...['--disableTelemetry', '--inMemoryPersistence', '--skipApiVersionCheck', '--silent'],
@@ -99,14 +98,15 @@ export const startAzurite = async () => {
 /** With the buckets `backups` and `versioned`. */
 export const startFakeGcs = async () => {
   const server = await startStoreServer({
-    folder: 'stores/fake-gcs-server-1.56.1',
-    program: 'fake-gcs-server',
-    install: (folder) => [
-      'env',
-      ...[`GOBIN=${folder}`, 'CGO_ENABLED=0'],
-      // Without optimisation, it compiles faster.
-      ...['go', 'install', '-gcflags=all=-N -l', 'github.com/fsouza/fake-gcs-server@v1.56.1'],
-    ],
+    program: join(
+      installIntoCache('stores/fake-gcs-server-1.56.1', (folder) => [
+        'env',
+        ...[`GOBIN=${folder}`, 'CGO_ENABLED=0'],
+        // Without optimisation, it compiles faster.
+        ...['go', 'install', '-gcflags=all=-N -l', 'github.com/fsouza/fake-gcs-server@v1.56.1'],
+      ]),
+      'fake-gcs-server',
+    ),
     listArguments: (_, port) => [
       ...['-scheme', 'http', '-host', '127.0.0.1', '-port', `${port}`, '-backend', 'memory', '-log-level', 'error'],
       ...['-public-host', `127.0.0.1:${port}`, '-external-url', `http://127.0.0.1:${port}`],

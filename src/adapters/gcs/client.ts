@@ -24,8 +24,12 @@ const classify = (error: unknown, action: string): RequestFailure => {
   if (error instanceof LoginError || status === 401) return { status, code: 'store-denied', hint: LOGIN_HINT }
   if (status === 404 && action === 'list') return { status, code: 'no-such-store', hint: 'check the bucket in --store' }
   if (status !== 403) return { status }
-  return action.startsWith('remove') &&
-    /retention policy|object retention|under active .* hold/i.test(errorMessage(error))
+  const message = errorMessage(error)
+  const isRetained = /retention policy|object retention|under active .* hold/i.test(message)
+  // The service may refuse to replace an object before it looks at the condition.
+  if (action.startsWith('write') && (isRetained || message.includes('storage.objects.delete')))
+    return { status, code: 'object-exists' }
+  return isRetained
     ? { status, code: 'object-locked', hint: 'prune it after that time' }
     : { status, code: 'store-denied', hint: 'grant the role Storage Object User on the bucket' }
 }

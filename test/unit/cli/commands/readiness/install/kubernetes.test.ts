@@ -73,6 +73,11 @@ it.each([
     user: 'ada',
     host: 'laptop',
   })
+  for (const scheme of ['az', 's3'] as const) {
+    const text = JSON.stringify(buildCronJobManifests(shared, { ...setting, folder: null, scheme }, rights))
+    const marks = ['azure.workload.identity/use', 'AZURE_STORAGE_KEY', 'AWS_ACCESS_KEY_ID']
+    expect(marks.map((mark) => text.includes(mark))).toEqual([scheme === 'az', scheme === 'az', scheme === 's3'])
+  }
   const indexed = [...buildCronJobManifests(shared, { ...setting, folder: null }, rights), job]
   expect(
     indexed.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind']))),

@@ -16,8 +16,10 @@ import {
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
+import type { ScenarioDecision } from '../../judgement/diagnosis/table.ts'
 import { KEEP_FAILED_DISKS, KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import { resolveBrokerOutage } from '../../steps/brokers/outage.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -67,6 +69,12 @@ const severalBrokersDownRule: DiagnosisRule = {
   },
 }
 
+/** Before it decides, the recovery mounts the disks of brokers without a pod, and reads their ids. */
+const decideOnOutage: ScenarioDecision = (now, diagnosis) =>
+  filterNodesByRole(now.members, 'broker').some((node) => !node.id.known && hasUninspectedDisks(node))
+    ? { unknown: 'kdr has not looked at the disks yet' }
+    : resolveBrokerOutage(now, diagnosis, [])
+
 export const multiBrokerScenario: Scenario = {
   id: 'multi-broker',
   title: 'Multiple broker failure',
@@ -75,7 +83,7 @@ export const multiBrokerScenario: Scenario = {
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: { gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers' },
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --gone 3,4'],
-  diagnosis: { rules: [severalBrokersDownRule], applies: (now, diagnosis) => resolveBrokerOutage(now, diagnosis, []) },
+  diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   need: () => 'recreate',
   drill: {

@@ -294,13 +294,13 @@ const CASES: readonly Case[] = [
     name: 'every volume blank, and nothing left that says a broker id',
     survey: { ...all(wiped, makeHealthySurvey()), brokers: asKnown([]) },
     verdict: 'complete-loss',
-    next: ['recover', 'complete-loss', '--cluster', 'lab'],
+    next: [],
   },
   {
     name: 'every volume blank',
     survey: all(wiped, makeHealthySurvey()),
     verdict: 'complete-loss',
-    next: ['recover', 'complete-loss', '--cluster', 'lab'],
+    next: [],
   },
   {
     name: 'Connect runs',
@@ -572,6 +572,12 @@ describe('the first-match table', () => {
     if (verdict !== 'unknown')
       expect(diagnosis.evidence.some((item) => 'for' in item && item.for === verdict)).toBe(true)
     if (verdict === 'healthy') expect(diagnosis.doNot).toEqual([])
+  })
+
+  it('names no rebuild while the quorum has the old metadata, but what to do before one', () => {
+    expect(diagnoseCluster(all(wiped, makeHealthySurvey())).instead).toMatch(
+      /stop zk1, zk2, zk3, move their data aside/,
+    )
   })
 
   it('says for each of several at once what to do, in the order of what depends on what', () => {

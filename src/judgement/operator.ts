@@ -27,9 +27,7 @@ export const listHeldNodes = (now: Survey): readonly ClusterNode[] =>
 
 /** An operator that works creates these pods within a second. It cannot help a pod that the API server refuses. */
 export const listUncreatedNodes = (now: Survey): readonly ClusterNode[] =>
-  listOperatedNodes(now).filter(
-    (node) => isWaitingFor(node, 'NotCreated') && !valueOr(node.waiting, null)?.message.includes('FailedCreate'),
-  )
+  listOperatedNodes(now).filter((node) => isWaitingFor(node, 'NotCreated') && !valueOr(node.waiting, null)?.isRefused)
 
 /** `pause`: no reconciliation may undo what kdr does next. `pods`: the operator must create pods. */
 export type OperatorNeed = 'pause' | 'pods'

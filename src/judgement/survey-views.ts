@@ -4,7 +4,7 @@ import { unique } from '../collections.ts'
 import { type FileDamage, listFileDamages } from '../model/damaged-files/table.ts'
 import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
 import { shortenLogLine } from '../model/log-lines.ts'
-import { type ClusterNode, filterNodesByRole, getFullLine, type LogSignal } from '../model/node.ts'
+import { type ClusterNode, filterNodesByRole, getFullLine, type LogSignal, type WaitingCode } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -34,7 +34,7 @@ export const listNodesWithoutBroker = (now: Survey): readonly ClusterNode[] => {
 export const findUnreadWorkload = ({ members }: Survey) =>
   valueOr(members, []).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
 
-export const isWaitingFor = (node: ClusterNode | undefined, reason: string): boolean =>
+export const isWaitingFor = (node: ClusterNode | undefined, reason: WaitingCode): boolean =>
   node?.waiting.known === true && node.waiting.value?.reason === reason
 
 /** The broker is known not to answer at its advertised address. */

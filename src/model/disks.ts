@@ -1,6 +1,6 @@
 // What the disks of a node hold: whether they have data, whether they are full, and which replicas are on them.
 import { GIB, type Instant } from '../units.ts'
-import { type Known, known, unknown, valueOr } from './known.ts'
+import { isUnknownBecause, type Known, known, unknown, unknownBecause, valueOr } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
 import { isProbeTopic } from './partitions.ts'
 
@@ -68,16 +68,14 @@ export const isDataFileName = (name: string): boolean => !NON_DATA_FILES.some((p
 
 type DataDirState = Known<'intact' | 'blank' | 'gone'>
 
-const NOT_MOUNTED_TEXT = 'is its disk not mounted?'
-
 /**
  * For a missing or empty directory that is no separate disk. Kafka creates such directories itself, so they say nothing
  * about the data.
  */
 export const unknownIfUnmounted = (path: string, how: 'missing' | 'empty', by: string): Known<never> =>
-  unknown(`${path} is ${how}: ${NOT_MOUNTED_TEXT}`, by)
+  unknownBecause('not-mounted', `${path} is ${how}: is its disk not mounted?`, by)
 
-export const mayBeUnmounted = (state: Known<unknown>): boolean => !state.known && state.why.includes(NOT_MOUNTED_TEXT)
+export const mayBeUnmounted = (state: Known<unknown>): boolean => isUnknownBecause(state, 'not-mounted')
 
 /** One data directory, as the platform sees it. */
 export interface DataDirListing {

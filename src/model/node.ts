@@ -190,13 +190,22 @@ export interface ReplicaLogEvent {
 
 export const isCleanerEvent = ({ kind }: ReplicaLogEvent): boolean => kind === 'uncleanable' || kind === 'cleaner-died'
 
-/**
- * Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable,
- * PersistentVolumeClaim, ScaledDown, VolumeLost, NodeLost, NoNetwork, …
- */
-interface WaitingReason {
-  readonly reason: string
+/** The reasons that kdr gives itself, or looks for among those of a platform. */
+// biome-ignore format: a list of words
+export type WaitingCode =
+  | 'Attaching' | 'ContainerCreating' | 'CrashLoopBackOff' | 'DirectoryInUse' | 'Masked' | 'NoContainer' | 'NodeLost'
+  | 'NoNetwork' | 'NoPermission' | 'NotCreated' | 'PersistentVolumeClaim' | 'PortInUse' | 'ReadOnly' | 'Removing'
+  | 'Restarting' | 'ScaledDown' | 'StartError' | 'Terminating' | 'Unschedulable' | 'VolumeLost'
+
+/** Kubernetes has more reasons than those, as ImagePullBackOff. kdr passes them on as they are. */
+export const asWaitingCode = (reason: string): WaitingCode => reason as WaitingCode
+
+/** Why the platform does not run the node, or cannot, if it says so. */
+export interface WaitingReason {
+  readonly reason: WaitingCode
   readonly message: string
+  /** With NotCreated: the API server has refused the pod. */
+  readonly isRefused?: boolean
 }
 
 /** A volume claim that an old scale-down left behind: nothing uses it, and the id of its broker is not known. */

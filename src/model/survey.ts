@@ -432,5 +432,3 @@ export const nameNextCommand = (next: readonly string[], now: Survey): readonly 
 export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
   verdict !== 'at-risk' &&
   incidents.some((each) => each.verdict === verdict && (each.layer === 'quorum' || each.layer === 'brokers'))
-
-export const NOT_ASKED_REASON = 'not asked'

@@ -3,7 +3,7 @@
 // signal cannot delay a survey either.
 import { KdrError } from '../errors.ts'
 import { type Known, known, unknownAfter, unknownBecause, type ValueSource } from '../model/known.ts'
-import { NOT_ASKED_REASON, type Survey, type SurveyAspect } from '../model/survey.ts'
+import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { getRequestTimeoutReason } from '../ports/platform.ts'
@@ -149,7 +149,7 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly topics?: readonly string[] | null
 }
 
-export const unknownNotAsked = (by: string): Known<never> => unknownBecause('not-asked', NOT_ASKED_REASON, by)
+export const unknownNotAsked = (by: string): Known<never> => unknownBecause('not-asked', 'not asked', by)
 
 export type WaveScope = RequestScope & Pick<SurveyTimeBudget, 'timeLeft'>
 

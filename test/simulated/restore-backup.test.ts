@@ -2,7 +2,7 @@
 // kept, groups at the next unread record.
 import { describe, expect, it } from 'vitest'
 import { createSeededRandom } from '../../src/adapters/simulated/clock.ts'
-import { GAP_REASON_DELETED, GAP_REASON_EXPIRED } from '../../src/backup/format/manifest.ts'
+import { GAP_REASONS } from '../../src/backup/format/stored-reasons.ts'
 import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
@@ -353,9 +353,9 @@ describe('restore of a backup', () => {
   })
 
   it.each([
-    ['had expired before it was read', GAP_REASON_EXPIRED, 'ok'],
+    ['had expired before it was read', GAP_REASONS.expired, 'ok'],
     ['could not be read', 'the leader answered KAFKA_STORAGE_ERROR', 'refused'],
-    ['went with a topic of that name', GAP_REASON_DELETED, 'refused'],
+    ['went with a topic of that name', GAP_REASONS.deleted, 'refused'],
   ] as const)('makes a topic anew or not, by why the backup lacks records: what %s', async (_, why, exit) => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)

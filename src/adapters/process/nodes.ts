@@ -4,7 +4,7 @@ import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { unique } from '../../collections.ts'
 import { known, unknown } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import type { ClusterNode, WaitingReason } from '../../model/node.ts'
 import type { Millis } from '../../units.ts'
 import { canConnect } from '../system/streams.ts'
 import { findNodeProcess, type NodeProcess, readProcessTable } from './process-table.ts'
@@ -22,8 +22,6 @@ import {
 
 // Finds what would end a broker's start at once, measured on this machine: a port in use, a directory that another
 // process uses or that this user cannot write. The last log is no proof: its causes may have been repaired since.
-
-type ProcessStartBlocker = { readonly reason: string; readonly message: string }
 
 /** This machine answers at once, or not at all. */
 const CONNECT_TIMEOUT_MS: Millis = 500
@@ -51,7 +49,7 @@ export const isPortListening = (address: string): Promise<boolean> => {
 const findBusyPort = async (
   node: ProcessNode,
   properties: ReadonlyMap<string, string>,
-): Promise<ProcessStartBlocker | null> => {
+): Promise<WaitingReason | null> => {
   const all = await Promise.all(
     listBoundAddresses(node, properties).map(async (address) => ({ address, busy: await isPortListening(address) })),
   )
@@ -72,7 +70,7 @@ const formatDevice = (dev: number): string => {
 }
 
 /** A `.lock` file alone blocks no start. Only the lock on it counts, and that ends with its process. */
-const findDirectoryLock = async (path: string, locks: string): Promise<ProcessStartBlocker | null> => {
+const findDirectoryLock = async (path: string, locks: string): Promise<WaitingReason | null> => {
   const file = await stat(join(path, '.lock')).catch(() => null)
   if (file === null) return null
   const line = locks.split('\n').find((each) => each.includes(` ${formatDevice(file.dev)}:${file.ino} `))
@@ -82,7 +80,7 @@ const findDirectoryLock = async (path: string, locks: string): Promise<ProcessSt
     : { reason: 'DirectoryInUse', message: `process ${pid ?? 'unknown'} holds the lock of ${path}` }
 }
 
-const findUnusableDirectory = async (paths: readonly string[]): Promise<ProcessStartBlocker | null> => {
+const findUnusableDirectory = async (paths: readonly string[]): Promise<WaitingReason | null> => {
   const locks = await readFile('/proc/locks', 'utf8').catch(() => '')
   for (const path of paths) {
     const lock = await findDirectoryLock(path, locks)

@@ -6,7 +6,13 @@ import type { LogDirFiles } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
-import { type ClusterNode, extendOrdinalRange, type NodeWorkload, type TargetIdentity } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  extendOrdinalRange,
+  type NodeWorkload,
+  type TargetIdentity,
+  type WaitingReason,
+} from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import { formatDuration } from '../../units.ts'
 import type { ProcessLife } from './clock.ts'
@@ -47,7 +53,7 @@ import {
 } from './state.ts'
 import { buildSimSnapshot, restoreSimSnapshot } from './zookeeper.ts'
 
-const getWaitingReason = (cluster: SimCluster, node: SimNode) => {
+const getWaitingReason = (cluster: SimCluster, node: SimNode): WaitingReason | null => {
   const { name, state, exits } = node
   const set = cluster.findStatefulSet(node)
   if (set !== null && hasNoPod(node))

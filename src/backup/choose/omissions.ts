@@ -7,7 +7,8 @@ import { kdr } from '../../model/kdr-command.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
-import { type BackupManifest, GAP_REASON_DELETED } from '../format/manifest.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { decodeGap } from '../format/stored-reasons.ts'
 import { findReplacedNames } from '../merge/replaced-archives.ts'
 import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { scanBackupStore } from '../read/catalog.ts'
@@ -63,7 +64,7 @@ const readTopics = async (store: BackupStoreReader, { name, type }: BackupManife
     const key = `${topic} ${topicId}`
     const sum = extents.get(key) ?? { start: 0, end: 0 }
     extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
-    if (type === 'full' && gaps.some(({ why }) => why.startsWith(GAP_REASON_DELETED))) halfRead.add(key)
+    if (type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) halfRead.add(key)
   }
   for (const key of halfRead) extents.delete(key)
   return { extents, leftOut: new Set(pair.manifest.left_out.map(({ topic }) => topic)) }

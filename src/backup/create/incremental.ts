@@ -7,9 +7,6 @@ import { formatDuration, type Instant, minutes, parseInstant } from '../../units
 import {
   type ArchiveManifest,
   createNextStartFinder,
-  GAP_REASON_POSTPONED,
-  GAP_REASON_UNDECODABLE,
-  GAP_REASON_UNREAD,
   isGapBackupFault,
   isPostponedGap,
   type OffsetGap,
@@ -17,6 +14,7 @@ import {
   type TopicRestart,
 } from '../format/manifest.ts'
 import { buildPartitionIndex, createPartitionFinder } from '../format/manifest-index.ts'
+import { decodeGap, decodeLastReadDate, POSTPONED_REASON } from '../format/stored-reasons.ts'
 import { maxOffset } from '../offsets.ts'
 import { type CompactionConfig, getTombstoneLife } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
@@ -45,11 +43,11 @@ export interface IncrementalFacts {
 
 /** The cluster still has these records: kdr may get them if it begins the topic again. */
 export const isRecoverableGap = (gap: OffsetGap, logStart: bigint): boolean =>
-  BigInt(gap.to) > logStart && !gap.why.startsWith(GAP_REASON_UNDECODABLE) && !isPostponedGap(gap)
+  BigInt(gap.to) > logStart && decodeGap(gap) !== 'undecodable' && !isPostponedGap(gap)
 
 /** The date of the last backup that read this partition. */
 const getLastReadDate = (parent: ArchiveManifest, { gaps }: PartitionBackup): string =>
-  gaps.findLast(isPostponedGap)?.why.split(GAP_REASON_POSTPONED)[1] ?? parent.backup_date
+  gaps.filter(isPostponedGap).map(decodeLastReadDate).at(-1) ?? parent.backup_date
 
 const describeMissingTopicId = ({ topic, topicId }: PartitionReadPlan): string => {
   const cause =
@@ -160,7 +158,7 @@ const findTopicRestarts = (parent: ArchiveManifest, facts: IncrementalFacts): Re
 const findLostPosition = (parent: ArchiveManifest, plans: readonly PartitionReadPlan[]): string | null => {
   const findInParent = createPartitionFinder(parent.partitions)
   for (const plan of parent.status === 'complete' ? [] : plans) {
-    const gap = findInParent(plan)?.gaps.find((one) => one.why.startsWith(GAP_REASON_UNREAD))
+    const gap = findInParent(plan)?.gaps.find((one) => decodeGap(one) === 'unread')
     if (plan.problem === null && gap !== undefined && isRecoverableGap(gap, plan.logStart))
       return describeRecoverableGap(plan, gap)
   }
@@ -199,7 +197,7 @@ export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts)
  */
 const postponeRead = (parent: ArchiveManifest, before: PartitionBackup, plan: PartitionReadPlan, start: bigint) => {
   const hasGap = before.gaps.some((gap) => isGapBackupFault(gap) && isRecoverableGap(gap, -1n))
-  const problem = hasGap ? plan.problem : `${plan.problem}${GAP_REASON_POSTPONED}${getLastReadDate(parent, before)}`
+  const problem = hasGap ? plan.problem : `${plan.problem}${POSTPONED_REASON}${getLastReadDate(parent, before)}`
   const { leaderEpoch } = before
   return { ...plan, problem, leaderEpoch, logStart: start, start, end: start, highWatermark: start }
 }

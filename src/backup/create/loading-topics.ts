@@ -7,11 +7,9 @@ import { valueOr } from '../../model/known.ts'
 import { LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'
 import { parseInstant } from '../../units.ts'
 import type { ArchiveManifest, InconsistentApplication, TopicBackup } from '../format/manifest.ts'
+import { decodeIncomplete, LOADING_REASON } from '../format/stored-reasons.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
-
-/** The next backup finds this text in the manifest, so it must not change. */
-const LOADING_REASON = 'a restore has not finished loading the topic'
 
 export const findLoadingTopics = (topics: readonly TopicBackup[]): ReadonlySet<string> =>
   new Set(topics.flatMap(({ name, configs }) => (hasLoadMarker(new Map(Object.entries(configs ?? {}))) ? [name] : [])))
@@ -24,11 +22,8 @@ export const describeLoadingTopic = (topic: string): InconsistentApplication => 
   topics: [topic],
 })
 
-/** Whether a line of `incomplete` is about such a topic. */
-export const isLoadingReason = (reason: string): boolean => reason.includes(LOADING_REASON)
-
 export const listLoadingTopicsOfBackup = ({ inconsistent = [] }: ArchiveManifest): ReadonlySet<string> =>
-  new Set(inconsistent.flatMap(({ why, topics }) => (isLoadingReason(why) ? topics : [])))
+  new Set(inconsistent.flatMap(({ why, topics }) => (decodeIncomplete(why) === 'loading' ? topics : [])))
 
 /** The plans without a read of these topics, as for partitions that do not answer. */
 export const skipTopics = (

@@ -5,13 +5,9 @@ import { type Known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { poll } from '../../ports/retry.ts'
 import { type Millis, seconds } from '../../units.ts'
-import {
-  GAP_REASON_DELETED,
-  type InconsistentApplication,
-  type OffsetGap,
-  type PartitionBackup,
-} from '../format/manifest.ts'
+import type { InconsistentApplication, OffsetGap, PartitionBackup } from '../format/manifest.ts'
 import type { PartitionBackupRows } from '../format/packed-rows.ts'
+import { decodeGap } from '../format/stored-reasons.ts'
 import type { GroupPositionCounters } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from './options.ts'
@@ -107,15 +103,13 @@ const discardRecords = (one: PartitionBackup): PartitionBackup => ({
   segments: [],
 })
 
-const hasDeletedGap = ({ gaps }: PartitionBackup): boolean => gaps.some(({ why }) => why.startsWith(GAP_REASON_DELETED))
+const hasDeletedGap = ({ gaps }: PartitionBackup): boolean => gaps.some((gap) => decodeGap(gap) === 'deleted')
 
 /** The topic still exists: a leader that has just started may not know every topic yet. */
 const relabelDeletedGaps = (one: PartitionBackup): PartitionBackup => ({
   ...one,
   gaps: one.gaps.map((gap) =>
-    gap.why.startsWith(GAP_REASON_DELETED)
-      ? { ...gap, why: 'the topic exists, but its leader did not know it yet' }
-      : gap,
+    decodeGap(gap) === 'deleted' ? { ...gap, why: 'the topic exists, but its leader did not know it yet' } : gap,
   ),
 })
 

@@ -3,13 +3,9 @@
 import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
-import {
-  type ArchiveSegment,
-  GAP_REASON_UNDECODABLE,
-  type OffsetGap,
-  type PartitionBackup,
-} from '../format/manifest.ts'
+import type { ArchiveSegment, OffsetGap, PartitionBackup } from '../format/manifest.ts'
 import type { PackedRows } from '../format/packed-rows.ts'
+import { GAP_REASONS } from '../format/stored-reasons.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { trimBatch } from './batches.ts'
 import type { GroupPositionCounter } from './consumer-groups.ts'
@@ -98,7 +94,7 @@ export class PartitionBackupState {
       return trimBatch(batch, from, to)
     } catch (error) {
       if (!(error instanceof KdrError)) throw error
-      this.addGap(from, to, `${GAP_REASON_UNDECODABLE}: ${errorMessage(error)}`)
+      this.addGap(from, to, `${GAP_REASONS.undecodable}: ${errorMessage(error)}`)
       return []
     }
   }

@@ -6,14 +6,9 @@ import { isKnownTrue, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
-import {
-  GAP_REASON_DELETED,
-  GAP_REASON_EXPIRED,
-  GAP_REASON_UNDECODABLE,
-  GAP_REASON_UNREAD,
-  type PartitionBackup,
-} from '../format/manifest.ts'
+import type { PartitionBackup } from '../format/manifest.ts'
 import { createSegmentRows } from '../format/packed-rows.ts'
+import { GAP_REASONS } from '../format/stored-reasons.ts'
 import { minOffset } from '../offsets.ts'
 import { validateFetchedBatches } from './batches.ts'
 import {
@@ -92,7 +87,7 @@ export class PartitionBackupReader {
   async read(): Promise<PartitionBackup> {
     const { start, problem } = this.#plan
     const since = this.#plan.since ?? this.#context.clock.now()
-    if (problem !== null) this.#state.addGap(start, start, `${GAP_REASON_UNREAD}: ${problem}`)
+    if (problem !== null) this.#state.addGap(start, start, `${GAP_REASONS.unread}: ${problem}`)
     try {
       if (this.#plan.since === null) this.#noteDeletedBefore(start)
       await this.#readToEnd()
@@ -176,7 +171,7 @@ export class PartitionBackupReader {
 
   async #handleFailure(error: KdrError): Promise<void> {
     const why = errorMessage(error)
-    if (error.code === CORRUPT_BATCH_CODE) return this.#handleDamage(null, `${GAP_REASON_UNDECODABLE}: ${why}`)
+    if (error.code === CORRUPT_BATCH_CODE) return this.#handleDamage(null, `${GAP_REASONS.undecodable}: ${why}`)
     if (error.code === UNREADABLE_OFFSET_CODE) return this.#skipUnreadable(why)
     this.#giveUp(why)
   }
@@ -208,11 +203,11 @@ export class PartitionBackupReader {
     const { valid, damage } = validateFetchedBatches(fetch.batches, this.#state.position, fetch.highWatermark)
     const { batches, next, hasGaps, unreadable } = selectCommittedBatches(valid, fetch.aborted, this.#state.position)
     const problem =
-      unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASON_UNDECODABLE}: ${unreadable.why}` }
+      unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASONS.undecodable}: ${unreadable.why}` }
     if (next <= this.#state.position) {
       await this.#handleDamage(
         problem?.next ?? null,
-        problem?.why ?? `${GAP_REASON_UNDECODABLE}: the broker sent no complete batch`,
+        problem?.why ?? `${GAP_REASONS.undecodable}: the broker sent no complete batch`,
       )
       return false
     }
@@ -230,7 +225,7 @@ export class PartitionBackupReader {
   async #handleError(error: string): Promise<void> {
     if (error === 'OFFSET_OUT_OF_RANGE') return this.#handleOutOfRange()
     if (DAMAGED_LOG_ERRORS.has(error)) return this.#skipUnreadable(`the leader answered ${error}`)
-    this.#giveUp(TOPIC_DELETED_ERRORS.has(error) ? `${GAP_REASON_DELETED} (${error})` : `the leader answered ${error}`)
+    this.#giveUp(TOPIC_DELETED_ERRORS.has(error) ? `${GAP_REASONS.deleted} (${error})` : `the leader answered ${error}`)
   }
 
   /** Retention has deleted this offset, or the log was truncated. */
@@ -240,7 +235,7 @@ export class PartitionBackupReader {
       return this.#retryOrGiveUp('offset out of range: the log was truncated while kdr read it')
     this.#state.logStart = start
     this.#noteDeletedBefore(start)
-    this.#giveUp(GAP_REASON_EXPIRED, minOffset(start, this.#state.end))
+    this.#giveUp(GAP_REASONS.expired, minOffset(start, this.#state.end))
   }
 
   async #handleEmptyFetch({ fetch }: FetchedBatches): Promise<void> {

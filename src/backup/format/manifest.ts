@@ -13,6 +13,7 @@ import type {
   GroupOffsets,
   ScramUser,
 } from '../../ports/kafka-backup.ts'
+import { decodeGap, decodeLastReadDate } from './stored-reasons.ts'
 
 export const ARCHIVE_FORMAT = 'kdr-archive/1'
 export const ARCHIVE_FORMATS = [ARCHIVE_FORMAT, 'kdr-archive/2'] as const
@@ -37,30 +38,16 @@ export interface ManifestEntry {
   readonly encrypted: boolean
 }
 
-/**
- * Reasons for gaps that are no fault of the backup: the cluster has lost these records as well. Manifests contain these
- * texts, so they must not change.
- */
-export const GAP_REASON_EXPIRED = 'deleted by retention or by DeleteRecords before it was read'
-
-export const GAP_REASON_DELETED = 'the topic was deleted while it was read'
-
 /** These records had already expired in the cluster: a topic that is recreated from the backup does not lose them. */
-export const isExpiredGap = ({ why }: Pick<OffsetGap, 'why'>): boolean => why.includes(GAP_REASON_EXPIRED)
+export const isExpiredGap = (gap: Pick<OffsetGap, 'why'>): boolean => decodeGap(gap) === 'expired'
 
 /** Whether the gap makes the backup incomplete: the cluster still had these records. */
 export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean =>
-  !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
-
-/** The beginning of the reason for a partition that did not answer. */
-export const GAP_REASON_UNREAD = 'kdr could not read its offsets'
-
-/** Ends that reason, before a date, if the archive has kept the parent's position and leader epoch for the next one. */
-export const GAP_REASON_POSTPONED = '; the next backup reads what came after '
+  !isExpiredGap(gap) && decodeGap(gap) !== 'deleted'
 
 /** The next backup can read on from here. At offset 0, there is no position to keep. */
 export const isPostponedGap = ({ from, to, why }: OffsetGap): boolean =>
-  from === to && why.startsWith(GAP_REASON_UNREAD) && (to === '0' || why.includes(GAP_REASON_POSTPONED))
+  from === to && decodeGap({ why }) === 'unread' && (to === '0' || decodeLastReadDate({ why }) !== undefined)
 
 export const formatOffsetGap = ({ from, to, why }: OffsetGap): string =>
   from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`
@@ -373,6 +360,3 @@ export interface BackupManifest extends Pick<Version2Fields, 'mends_parent' | 'm
   readonly max_timestamp: number
   readonly encrypted: boolean
 }
-
-/** The beginning of the reason for damaged batches: reading them again does not help. */
-export const GAP_REASON_UNDECODABLE = 'undecodable'

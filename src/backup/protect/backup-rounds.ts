@@ -7,9 +7,9 @@ import { KdrError, onCode } from '../../errors.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
-import { isLoadingReason } from '../create/loading-topics.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
+import { decodeIncomplete } from '../format/stored-reasons.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
@@ -40,7 +40,7 @@ export const heldBackError = (why: string): KdrError => new KdrError(why, { code
 
 /** Why a backup is incomplete, apart from topics that a restore is loading: `inconsistent` names those. */
 export const listReadFailures = ({ incomplete }: ArchiveManifest): readonly string[] =>
-  incomplete.filter((reason) => !isLoadingReason(reason))
+  incomplete.filter((reason) => decodeIncomplete(reason) !== 'loading')
 
 type BackupSource = Pick<BackupContext, 'options' | 'ports'>
 

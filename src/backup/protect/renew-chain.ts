@@ -4,7 +4,8 @@ import { sumBy } from '../../collections.ts'
 import { days, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
 import type { BackupEvent } from '../create/options.ts'
-import { type ArchiveManifest, type BackupManifest, GAP_REASON_DELETED } from '../format/manifest.ts'
+import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
+import { decodeGap } from '../format/stored-reasons.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
@@ -34,7 +35,7 @@ export const findRenewalReason = (
 
 /** Why the new full backup is worse than the last backup of the old chain; null if it is not. */
 const findSetback = (full: ArchiveManifest, last: ArchiveManifest): string | null => {
-  const read = full.partitions.filter(({ gaps }) => !gaps.some(({ why }) => why.startsWith(GAP_REASON_DELETED)))
+  const read = full.partitions.filter(({ gaps }) => !gaps.some((gap) => decodeGap(gap) === 'deleted'))
   const loss = describeClusterLoss(
     measureCluster(last.cluster_id, last.partitions),
     measureCluster(full.cluster_id, read),

@@ -15,6 +15,7 @@ import {
   listGroupsWithOffsets,
   type TopicBackup,
 } from '../format/manifest.ts'
+import { decodeIncomplete } from '../format/stored-reasons.ts'
 import { maxOffset } from '../offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import type { DeletedRecords, RestoreArchive } from '../restore/options.ts'
@@ -298,9 +299,7 @@ const readAllSegments = async (
 
 /** Why a backup may lack offsets of groups. */
 export const listUnreadGroupReasons = ({ incomplete }: ArchiveManifest): readonly string[] =>
-  incomplete.filter((why) =>
-    /^consumer groups or|read the offsets of (?:share )?group |read the share groups/.test(why),
-  )
+  incomplete.filter((why) => decodeIncomplete(why) === 'unread-groups')
 
 export interface CombinedTopic {
   readonly archive: RestoreArchive

@@ -16,6 +16,7 @@ import {
   type PartitionBackup,
   type TopicBackup,
 } from '../format/manifest.ts'
+import { withoutArchiveName } from '../format/stored-reasons.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import type { CombinedSegment } from './route-records.ts'
 import type { TopicSources } from './topic-sources.ts'
@@ -60,7 +61,7 @@ const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, 
     ),
     holes: 0,
     // A restore puts the name of the archive before each reason again.
-    gaps: combined.gaps.map((gap) => ({ ...gap, why: gap.why.replace(/^\S+: /, '') })),
+    gaps: combined.gaps.map(withoutArchiveName),
     segments,
   }
 }

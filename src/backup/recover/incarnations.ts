@@ -4,7 +4,8 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { listClusterHistory } from '../choose/history.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
-import { type BackupManifest, GAP_REASON_DELETED } from '../format/manifest.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { decodeGap } from '../format/stored-reasons.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getOriginal, linkBackups } from '../read/links.ts'
@@ -85,7 +86,7 @@ export const createKeyLookup = (
       for (const { topic, topicId } of rows) keys.set(topic, topicId ?? `${NO_ID_PREFIX}${backup.name}`)
       // The backup before has more of a topic that was deleted while a full backup read it.
       for (const { topic, gaps } of backup.type === 'full' ? rows : [])
-        if (gaps.some(({ why }) => why.startsWith(GAP_REASON_DELETED))) keys.delete(topic)
+        if (gaps.some((gap) => decodeGap(gap) === 'deleted')) keys.delete(topic)
     } catch (error) {
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.code !== 'no-such-backup')) throw error
       onDamage(backup, errorMessage(error))

@@ -6,8 +6,9 @@ import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { formatBytes, parseInstant, plural } from '../../units.ts'
 import { trimBatch } from '../create/batches.ts'
-import { type ArchiveSegment, GAP_REASON_UNREAD, type PartitionBackup } from '../format/manifest.ts'
+import type { ArchiveSegment, PartitionBackup } from '../format/manifest.ts'
 import { createLazyArray } from '../format/packed-rows.ts'
+import { decodeGap } from '../format/stored-reasons.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import type { DeletedRecords, RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
 import {
@@ -23,7 +24,7 @@ const findLogStart = (parts: readonly ArchivePartitionRef[], toTime: RestoreOpti
   for (const { archive, at } of parts.toReversed()) {
     if (toTime !== null && parseInstant(archive.manifest.backup_date) > toTime) continue
     const { logStart, gaps } = archive.manifest.partitions[at] as PartitionBackup
-    if (!gaps.some(({ why }) => why.startsWith(GAP_REASON_UNREAD))) return BigInt(logStart)
+    if (!gaps.some((gap) => decodeGap(gap) === 'unread')) return BigInt(logStart)
   }
   return 0n
 }

@@ -4,7 +4,7 @@ import { compact } from '../../collections.ts'
 import { DOCTOR_HINT } from '../../engine/approval.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, type ManualRepair } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import {
   type BrokerFailure,
@@ -35,13 +35,12 @@ import {
 
 const IMAGE_ERROR_PATTERN = /ImagePull|ErrImage|InvalidImage|ImageInspect|no such image|manifest unknown/i
 const VOLUME_ERROR_PATTERN = /FailedMount|FailedAttachVolume|VolumeBinding|PersistentVolumeClaim|unbound/i
-const POD_REFUSED_PATTERN = /FailedCreate|forbidden|exceeded quota|denied|not ready/i
 const CONTAINER_CONFIG_PATTERN = /CreateContainerConfigError|RunContainerError|CreateContainerError/
 const UNSCHEDULABLE_PATTERN = /Unschedulable|FailedScheduling|affinity|Insufficient (?:cpu|memory)/i
 
 /** Conditions on the machine that would end a start at once. */
 const START_OBSTACLES: Readonly<
-  Record<string, { readonly kind: BrokerFailureKind; readonly instead: string } | undefined>
+  Partial<Record<WaitingCode, { readonly kind: BrokerFailureKind; readonly instead: string }>>
 > = {
   PortInUse: {
     kind: 'fatal-start-up',
@@ -99,7 +98,7 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
   if (reason === 'VolumeLost') return buildFailure('blank-disk', 'yes', message, REPLACE_VOLUME_NOTE, by)
   if (reason === 'ScaledDown')
     return buildFailure('scaled-down', 'yes', message, 'find out why it was scaled down: it may happen again', by)
-  if (reason === 'NotCreated' && POD_REFUSED_PATTERN.test(message))
+  if (reason === 'NotCreated' && node.waiting.value.isRefused)
     return buildFailure('scheduling', 'no', message, POD_REFUSED_ADVICE, by)
   if (reason === 'NotCreated') return buildFailure('scheduling', 'wait', message, null, by)
   const obstacle = START_OBSTACLES[reason]

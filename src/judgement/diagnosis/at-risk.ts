@@ -15,7 +15,7 @@ import {
   type PartitionTable,
   parsePartition,
 } from '../../model/partitions.ts'
-import { listSurveyedBrokerIds, NOT_ASKED_REASON, type OpenTransaction, type Survey } from '../../model/survey.ts'
+import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listFailedLogDirs } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
@@ -244,7 +244,7 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   const { transactions } = survey
   // Not every survey reads transactions. Then this check says nothing.
   if (!transactions.known)
-    return transactions.why === NOT_ASKED_REASON || findLack(survey, 'transactions') !== null
+    return transactions.code === 'not-asked' || findLack(survey, 'transactions') !== null
       ? RULE_NOT_APPLICABLE
       : ruleUnknown(`hanging transactions: ${transactions.why}`)
   const hanging = listProvenHanging(survey)

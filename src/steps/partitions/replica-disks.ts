@@ -73,6 +73,7 @@ interface RecordedBaseline extends RecordLossBaseline {
   readonly lateNodes: readonly string[]
   readonly uncleanTopics: readonly string[]
   readonly summary: string
+  readonly hasFindings: boolean
 }
 
 const STEP_TITLES = {
@@ -197,11 +198,15 @@ const summarizeComparison = (
   compared: readonly ReplicaComparison[],
   { disks }: ReplicaFacts,
   partitions: number | null,
-): string => {
+): Pick<RecordedBaseline, 'summary' | 'hasFindings'> => {
   if (compared.length === 0 && disks.size === 0)
-    return partitions === null
-      ? 'no disk needs to be read yet'
-      : `every partition has a running replica in sync (${partitions} checked)`
+    return {
+      hasFindings: false,
+      summary:
+        partitions === null
+          ? 'no disk needs to be read yet'
+          : `every partition has a running replica in sync (${partitions} checked)`,
+    }
   const behind = compared.flatMap(({ name, behind: all }) =>
     all.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)),
   )
@@ -210,11 +215,12 @@ const summarizeComparison = (
   )
   const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
   const read = compared.filter((one) => one.unread.length === 0).length
-  return compact([
+  const parts = compact([
     `read ${plural(disks.size - unread.length, 'disk')}, and compared the replicas of ${plural(read, 'partition')}`,
     ...[...behind, ...missing].slice(0, MAX_DETAILS),
     unread.length > 0 && `NOT READ: ${joinTruncated(unread, 3)}`,
-  ]).join('; ')
+  ])
+  return { summary: parts.join('; '), hasFindings: parts.length > 1 }
 }
 
 /** A damaged copy weighs more than any number of stale ones. */
@@ -356,7 +362,7 @@ export const createReplicaDisks = (
         .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
       uncleanTopics,
-      summary: summarizeComparison(compared, currentFacts, table?.size ?? null),
+      ...summarizeComparison(compared, currentFacts, table?.size ?? null),
     }
   }
 
@@ -395,8 +401,7 @@ export const createReplicaDisks = (
           'The other replicas then delete the records that it lacks.',
         budget: { expected: seconds(5), deadline: minutes(20) },
         resolve: async (world) => ({ target: await takeBaseline(world, id) }),
-        // Every finding comes after a semicolon.
-        isRoutine: ({ summary }) => !summary.includes(';'),
+        isRoutine: ({ hasFindings }) => !hasFindings,
         summary: ({ summary }) => summary,
       })
       decisions.push(decision)

@@ -3,8 +3,9 @@
 //   and retention may delete records. kdr polls a partition until it answers; an unread one never passes.
 // - Then kdr checks the log end offset of every partition and the settings of every topic.
 
-import { type BackupMetadata, GAP_REASON_DELETED, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
+import { type BackupMetadata, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
+import { decodeGap, withoutArchiveName } from '../../backup/format/stored-reasons.ts'
 import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import {
   type NotRestoredItem,
@@ -209,7 +210,7 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
 /** The number of records that the source had and the target does not have. */
 const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): number =>
   gaps
-    .filter((gap) => !isExpiredGap(gap) && !gap.why.includes(GAP_REASON_DELETED))
+    .filter((gap) => !isExpiredGap(gap) && decodeGap(withoutArchiveName(gap)) !== 'deleted')
     .reduce((sum, { from, to }) => sum + Number(BigInt(to) - BigInt(from)), Math.max(0, records - kept))
 
 const computeRestoredUntil = ({ maxTimestamp }: StoredPartition, toTime: Instant | null): Instant =>

@@ -5,6 +5,7 @@ import type { CoreV1Event, V1Node, V1ObjectMeta, V1StatefulSet } from '@kubernet
 import { compact } from '../../../collections.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../../model/node.ts'
+import { asWaitingCode } from '../../../model/node.ts'
 import { formatInstant, type Instant, type Millis, minutes, toInstantOrNull } from '../../../units.ts'
 import { findByName } from '../resources.ts'
 import { getPodWaitReason, getUnschedulableReason, type PodWaitReason } from './pods.ts'
@@ -191,7 +192,7 @@ const explainContainerCreating = (
   if (warning === undefined) return own
   return (
     explainAttaching(events, warning, now) ?? {
-      reason: warning.reason ?? own.reason,
+      reason: asWaitingCode(warning.reason ?? own.reason),
       message: warning.message ?? own.message,
     }
   )
@@ -206,7 +207,7 @@ const addCreationFailure = (
   const failed = getEventsByUid(objectEvents, statefulSet?.metadata).findLast(({ reason }) => reason === 'FailedCreate')
   return failed === undefined || absent.reason !== 'NotCreated'
     ? absent
-    : { ...absent, message: `${absent.message}; FailedCreate: ${failed.message}` }
+    : { ...absent, isRefused: true, message: `${absent.message}; FailedCreate: ${failed.message}` }
 }
 
 export const explainPodWaiting = (

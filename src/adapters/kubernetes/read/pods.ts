@@ -11,6 +11,7 @@ import { errorMessage, KdrError } from '../../../errors.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
+import { asWaitingCode, type WaitingReason } from '../../../model/node.ts'
 import { poll } from '../../../ports/retry.ts'
 import { formatDuration, formatInstant, type Instant, MIB, type Millis, toInstantOrNull } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
@@ -87,10 +88,7 @@ export const hasPodEnded = (pod: V1Pod): boolean => pod.status?.phase === 'Succe
 // What a pod's status says of its node: whether it runs, since when, how its last run ended and what it waits for. When
 // the kubelet no longer reports, the status is out of date and counts as unknown.
 
-export interface PodWaitReason {
-  readonly reason: string
-  readonly message: string
-}
+export type PodWaitReason = WaitingReason
 
 /**
  * Waiting reasons of a container that has ended and that the kubelet will start again. All other reasons
@@ -161,11 +159,14 @@ const findStuckInitContainer = (pod: V1Pod): PodWaitReason | null => {
     const ended = state?.terminated ?? lastState?.terminated
     if (waiting?.reason !== undefined && waiting.reason !== 'PodInitializing')
       return {
-        reason: waiting.reason,
+        reason: asWaitingCode(waiting.reason),
         message: `init container ${name}: ${waiting.message ?? waiting.reason}${formatLastRun(ended)}`,
       }
     if (state?.terminated !== undefined && state.terminated.exitCode !== 0)
-      return { reason: state.terminated.reason ?? 'Error', message: `init container ${name}${formatLastRun(ended)}` }
+      return {
+        reason: asWaitingCode(state.terminated.reason ?? 'Error'),
+        message: `init container ${name}${formatLastRun(ended)}`,
+      }
   }
   return null
 }
@@ -203,7 +204,7 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
     waiting?.reason === undefined || waiting.reason === 'PodInitializing'
       ? null
       : {
-          reason: waiting.reason,
+          reason: asWaitingCode(waiting.reason),
           message: `${waiting.message ?? waiting.reason}${formatLastRun(status?.lastState?.terminated)}`,
         }
   const { phase, reason, message } = pod.status ?? {}

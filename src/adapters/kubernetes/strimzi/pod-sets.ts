@@ -231,7 +231,11 @@ export const describeMissingPod = (node: StrimziNode): PodWaitReason => {
   if (listing !== 'listed') return { reason: 'NotCreated', message: `Strimzi has not put ${name} back into ${set}` }
   const error = podSet?.status?.conditions?.find(({ type }) => type === 'Error')?.message
   const cause = error === undefined ? '' : `; FailedCreate: ${error}`
-  return { reason: 'NotCreated', message: `${set} has ${name}, but Strimzi has not created its pod${cause}` }
+  return {
+    reason: 'NotCreated',
+    message: `${set} has ${name}, but Strimzi has not created its pod${cause}`,
+    isRefused: error !== undefined,
+  }
 }
 
 const FORWARDED_SETTINGS = ['unclean.leader.election.enable', 'min.insync.replicas', 'broker.session.timeout.ms']

@@ -2,11 +2,8 @@
 // parent of a kept backup, or an unreadable backup.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import {
-  type ArchiveManifest,
-  type BackupManifest,
-  GAP_REASON_EXPIRED,
-} from '../../../../src/backup/format/manifest.ts'
+import type { ArchiveManifest, BackupManifest } from '../../../../src/backup/format/manifest.ts'
+import { GAP_REASONS } from '../../../../src/backup/format/stored-reasons.ts'
 import {
   type CoverageByTopic,
   computeCoverage,
@@ -126,7 +123,7 @@ describe('planPrune', () => {
   })
 
   it.each([
-    [GAP_REASON_EXPIRED, ['a']],
+    [GAP_REASONS.expired, ['a']],
     ['the leader answered KAFKA_STORAGE_ERROR', []],
   ] as const)('keeps no older chain for records that the cluster has lost: %s', (why, gone) => {
     const row = {

@@ -1,10 +1,7 @@
 // The records of a partition in a chain: from every backup, but not from a deleted topic of the same name.
 import { describe, expect, it } from 'vitest'
-import {
-  type ArchiveManifest,
-  type BackupChainLink,
-  GAP_REASON_EXPIRED,
-} from '../../../../src/backup/format/manifest.ts'
+import type { ArchiveManifest, BackupChainLink } from '../../../../src/backup/format/manifest.ts'
+import { GAP_REASONS } from '../../../../src/backup/format/stored-reasons.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { describeZstdFallback } from '../../../../src/backup/restore/batch-feed.ts'
 import {
@@ -94,7 +91,7 @@ describe('a partition of a chain', () => {
 })
 
 describe('a partition with records that expired before a backup read them', () => {
-  const gap = (from: number, to: number, why = GAP_REASON_EXPIRED) => ({ from: String(from), to: String(to), why })
+  const gap = (from: number, to: number, why = GAP_REASONS.expired) => ({ from: String(from), to: String(to), why })
   const stored = { first: 10n, records: 30, dense: true }
 
   it.each([
@@ -122,7 +119,7 @@ describe('a partition with records that expired before a backup read them', () =
       const partitions = next.manifest.partitions.map((row) => ({ ...row, start: '20', gaps: [gap(20, 40, why)] }))
       return listStoredPartitions([full, { ...next, manifest: { ...next.manifest, partitions } }], ['orders'])[0]
     }
-    expect(await lacking(GAP_REASON_EXPIRED)).toMatchObject({ records: 40, dense: true })
+    expect(await lacking(GAP_REASONS.expired)).toMatchObject({ records: 40, dense: true })
     expect(await lacking('the leader answered KAFKA_STORAGE_ERROR')).toMatchObject({ records: 40, dense: false })
   })
 })

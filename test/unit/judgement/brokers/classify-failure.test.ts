@@ -5,6 +5,7 @@ import type { BrokerFailure, BrokerFailureKind } from '../../../../src/judgement
 import { unknownIfUnmounted } from '../../../../src/model/disks.ts'
 import { known } from '../../../../src/model/known.ts'
 import type { LogSignal } from '../../../../src/model/node.ts'
+import { asWaitingCode } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import {
   asKnown,
@@ -29,7 +30,7 @@ const exit = (survey: Survey, code: number | null, signal: string | null = null,
 const waits = (reason: string, message = ''): Survey =>
   changeNode(down, 'kafka2', {
     state: asKnown('pending'),
-    waiting: asKnown({ reason, message }),
+    waiting: asKnown({ reason: asWaitingCode(reason), message }),
     node: asKnown('node-b'),
   })
 const runs = (survey: Survey, age = 3_600_000): Survey =>
@@ -46,8 +47,8 @@ const lost = (phase: string): Survey =>
     backing: { claim: 'data-kafka-2', phase, volume: 'pv-2', reclaim: 'Retain', node: null },
   })
 
-const waitsFor = (reason: string, message: string) =>
-  changeNode(down, 'kafka2', { waiting: asKnown({ reason, message }) })
+const waitsFor = (reason: string, message: string, isRefused = false) =>
+  changeNode(down, 'kafka2', { waiting: asKnown({ reason: asWaitingCode(reason), message, isRefused }) })
 const going = changeVolume(
   changeNode(runs(said(changeBroker(down, 2, { reachable: UNKNOWN_VALUE }))), 'kafka2', { revives: 'always' }),
   'kafka2',
@@ -186,7 +187,7 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
   ],
   [
     'not created, its controller refused',
-    waitsFor('NotCreated', 'kafka wants kafka-2; FailedCreate: exceeded quota'),
+    waitsFor('NotCreated', 'kafka wants kafka-2; FailedCreate: exceeded quota', true),
     'scheduling',
     'no',
     /quota/,

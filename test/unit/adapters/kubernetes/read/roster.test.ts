@@ -453,7 +453,7 @@ describe('a pod that is being created waits for', () => {
     const now = makeSnapshot({ statefulSets: sets(makeStatefulSet({ replicas: 1 })) })
     const failed = (uid: string) => told(said('kafka', 'StatefulSet', 'FailedCreate', 'exceeded quota', 'Warning', uid))
     expect(waitingOf(now, 'kafka-0', failed('uid-of-set'))).toMatchObject({
-      value: { reason: 'NotCreated', message: expect.stringContaining('exceeded quota') },
+      value: { reason: 'NotCreated', isRefused: true, message: expect.stringContaining('exceeded quota') },
     })
     expect(waitingOf(now, 'kafka-0', failed('another'))).toMatchObject({
       value: { message: expect.not.stringContaining('exceeded quota') },

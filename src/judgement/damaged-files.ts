@@ -111,6 +111,8 @@ const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
   quorum: `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
 }
 
+const adviseByHand = ({ byHand }: FileDamage) => (typeof byHand === 'function' ? byHand() : byHand)
+
 /** For disks that kdr cannot reach. */
 export const describeManualRepair = ({ condition, byHand }: FileDamage): string =>
   (condition === 'never' || condition === 'always' ? byHand : undefined) ?? MANUAL_MOVES[condition]
@@ -217,7 +219,7 @@ export const refuseHeldFindings = (member: string, held: readonly HeldFinding[])
     'LAST-COPY',
     `${member} may have the last copy: ${reasons.join('; ')}`,
     unique(held.map(({ finding }) => finding.partition ?? member)),
-    unique(compact(held.map(({ finding }) => getDamage(finding).byHand))).join('; ') || undefined,
+    unique(compact(held.map(({ finding }) => adviseByHand(getDamage(finding))))).join('; ') || undefined,
     { lacksData: held.every(({ lacksData }) => lacksData) },
   )
 }

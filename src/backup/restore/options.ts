@@ -1,5 +1,7 @@
 // The options, the source and the report of a restore. The journal has the options, so they contain no secrets, and a
 // resumed run must find everything in them again.
+
+import { kdr } from '../../model/kdr-command.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
@@ -119,8 +121,8 @@ export interface ArchiveSource {
 }
 
 /** What to do after a client has written to a topic during its restore, once that client is stopped. */
-export const FOREIGN_RECORDS_ADVICE =
-  'kdr recover topic NAME keeps its records, a restore with --existing recreate deletes them'
+export const adviseOnForeignRecords = (): string =>
+  `${kdr('recover', 'topic', 'NAME')} keeps its records, a restore with --existing recreate deletes them`
 
 export interface NotRestoredItem {
   /** `user alice`, `topic orders: message.format.version`, `group billing` */

@@ -9,7 +9,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
 import { formatDuration, MIB, type Millis, minutes } from '../../units.ts'
 import type { BatchFeed, OutgoingBatch } from './batch-feed.ts'
-import { FOREIGN_RECORDS_ADVICE } from './options.ts'
+import { adviseOnForeignRecords } from './options.ts'
 
 /**
  * Kafka remembers the last five batches of a producer. With more requests at once, it could not recognise repeated
@@ -191,7 +191,7 @@ const foreignWriteError = (name: string, expected: bigint, found: bigint): KdrEr
       'another producer writes to this partition',
     {
       code: 'foreign-write',
-      hint: `stop the other producer; then ${FOREIGN_RECORDS_ADVICE}`,
+      hint: `stop the other producer; then ${adviseOnForeignRecords()}`,
     },
   )
 

@@ -8,6 +8,7 @@ import {
   computeAchievedObjectives,
   type RunStatistic,
 } from '../../judgement/run-statistics.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { PAIR_RUN_KINDS, type PairSettings } from '../../model/pair/pair.ts'
 import { listRunSummaries, toPastRuns } from '../../report/history.ts'
 import { outlinePairRunbook } from '../../scenarios/failover.ts'
@@ -82,10 +83,10 @@ const getRpoColumns = ({ rpoTargetRecords, rpoTargetSeconds }: ObjectiveRow): Ob
         figures: ({ rpoSeconds }) => formatFigures(rpoSeconds, formatDurationSeconds),
       }
 
-const UNVERIFIED_RUNS_NOTE = [
+const noteUnverifiedRuns = (): readonly string[] => [
   '',
   'Only verified recoveries have figures, and incomplete ones their known loss.',
-  'The other runs may have taken longer or lost more: kdr runs list shows them.',
+  `The other runs may have taken longer or lost more: ${kdr('runs', 'list')} shows them.`,
 ]
 
 export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string[] => [
@@ -95,7 +96,7 @@ export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string
   'Records lost (RPO), as a number or as the time in which they were written',
   ...formatObjectiveTable(rows, getRpoColumns),
   ...(rows.some(({ runs, drills }) => runs.recovered < runs.runs || drills.recovered < drills.runs)
-    ? UNVERIFIED_RUNS_NOTE
+    ? noteUnverifiedRuns()
     : []),
 ]
 

@@ -12,19 +12,14 @@ import {
   type Survey,
 } from '../../model/survey.ts'
 import { sortIds } from '../findings.ts'
-import {
-  adviseOnForeignKraft,
-  formatQuorumCommand,
-  REBUILD_ON_NEW_DISKS_ADVICE,
-  usesKraft,
-} from '../quorum/identity.ts'
+import { adviseOnForeignKraft, adviseRebuildOnNewDisks, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
 import type { DiagnosisFacts, DiagnosisTableRule, RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import { RESTORE_METADATA_FIRST } from './warnings.ts'
 
 const adviseOnLostZooKeeper = (): string =>
   'restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, ' +
-  `a copy of one (${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+  `a copy of one (${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}). If there is no copy, ${adviseRebuildOnNewDisks()}`
 
 /** The advice for one rule that holds. */
 const buildAdvice = (

@@ -5,6 +5,7 @@ import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
 import { RESTORE_EPOCHS_BY_HAND } from '../../model/damaged-files/tiering.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
@@ -52,7 +53,7 @@ const checkUnreadDisk = (
   return refuseAsDataLoss(
     because,
     listNames(shared),
-    'make its disk readable for kdr, then run this again; kdr doctor shows what kdr cannot reach',
+    `make its disk readable for kdr, then run this again; ${kdr('doctor')} shows what kdr cannot reach`,
     true,
   )
 }
@@ -93,7 +94,7 @@ const checkContestedCopy = (mayLead: readonly ReplicaComparison[], broker: numbe
 const adviseCompleteReplicaFirst = (name: string, { copy, ahead }: IncompleteReplica, partitions: number): string => {
   const repeat = partitions > 1 ? ', and so for each partition,' : ''
   return (
-    'kdr recover multi-broker first starts a broker that has the records, and elects it. ' +
+    `${kdr('recover', 'multi-broker')} first starts a broker that has the records, and elects it. ` +
     `If that broker cannot start first, copy the folder ${name} from broker ${ahead.broker} ` +
     `to broker ${copy.broker}${repeat} and run this again`
   )
@@ -190,7 +191,7 @@ const describeLeaderLoss = (broker: number, details: readonly string[]): string 
   joinTruncated(details, 3)
 
 const adviseStopLeader = (leader: number): string =>
-  `stop broker ${leader}, then run kdr diagnose: the recovery that it names elects the replica that has the ` +
+  `stop broker ${leader}, then run ${kdr('diagnose')}: the recovery that it names elects the replica that has the ` +
   'records. If the leader has new records too, keep a copy of both folders and accept a loss'
 
 /** A leader that came back without its records is already running, and this disk may have the last copy. */

@@ -139,14 +139,14 @@ export const getMetadataLossAdvice = (now: Survey): string =>
 const NO_EDIT_WARNING = 'do not edit meta.properties or restart brokers'
 
 /** For brokers that still have their disks, while the metadata of their cluster is lost for good. */
-export const REBUILD_ON_NEW_DISKS_ADVICE =
+export const adviseRebuildOnNewDisks = (): string =>
   'this is a complete loss: set the old broker disks aside, give every node a new, empty disk, ' +
-  'then restore a backup with kdr recover complete-loss'
+  `then restore a backup with ${kdr('recover', 'complete-loss')}`
 
 const adviseOnForeignZooKeeper = (): string =>
   `${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node, ` +
   `run ${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}: it stops and empties the nodes that have no data of this cluster. ` +
-  `If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+  `If there is no copy, ${adviseRebuildOnNewDisks()}`
 export const adviseOnForeignKraft = (): string =>
   `${NO_EDIT_WARNING}. Give each node its own disk. If those of the controllers are lost, give them empty ones ` +
   `and run ${kdr('recover', 'quorum')}: every broker has a copy of ${METADATA_LOG_DIR}`

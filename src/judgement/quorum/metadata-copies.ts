@@ -4,13 +4,14 @@
 import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { isStrayFolder, METADATA_LOG_DIR, parseFolderTopic, type ReplicaOnDisk } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
 import type { MetadataLogContent, MetadataLogCopy } from '../../model/metadata-log.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { formatPartition, isProbeTopic } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
-import { findBrokersClusterId, REBUILD_ON_NEW_DISKS_ADVICE } from './identity.ts'
+import { adviseRebuildOnNewDisks, findBrokersClusterId } from './identity.ts'
 
 /** What kdr has read on one controller or broker. */
 export interface NodeMetadata {
@@ -162,7 +163,7 @@ const findUnreadNode = (now: Survey, all: readonly NodeMetadata[]): StepResoluti
     if (why !== undefined && (isController(node) || mayServe(now, node)))
       return {
         blocked: `the disk of ${node.name} may have the newest metadata, and kdr cannot read it: ${why}`,
-        hint: 'kdr doctor shows what kdr cannot reach',
+        hint: `${kdr('doctor')} shows what kdr cannot reach`,
       }
   }
   return null
@@ -181,7 +182,10 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
   const copies = listReadCopies(all)
   const clusterId = findBrokersClusterId(now)
   if (clusterId === null)
-    return { blocked: "the brokers' disks do not name one cluster id", hint: 'kdr diagnose -v shows each disk' }
+    return {
+      blocked: "the brokers' disks do not name one cluster id",
+      hint: `${kdr('diagnose', '-v')} shows each disk`,
+    }
   const used = copies.filter(({ copy }) => copy.end > 0)
   const other = used.filter(({ copy }) => (copy.identity?.clusterId ?? clusterId) !== clusterId && copy.hasBrokers)
   if (other.length > 0)
@@ -197,7 +201,7 @@ export const chooseMetadataCopy = (now: Survey, all: readonly NodeMetadata[]): S
       blocked:
         'no node has a usable copy of the metadata log' +
         (used.length === 0 ? '' : `: ${joinTruncated(used.map(describeUnusable), 3)}`),
-      hint: `attach an old disk of a controller or a broker. If there is none, ${REBUILD_ON_NEW_DISKS_ADVICE}`,
+      hint: `attach an old disk of a controller or a broker. If there is none, ${adviseRebuildOnNewDisks()}`,
     }
   return { target: { ...best, clusterId, own, forked, diverged } }
 }
@@ -235,7 +239,7 @@ export const checkCopyAgainstDisks = (
   if (later.length > 0)
     return {
       blocked: `${older}: it lacks the last leader of ${describe(later)}`,
-      hint: `attach the disk of a node with a later copy. If there is none, ${REBUILD_ON_NEW_DISKS_ADVICE}`,
+      hint: `attach the disk of a node with a later copy. If there is none, ${adviseRebuildOnNewDisks()}`,
     }
   const live = new Set(replicas.flatMap(({ replica, row }) => (row === undefined ? [] : [formatPartition(replica)])))
   const names = new Set(copy.topics.values())

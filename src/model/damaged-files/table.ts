@@ -5,6 +5,7 @@
 // Not in the table, because Kafka repairs them itself: producer snapshots, a missing index, the end of a segment after
 // a crash, `.kafka_cleanshutdown`, `.lock`, and the remains of a compaction or a deletion.
 import { METADATA_LOG_DIR } from '../disks.ts'
+import { kdr } from '../kdr-command.ts'
 import {
   classifyFolderName,
   type DataSubfolder,
@@ -70,7 +71,7 @@ export interface FileDamage {
   /** What happens after the move. */
   readonly cure: string
   /** What a person can do if the condition does not hold, or kdr cannot reach the disk. */
-  readonly byHand?: string
+  readonly byHand?: string | (() => string)
   /** kdr cannot see in the files whether it was repaired. */
   readonly unmeasured?: true
   /** Omitted: the line names nothing that kdr could move. */
@@ -213,9 +214,9 @@ const findUnusableMetadataLog = ({ dir, lines, died }: DamageSearch): readonly D
     return died && lines.length > 0 ? [{ ...whole, unconfirmed: true }] : []
   })
 
-const RESTORE_QUORUM_FIRST =
-  'bring the other controllers back first: kdr recover quorum. If most of them are damaged, ' +
-  `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run kdr diagnose`
+const adviseQuorumFirst = (): string =>
+  `bring the other controllers back first: ${kdr('recover', 'quorum')}. If most of them are damaged, ` +
+  `move ${METADATA_LOG_DIR} of each damaged one out of its directory, then run ${kdr('diagnose')}`
 
 /** A log line stands for the first row whose signature it has, and a file for the last row that finds it. */
 export const FILE_DAMAGES: readonly FileDamage[] = [
@@ -397,7 +398,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     cause: `quorum-state in ${METADATA_LOG_DIR} is damaged`,
     condition: 'no-election',
     cure: 'the node keeps its log, and learns the epoch and the leader again',
-    byHand: RESTORE_QUORUM_FIRST,
+    byHand: adviseQuorumFirst,
     find: inFolders(listMetadataFolders, 'quorum-state', isValidQuorumState),
   },
   {
@@ -407,7 +408,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     cause: `a snapshot in ${METADATA_LOG_DIR} is damaged`,
     condition: 'no-election',
     cure: 'the node reads the same metadata from its log',
-    byHand: RESTORE_QUORUM_FIRST,
+    byHand: adviseQuorumFirst,
     find: ({ dir }) =>
       listMetadataFolders(dir)
         .map(inspectSnapshots)
@@ -422,7 +423,7 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
     cause: `the metadata log in ${METADATA_LOG_DIR} is damaged or incomplete`,
     condition: 'quorum',
     cure: `the whole of ${METADATA_LOG_DIR} goes, and the node copies it from the leader of the controllers`,
-    byHand: RESTORE_QUORUM_FIRST,
+    byHand: adviseQuorumFirst,
     find: findUnusableMetadataLog,
   },
   {

@@ -11,6 +11,7 @@ import {
   type PreexistingProblems,
 } from '../../judgement/preexisting.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { findBrokerById, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
@@ -172,7 +173,7 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
       const now = await surveyUntil(world, (each) => listUnreadable(each).length === 0, { attempts: 10 })
       const unreadable = listUnreadable(now)
       if (unreadable.length > 0)
-        return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: 'kdr doctor' }
+        return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: kdr('doctor') }
       return {
         target: {
           since: null,

@@ -16,6 +16,7 @@ import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isDiskFull } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -243,7 +244,7 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
       if (!needsDiskSpace(now, broker, diskUsed))
         return {
           blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`,
-          hint: 'kdr diagnose',
+          hint: kdr('diagnose'),
         }
       const result = await readNodeDiskUsage(world, member, true)
       const diskUsage = valueOr(result, null)

@@ -28,6 +28,7 @@ import {
   listLiveReplicas,
   type UncleanElection,
 } from '../../judgement/plans/unclean-election.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import {
   listPartitionRows,
@@ -195,7 +196,7 @@ export const requirePartitionLeaders = (
       const names = joinTruncatedBy(all, getVerdictName)
       return {
         blocked: `${names} can get a leader only by losing records: decide that in a separate run`,
-        hint: 'kdr recover multi-broker',
+        hint: kdr('recover', 'multi-broker'),
       }
     },
     preview: ({ stuck }) => `these need attention first: ${joinTruncated(stuck, 3)}`,
@@ -216,7 +217,7 @@ const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
     const refuse = (because: string, instead: string) => buildRefusal('G2', because, [target.name], instead)
     const row = findPartitionRow(now, target)
     if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [target.name])
-    if (row.leader >= 0) return refuse('it has a leader', 'kdr diagnose')
+    if (row.leader >= 0) return refuse('it has a leader', kdr('diagnose'))
     const lastKnownIsr = listElectableReplicas(row)
     if (lastKnownIsr === null) return buildUnknownRefusal('G2', 'its last known ISR could not be read', [target.name])
     const withDisk = lastKnownIsr.filter((id) => !isDataProvenLost(now, id, inputs.outage.value().gone))
@@ -315,7 +316,7 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       await inputs.disks.refresh(world, now, [])
       const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === planned.name)
       if (found === undefined) return { nothing: `${planned.name} has a leader` }
-      if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: 'kdr diagnose' }
+      if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: kdr('diagnose') }
       const remote = describeRemoteLoss(now, planned.topic)
       return { target: { ...found.election, remoteLoss: remote && `${planned.name}: ${remote}` } }
     },
@@ -407,7 +408,7 @@ export const checkHangingTransactions = (): Step => {
       if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
       return hanging.length === 0
         ? 'no transaction hangs'
-        : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kdr recover partitions`
+        : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with ${kdr('recover', 'partitions')}`
     },
   })
 }

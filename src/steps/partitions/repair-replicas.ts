@@ -15,6 +15,7 @@ import {
   type ReplicaRepairPlan,
 } from '../../judgement/plans/stalled-replicas.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -223,7 +224,7 @@ const keptCopiesGuard: Guard<RefetchTarget> = {
           'G1',
           `broker ${joinTruncated(kept)} must lead ${name} and be in sync`,
           [name],
-          'kdr diagnose',
+          kdr('diagnose'),
         )
       // Kafka may refuse to assign a replica to a broker that is down.
       const down = brokers.filter((id) => row.replicas.includes(id) && !isBrokerUp(now, id))

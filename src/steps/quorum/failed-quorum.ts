@@ -1,7 +1,7 @@
 // Decides once, from a survey, which quorum a recovery is about and which case it is. Later steps get that decision.
 import { type Decision, decide, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { findBrokersClusterId, REBUILD_ON_NEW_DISKS_ADVICE } from '../../judgement/quorum/identity.ts'
+import { adviseRebuildOnNewDisks, findBrokersClusterId } from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
 import { canOutvoteRebuild } from '../../judgement/quorum/rebuild-plan.ts'
 import {
@@ -128,7 +128,7 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
 // When the data of ZooKeeper is lost for good, no node can start. This step says who takes over, with what, and what
 // not to do until then.
 
-const adviseCompleteLoss = (): string => `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
+const adviseCompleteLoss = (): string => `otherwise ${adviseRebuildOnNewDisks()}`
 
 const SNAPSHOT_HINT =
   "If you have a copy of a node's data, run this again with --snapshot <file or folder>. " +

@@ -3,7 +3,7 @@
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import {
   type ArchiveSource,
-  FOREIGN_RECORDS_ADVICE,
+  adviseOnForeignRecords,
   type RestoreChain,
   type RestoreOptions,
 } from '../../backup/restore/options.ts'
@@ -298,7 +298,7 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
       )
     })
     if (foreign.length === 0) return null
-    const instead = `stop the applications that write to it; then ${FOREIGN_RECORDS_ADVICE}`
+    const instead = `stop the applications that write to it; then ${adviseOnForeignRecords()}`
     return buildRefusal(
       'only-ours',
       'it has more records than the backup: another client writes to it',

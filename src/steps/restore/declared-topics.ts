@@ -13,6 +13,7 @@ import {
   listTopicResources,
   listUnmanagedTopics,
 } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -57,7 +58,7 @@ const resolveDeclared =
     if (world.platform.declarations === undefined) return { nothing }
     const judge = async (now: Survey): Promise<StepResolution<T>> => {
       if (now.declarations?.known === false)
-        return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: now.declarations.hint ?? 'kdr doctor' }
+        return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: now.declarations.hint ?? kdr('doctor') }
       const declared = getDeclaredTopics(now)
       return declared === null ? { nothing } : resolve(now, declared, world)
     }
@@ -122,7 +123,7 @@ export const unmanageTopics = (restore: RestoreContext): Step =>
     }),
     preview: ({ topics, operator, command }) => ({
       sentence: `tell ${operator} to leave ${plural(topics.length, 'topic')} alone: ${joinTruncated(topics, 10)}`,
-      changes: ['kdr gives them back after the load; until then kdr diagnose names them'],
+      changes: [`kdr gives them back after the load; until then ${kdr('diagnose')} names them`],
       commands: [command],
     }),
     done: (now, target) =>

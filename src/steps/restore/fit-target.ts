@@ -21,6 +21,7 @@ import type { StepResolution } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { describeLacks, findLack, isManagedService, RESTORE_CAPABILITIES } from '../../model/capabilities.ts'
 import { CENTURY_MS, hasLoadMarker, hasLoadModeConfigs, markRetention } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
@@ -276,9 +277,9 @@ const fitTopic = async (
   return { replicationFactor, load, final, notRestored }
 }
 
-const UNFIT_TOPIC_HINT =
+const adviseOnUnfitTopic = (): string =>
   'let an administrator allow that, or leave the topic out with --topic. ' +
-  'To accept other settings, create the topic with them and run kdr backup restore … data'
+  `To accept other settings, create the topic with them and run ${kdr('backup', 'restore', 'NAME', 'data')}`
 
 const refuseBeforeTopics = (
   { options, now }: FitRequest,
@@ -292,7 +293,7 @@ const refuseBeforeTopics = (
   if (lacks.length > 0)
     return {
       blocked: `a restore cannot finish on this cluster: ${lacks.join('; ')}`,
-      hint: 'kdr doctor lists what the cluster offers',
+      hint: `${kdr('doctor')} lists what the cluster offers`,
     }
   if (trial === null) return null
   if ('untried' in trial)
@@ -323,7 +324,7 @@ export const fitToTarget = async (
   const { now, plan } = request
   if (now.capabilities === undefined) return { target: null }
   if (!now.capabilities.known)
-    return { unknown: `kdr could not ask what the cluster offers: ${now.capabilities.why}`, hint: 'kdr diagnose' }
+    return { unknown: `kdr could not ask what the cluster offers: ${now.capabilities.why}`, hint: kdr('diagnose') }
   const refusal = refuseBeforeTopics(request, tried)
   if (refusal !== null) return refusal
   const trial = tried === null || 'untried' in tried ? null : tried
@@ -344,7 +345,7 @@ export const fitToTarget = async (
     }
   }
   if (problems.length > 0)
-    return { blocked: `this cluster cannot take ${joinTruncated(problems, 3)}`, hint: UNFIT_TOPIC_HINT }
+    return { blocked: `this cluster cannot take ${joinTruncated(problems, 3)}`, hint: adviseOnUnfitTopic() }
   const unfillable = findLack(now, 'deleteRecords') ?? trial?.unfillable ?? null
   const producer = trial?.producer === 'plain' ? 'plain' : 'unassigned'
   return {

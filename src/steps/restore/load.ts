@@ -4,7 +4,7 @@
 import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
-import { FOREIGN_RECORDS_ADVICE } from '../../backup/restore/options.ts'
+import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { sumBy } from '../../collections.ts'
@@ -47,7 +47,7 @@ import {
 
 const PARALLEL_FILLER_CHECKS = 8
 
-const adviseStoppingWriters = (): string => `stop the clients that write to it; then ${FOREIGN_RECORDS_ADVICE}`
+const adviseStoppingWriters = (): string => `stop the clients that write to it; then ${adviseOnForeignRecords()}`
 
 const foreignRecordError = (plan: PartitionRestorePlan, offset: bigint): KdrError => {
   const partition = formatTargetPartition(plan)

@@ -4,7 +4,7 @@
 import { estimateFeedMemory, openPartitionFeed } from '../../backup/restore/batch-feed.ts'
 import { readRestoreCheckpoint } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/load.ts'
-import { FOREIGN_RECORDS_ADVICE, type RestoreOptions } from '../../backup/restore/options.ts'
+import { adviseOnForeignRecords, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
@@ -179,7 +179,7 @@ const foreignWriteError = (plan: PartitionRestorePlan, because: string): KdrErro
   new KdrError(`${formatTargetPartition(plan)}: ${because}`, {
     code: 'foreign-write',
     exit: 'refused',
-    hint: `stop the clients that write to it; then ${FOREIGN_RECORDS_ADVICE}`,
+    hint: `stop the clients that write to it; then ${adviseOnForeignRecords()}`,
   })
 
 /** Records that are already in a partition must be the ones that this backup would load. */

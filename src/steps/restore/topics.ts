@@ -1,5 +1,5 @@
 // Topics of a restore. kdr deletes the topics that are in the way and creates the missing ones.
-import { FOREIGN_RECORDS_ADVICE } from '../../backup/restore/options.ts'
+import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, inChunksBySize, pick } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
@@ -74,7 +74,7 @@ export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestor
 
 const MISMATCH_HINT =
   'another client created it meanwhile (auto.create.topics.enable?): ' +
-  `stop that client; then ${FOREIGN_RECORDS_ADVICE}`
+  `stop that client; then ${adviseOnForeignRecords()}`
 
 const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
   const left = filterExistingTopics(now, topics)

@@ -1,5 +1,7 @@
 // The rebuild part of the platform port. It builds from manifests or StatefulSets, or, once a run has handed them over,
 // from Strimzi's resources in a backup.
+
+import { kdr } from '../../../model/kdr-command.ts'
 import type { RebuildReader, RebuildWriter, SavedDeploymentSource } from '../../../ports/platform.ts'
 import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
 import { nullIfNotFound } from '../objects.ts'
@@ -41,7 +43,7 @@ const refuseOtherBrokers = async (
   throw badDeploymentError(
     `${source.name} is a backup of Kafka ${kafka}, but broker ${other.metadata?.name} belongs to another cluster`,
     `to rebuild ${kafka} beside it, set selectors: { broker: ${STRIMZI_CLUSTER_LABEL}=${kafka} } in the configuration. ` +
-      `To restore into that cluster: kdr backup restore ${source.name} all`,
+      `To restore into that cluster: ${kdr('backup', 'restore', source.name, 'all')}`,
   )
 }
 

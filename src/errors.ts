@@ -32,6 +32,8 @@ export interface KdrErrorOptions {
   /** What to do next, imperative. */
   readonly hint?: string
   readonly cause?: unknown
+  /** The file of a backup that kdr cannot read. */
+  readonly file?: string
   /** The message, where it has several lines. */
   readonly lines?: readonly string[]
 }
@@ -42,6 +44,7 @@ export class KdrError extends Error {
   readonly code: string
   readonly exit: ExitName
   readonly hint: string | undefined
+  readonly file: string | undefined
   readonly lines: readonly string[]
 
   constructor(message: string, options: KdrErrorOptions) {
@@ -49,6 +52,7 @@ export class KdrError extends Error {
     this.code = options.code
     this.exit = options.exit ?? 'failed'
     this.hint = options.hint
+    this.file = options.file
     this.lines = options.lines ?? [message]
   }
 }

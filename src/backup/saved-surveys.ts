@@ -20,13 +20,7 @@ import {
 } from '../model/saved-survey.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes, parseInstant, plural } from '../units.ts'
-import {
-  chooseInvalidFileHint,
-  computeMaxJsonBytes,
-  decodeJsonText,
-  parseChecksummedJson,
-  rfc3339TimeSchema,
-} from './format/json.ts'
+import { computeMaxJsonBytes, decodeJsonText, parseChecksummedJson, rfc3339TimeSchema } from './format/json.ts'
 import type { ArchiveManifest, PartitionBackup } from './format/manifest.ts'
 import { compareByPartition } from './offsets.ts'
 import { listStoredNames, putSmallObject, readWholeObject } from './small-objects.ts'
@@ -66,11 +60,11 @@ const savedSurveySchema = v.object({
   missing: v.array(v.string()),
 })
 
-const invalidSurveyError = (where: string, why: string): KdrError =>
+const invalidSurveyError = (where: string, why: string, hint?: string): KdrError =>
   new KdrError(`${where} is not a saved survey: ${why}`, {
     code: 'bad-survey',
     exit: 'corrupt',
-    hint: chooseInvalidFileHint(why, `${kdr('assess', '--save')} writes one`),
+    hint: hint ?? `${kdr('assess', '--save')} writes one`,
   })
 
 const parseOffsetColumn = (column: readonly (string | null)[]): readonly (bigint | null)[] =>
@@ -97,7 +91,7 @@ export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
     groups,
     schema: _,
     ...rest
-  } = parseChecksummedJson(savedSurveySchema, text, (why) => invalidSurveyError(where, why))
+  } = parseChecksummedJson(savedSurveySchema, text, (why, hint) => invalidSurveyError(where, why, hint))
   const count = sumBy(rest.topics, (topic) => topic.partitions)
   for (const [name, column] of Object.entries(partitions))
     if (column.length !== count)

@@ -4,6 +4,7 @@ import { compact, omitUndefined, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { getGuardName } from '../model/guards.ts'
+import { kdr } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
@@ -63,14 +64,14 @@ export const describeRefusal = ({ guard, because, protects }: GuardRefusal): str
 }
 
 /** Usually names the missing permission, address or setting behind a value that could not be read. */
-export const DOCTOR_HINT = 'kdr doctor shows what kdr cannot reach'
+export const adviseDoctor = (): string => `${kdr('doctor')} shows what kdr cannot reach`
 
 /** What to do instead, or how to make missing information readable, and what a forced step would risk. */
 export const formatRefusalHint = ({
   guard,
   force,
   lacksData,
-  instead = lacksData === true ? DOCTOR_HINT : undefined,
+  instead = lacksData === true ? adviseDoctor() : undefined,
 }: GuardRefusal): string | null => {
   const forceEffect =
     force?.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force?.partitions.join(', ')}`

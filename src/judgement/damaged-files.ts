@@ -111,11 +111,12 @@ const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
   quorum: `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
 }
 
-const adviseByHand = ({ byHand }: FileDamage) => (typeof byHand === 'function' ? byHand() : byHand)
+export const adviseByHand = ({ byHand }: { readonly byHand?: FileDamage['byHand'] }) =>
+  typeof byHand === 'function' ? byHand() : byHand
 
 /** For disks that kdr cannot reach. */
 export const describeManualRepair = ({ condition, byHand }: FileDamage): string =>
-  (condition === 'never' || condition === 'always' ? byHand : undefined) ?? MANUAL_MOVES[condition]
+  (condition === 'never' || condition === 'always' ? adviseByHand({ byHand }) : undefined) ?? MANUAL_MOVES[condition]
 
 // The conditions.
 

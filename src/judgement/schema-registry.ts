@@ -55,10 +55,10 @@ const unreadableProblem = (because: string, ...protects: readonly string[]): Reg
 
 const adviseMissingSchemasTopic = (topic: string): string =>
   'if the topic has another name, set schemaRegistry.topic. ' +
-  'If it was deleted, run kdr schemas export <file> while an instance still has the schemas in its memory, ' +
+  `If it was deleted, run ${kdr('schemas', 'export', 'FILE')} while an instance still has the schemas in its memory, ` +
   `create the topic again (kafka-topics --create --topic ${shellQuote(topic)} --partitions 1 ` +
   '--config cleanup.policy=compact, with its replication factor), ' +
-  'then run kdr recover schema-registry --schemas <file>'
+  `then run ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`
 
 const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProblem | null => {
   if (!now.partitions.known) return unreadableProblem(`the partitions could not be read: ${now.partitions.why}`, topic)
@@ -85,7 +85,7 @@ const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProble
         topic,
       ),
       instead:
-        'run kdr schemas export <file> first, ' +
+        `run ${kdr('schemas', 'export', 'FILE')} first, ` +
         `then kafka-configs --alter --topic ${shellQuote(topic)} --add-config cleanup.policy=compact`,
     }
   const name = formatPartition(row)
@@ -324,7 +324,7 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
   const open = {
     open:
       'whether schemas were lost: the schema registry has none. An export from before shows it: ' +
-      'kdr recover schema-registry --schemas <file>',
+      kdr('recover', 'schema-registry', '--schemas', 'FILE'),
   }
   return {
     ...ruleExcluded(

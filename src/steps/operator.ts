@@ -155,7 +155,7 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
       for (const name of members) await holdNodeDown(world, name, signal)
     },
     expect: (now, { members }) => {
-      const waiting = asProjected({ reason: 'ScaledDown', message: 'kdr holds it down' })
+      const waiting = asProjected({ reason: 'ScaledDown' as const, message: 'kdr holds it down' })
       return members.reduce((after, name) => projectNode(after, name, { waiting, revives: 'never' }), now)
     },
     done: (now, { members }) => {

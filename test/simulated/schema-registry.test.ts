@@ -252,7 +252,7 @@ it('fills a topic that was deleted from the memory of its instances, as diagnose
   await simulation.write.restore.deleteTopics(['_schemas'], never)
   const { instead } = diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, never))
   expect(instead).toMatch(
-    /kdr schemas export <file>.*kafka-topics --create --topic _schemas.*kdr recover schema-registry --schemas <file>/,
+    /kdr schemas export FILE.*kafka-topics --create --topic _schemas.*kdr recover schema-registry --schemas FILE/,
   )
   const { file } = await exportManifestFile(simulation)
   const topic = { name: '_schemas', partitions: 1, replicationFactor: 3, configs: { 'cleanup.policy': 'compact' } }

@@ -2,6 +2,7 @@
 // topics. Metadata keeps its old answers while the cluster has no quorum.
 import { compact, pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
   formatPartition,
@@ -129,7 +130,10 @@ const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   if (cluster.mode === 'zookeeper') return null
   const { leader, epoch, voters: nodes, emptied, emptiedAt, electedAt } = cluster.ensemble
   if (leader === null)
-    throw new KdrError('no controller of the quorum leads', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
+    throw new KdrError('no controller of the quorum leads', {
+      code: 'no-quorum-leader',
+      hint: `see ${kdr('diagnose')}`,
+    })
   const end = emptied
     ? countIdleRecords(cluster.time.now() - emptiedAt)
     : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
@@ -157,7 +161,7 @@ const connectToController = (cluster: SimCluster, controllers: readonly string[]
   const { leader, nodes } = cluster.ensemble
   const found = nodes.find((node) => controllers.includes(node.address) && isActiveInQuorum(node))
   if (found === undefined || leader === null)
-    throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
+    throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: `see ${kdr('diagnose')}` })
   return found
 }
 

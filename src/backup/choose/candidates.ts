@@ -27,6 +27,8 @@ export interface BackupDefect {
   readonly why: string
   /** The backup of the chain that has the defect; if undefined, `why` may name it. */
   readonly link?: string
+  /** The damaged file, if the error names one. */
+  readonly file?: string | undefined
 }
 
 export interface BackupCandidate {
@@ -116,9 +118,9 @@ export const listRebuildCandidates = async (
   return found.sort((one, other) => instant(other) - instant(one) || 0)
 }
 
-/** The defective backup of the chain. Messages about a damaged archive begin with its name. */
+/** The defective backup of the chain. */
 export const findDefectiveLink = ({ name, links, defect }: BackupCandidate): string =>
-  defect?.link ?? links.find((link) => defect?.why.startsWith(`${link}.`)) ?? name
+  defect?.link ?? links.find((link) => defect?.file?.startsWith(`${link}.`)) ?? name
 
 const DEFECT_BY_ERROR_CODE: Readonly<Record<string, BackupDefect['kind']>> = {
   'wrong-key': 'wrong-key',
@@ -175,7 +177,7 @@ export const inspectCandidate = async (
   } catch (error) {
     const kind = error instanceof KdrError ? DEFECT_BY_ERROR_CODE[error.code] : undefined
     if (kind === undefined || !(error instanceof KdrError)) throw error
-    return { ...candidate, defect: { kind, why: error.message, ...(link === null ? {} : { link }) } }
+    return { ...candidate, defect: { kind, why: error.message, file: error.file, ...(link === null ? {} : { link }) } }
   }
 }
 

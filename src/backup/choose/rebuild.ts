@@ -242,5 +242,5 @@ export const explainReadFailure = async (search: BackupSearch, error: KdrError):
   const found = listed.find(({ name }) => name === search.criteria.name)
   if (found === undefined) return error
   const kind = error.exit === 'wrongKey' ? 'wrong-key' : 'damaged'
-  return buildUnusableBackupError(search, listed, { ...found, defect: { kind, why: error.message } })
+  return buildUnusableBackupError(search, listed, { ...found, defect: { kind, why: error.message, file: error.file } })
 }

@@ -91,6 +91,7 @@ const findContradiction = ({ name, type, chain, parts, bytes, manifest, merged }
 const invalidManifestError = (where: string, why: string): KdrError =>
   new KdrError(`${where} is not a valid backup manifest: ${why}`, {
     code: 'archive-corrupt',
+    file: where,
     exit: 'corrupt',
     hint:
       `move the file away, then ${kdr('backup', 'verify', 'NAME', '--relist')} writes it again from the archive; ` +

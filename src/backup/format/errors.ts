@@ -26,6 +26,7 @@ export class CorruptArchiveError extends KdrError {
     super(formatArchiveProblem(problem), {
       code: 'archive-corrupt',
       exit: 'corrupt',
+      file: problem.where,
       hint,
       ...omitUndefined({ cause }),
     })

@@ -7,13 +7,10 @@ import { KIB, MIB, parseInstant } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 
 /** Makes the error for a file from the reason. */
-type InvalidFileErrorFactory = (why: string) => KdrError
+type InvalidFileErrorFactory = (why: string, hint?: string) => KdrError
 
-/** The hint for a file that people may edit. */
-export const chooseInvalidFileHint = (why: string, hint: string): string =>
-  why === CHECKSUM_MISMATCH_TEXT
-    ? 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"'
-    : hint
+/** For a file that people may edit. */
+const CHECKSUM_HINT = 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"'
 
 /** Throws `toError` with the reason. */
 export const parseStrictJson = (text: string, toError: (why: string) => Error): unknown => {
@@ -57,7 +54,7 @@ export const parseChecksummedJson = <Shape extends v.GenericSchema>(
 ): v.InferOutput<Shape> => {
   const stored = splitChecksum(parseJsonOrThrow(text, toError))
   const value = validateStoredJson(schema, stored.content, toError)
-  if (!matchesChecksum(stored)) throw toError(CHECKSUM_MISMATCH_TEXT)
+  if (!matchesChecksum(stored)) throw toError(CHECKSUM_MISMATCH_TEXT, CHECKSUM_HINT)
   return value
 }
 

@@ -226,6 +226,7 @@ const requireKnownFormat = (json: unknown, where: string): void => {
     throw corruptManifestError(where, `its format is not ${formats}`)
   throw new KdrError(`${where}: its format is ${format}, but this kdr knows only ${formats}`, {
     code: 'format-unknown',
+    file: where,
     hint: 'use the kdr version that wrote the backup, or a newer one',
   })
 }

@@ -3,6 +3,7 @@
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import {
   compareSchemaVersions,
   qualifyReference,
@@ -10,7 +11,7 @@ import {
   type SchemaVersion,
   toVersionKey,
 } from '../../model/schema-registry.ts'
-import { chooseInvalidFileHint, parseChecksummedJson } from './json.ts'
+import { parseChecksummedJson } from './json.ts'
 
 const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
 const referenceSchema = v.strictObject({ name: v.string(), subject: v.string(), version: countSchema })
@@ -44,16 +45,16 @@ const manifestSchema = v.strictObject({
   missing: v.array(v.string()),
 })
 
-const invalidManifestError = (path: string, why: string): KdrError =>
+const invalidManifestError = (path: string, why: string, hint?: string): KdrError =>
   new KdrError(`${path} is not a schema manifest: ${why}`, {
     code: 'bad-manifest',
     exit: 'corrupt',
-    hint: chooseInvalidFileHint(why, 'kdr schemas export writes one'),
+    hint: hint ?? `${kdr('schemas', 'export')} writes one`,
   })
 
 /** Throws `bad-manifest` (exit 21). */
 export const parseSchemaManifest = (text: string, path: string): SchemaManifest => {
-  const manifest = parseChecksummedJson(manifestSchema, text, (why) => invalidManifestError(path, why))
+  const manifest = parseChecksummedJson(manifestSchema, text, (why, hint) => invalidManifestError(path, why, hint))
   if (new Set(manifest.versions.map(toVersionKey)).size < manifest.versions.length)
     throw invalidManifestError(path, 'it has a version twice')
   return manifest

@@ -1,7 +1,7 @@
 // Why one broker failed, and whether a restart helps: a restart prolongs or hides some failures.
 // The log lines behind the classes are the survey's `LogSignal`s.
 import { compact } from '../../collections.ts'
-import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { adviseDoctor } from '../../engine/approval.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, valueOr } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type ManualRepair, type WaitingCode } from '../../model/node.ts'
@@ -346,7 +346,7 @@ const FAILURE_RULES: readonly FailureRule[] = [
 ]
 
 const buildUnknownFailure = (because: string, source: string): BrokerFailure =>
-  buildFailure('unknown', 'no', because, DOCTOR_HINT, source)
+  buildFailure('unknown', 'no', because, adviseDoctor(), source)
 
 /**
  * The first rule that answers wins. A healthy broker may be restarted if the guards allow it and it can start again.

@@ -5,6 +5,7 @@ import { isKnownAs, isKnownFalse, mapKnown } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
+import { adviseByHand } from '../damaged-files.ts'
 import { evidenceFor } from '../findings.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
@@ -398,7 +399,8 @@ const FILE_CHECK_NOTE = 'kdr checks all files before the start, and offers to mo
 const classifyByDamagedFile: FailureRule = (facts) => {
   const logged = findLoggedDamage(facts.survey, facts.signals)
   if (logged === null || findLogSignal(facts, 'disk-full') !== undefined) return null
-  const { cause, unmeasured, byHand = cause } = logged.damage
+  const { cause, unmeasured } = logged.damage
+  const byHand = adviseByHand(logged.damage) ?? cause
   return unmeasured === true
     ? classifyCause(facts, { kind: 'damaged-file', instead: byHand }, { kind: 'corrupt-data', line: logged.line })
     : buildFailure('damaged-file', 'yes', `${cause}: ${logged.line}`, FILE_CHECK_NOTE, getLogSource(facts))

@@ -1,5 +1,5 @@
 // The diagnosis `unknown`: why kdr cannot judge a cluster, and how to make the missing information readable.
-import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { adviseDoctor } from '../../engine/approval.ts'
 import { adviseLongerTimeout, kdr } from '../../model/kdr-command.ts'
 import { isUnknownBecause } from '../../model/known.ts'
 import type { Diagnosis, DiagnosisClue, Survey } from '../../model/survey.ts'
@@ -91,7 +91,7 @@ const findAccessHint = ({
     transactions,
   ]
   const hint = readings.flatMap((each) => (each.known ? [] : [each.hint])).find((each) => each !== undefined)
-  return hint ?? (readings.some((each) => isUnknownBecause(each, 'timeout')) ? adviseLongerTimeout() : DOCTOR_HINT)
+  return hint ?? (readings.some((each) => isUnknownBecause(each, 'timeout')) ? adviseLongerTimeout() : adviseDoctor())
 }
 
 /** Why kdr cannot judge anything; null: it can. */

@@ -1,6 +1,7 @@
 // Actions that are never allowed on a Schema Registry: a restart that deletes the last working copy of its schemas, and
 // a restore over existing schemas. None of these guards can be forced.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -18,7 +19,7 @@ export interface RegistryInstanceTarget {
   readonly member: string
 }
 
-const REPAIR_KAFKA_ADVICE = 'repair Kafka first: kdr diagnose shows how'
+const adviseRepairingKafka = (): string => `repair Kafka first: ${kdr('diagnose')} shows how`
 
 /** KAFKA: a registry cannot restart while its dependencies are missing, and the schemas in its memory would be lost. */
 export const registryDependencyGuard = <T>(): Guard<T> => ({
@@ -27,7 +28,7 @@ export const registryDependencyGuard = <T>(): Guard<T> => ({
     const problem = findDependencyProblem(now)
     if (problem === null) return null
     if (problem.lacksData) return buildUnknownRefusal('KAFKA', problem.because, problem.protects)
-    return buildRefusal('KAFKA', problem.because, problem.protects, problem.instead ?? REPAIR_KAFKA_ADVICE)
+    return buildRefusal('KAFKA', problem.because, problem.protects, problem.instead ?? adviseRepairingKafka())
   },
 })
 
@@ -97,7 +98,7 @@ export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
       'MEMORY',
       because,
       onlyInMemory.map(describeSchemaVersion),
-      'run kdr schemas export <file>, then run this again with --schemas <file>',
+      `run ${kdr('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
     )
   },
 })

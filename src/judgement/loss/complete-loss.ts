@@ -1,6 +1,8 @@
 // Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a
 // released volume or a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not
 // have it.
+
+import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -32,8 +34,6 @@ type CompleteLossVerdict =
   | { readonly state: 'kept' | 'unseen'; readonly because: string; readonly instead: string; readonly full?: true }
 
 export const DATA_NODE_ROLES = ['broker', 'controller', 'zookeeper'] as const
-
-const adviseDoctor = (): string => `${kdr('doctor')} shows what kdr cannot reach`
 
 const dataKept = (because: string, instead: string) => ({ state: 'kept', because, instead }) as const
 const dataUnseen = (because: string, instead: string): CompleteLossVerdict => ({ state: 'unseen', because, instead })

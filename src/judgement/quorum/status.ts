@@ -1,10 +1,11 @@
 // The nodes of the metadata quorum (ZooKeeper or KRaft): which of them run, serve, and still have the cluster's
 // metadata on their disks, and which recovery follows from that.
 import { compact, unique } from '../../collections.ts'
-import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, listStrandedVolumes, type NodeState } from '../../model/node.ts'
 import {
@@ -355,7 +356,7 @@ const explainNoBrokenNode = (now: Survey, quorum: QuorumStatus): StepResolution<
  */
 export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution<QuorumFailure> => {
   const status = getQuorumStatus(now)
-  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: 'kdr doctor' }
+  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: kdr('doctor') }
   const quorum = status.value
   const view = valueOr(now.coordination, null)
   if (view?.kind === 'zookeeper' && isKnownTrue(view.migrating))
@@ -378,7 +379,7 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (unreadable.length > 0)
     return {
       unknown: `kdr cannot tell whether ${joinTruncatedNames(unreadable)} runs`,
-      hint: DOCTOR_HINT,
+      hint: adviseDoctor(),
     }
   const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
   if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
@@ -389,7 +390,7 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (broken.every(({ serves }) => serves === null))
     return {
       unknown: `kdr cannot tell whether ${joinTruncatedNames(broken)} serves`,
-      hint: DOCTOR_HINT,
+      hint: adviseDoctor(),
     }
   const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
   if (own.length === 0) return deferToBrokerRecovery(broken)

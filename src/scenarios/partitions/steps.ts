@@ -11,6 +11,7 @@ import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
 import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../../judgement/plans/stalled-replicas.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { OpenTransaction, Survey } from '../../model/survey.ts'
@@ -166,7 +167,7 @@ const requireCleanersWork = (): Step =>
       // A dry run cannot predict the logs.
       const left = isProjected(now) ? stopped.filter(({ instead }) => instead !== null) : stopped
       const [first] = left
-      if (first !== undefined) return { blocked: describeFindings(left), hint: first.instead ?? 'kdr diagnose' }
+      if (first !== undefined) return { blocked: describeFindings(left), hint: first.instead ?? kdr('diagnose') }
       const read = valueOr(now.members, []).filter(({ replicaEvents }) => replicaEvents !== undefined).length
       if (read === 0) return { nothing: 'not checked: kdr could not read the log of any broker' }
       return { target: `the last lines of ${plural(read, 'broker')} show none` }

@@ -4,6 +4,7 @@ import { inspect, phase, type Runbook, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { computeOverallGrade, describeChecksWithGrade, type GradedCheck } from '../../judgement/findings.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { MetricsReader } from '../../ports/services.ts'
 import { type ApplicationProblems, checkApplicationHealth, sendTestEvent } from '../../steps/checks/applications.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
@@ -69,7 +70,7 @@ export const buildVerifyRunbook = (
   },
 })
 
-const DIAGNOSE_HINT = 'kdr diagnose says what to do'
+const adviseDiagnose = (): string => `${kdr('diagnose')} says what to do`
 
 const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
   inspect<{ readonly checks: number }>({
@@ -83,9 +84,9 @@ const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
       const all = checks()
       const grade = computeOverallGrade(all)
       if (grade === 'FAIL')
-        throw new KdrError(describeChecksWithGrade(all, grade), { code: 'not-healthy', hint: DIAGNOSE_HINT })
+        throw new KdrError(describeChecksWithGrade(all, grade), { code: 'not-healthy', hint: adviseDiagnose() })
       return grade === 'UNKNOWN'
-        ? { unknown: describeChecksWithGrade(all, grade), hint: DIAGNOSE_HINT }
+        ? { unknown: describeChecksWithGrade(all, grade), hint: adviseDiagnose() }
         : { target: { checks: all.length } }
     },
     preview: () => 'check the results',

@@ -37,6 +37,7 @@ import {
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
 import { describeLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
@@ -141,7 +142,7 @@ const brokerDetachedRule: DiagnosisRule = {
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
     const open = isEmpty
       ? {
-          open: 'whether topics were lost: the cluster has none. A survey or a backup from before shows it: kdr assess',
+          open: `whether topics were lost: the cluster has none. A survey or a backup from before shows it: ${kdr('assess')}`,
         }
       : {}
     if (length === 0) return RULE_NOT_APPLICABLE

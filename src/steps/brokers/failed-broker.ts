@@ -1,13 +1,14 @@
 // Decides once, from a survey, which broker a single-broker recovery is about. Later steps get the decision with what
 // they need to tell the new incarnation from the failed one.
 
-import { DOCTOR_HINT, describeRefusal } from '../../engine/approval.ts'
+import { adviseDoctor, describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { findUnreadWorkload } from '../../judgement/survey-views.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import {
@@ -57,10 +58,10 @@ export const resolveFailedBroker = (
   diagnosis: Diagnosis,
   { broker: requested, serving }: FailedBrokerCriteria,
 ): StepResolution<FailedBroker> => {
-  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
+  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: kdr('doctor') }
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
   const ids = now.brokers.value.map((broker) => broker.id)
   if (requested !== null && !ids.includes(requested))
     return { blocked: `there is no broker ${requested}: the brokers are ${ids.join(', ')}` }
@@ -71,7 +72,7 @@ export const resolveFailedBroker = (
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
   if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)
-  const hint = `name the broker with --broker; ${DOCTOR_HINT}`
+  const hint = `name the broker with --broker; ${adviseDoctor()}`
   const unreadable = down.find(({ status }) => status === 'unknown')
   if (unreadable !== undefined)
     return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint }
@@ -105,8 +106,8 @@ export const explainIdlessNodes = (now: Survey): StepResolution<never> | null =>
   if (missing.length === 0) return { blocked, hint: setId }
   const named =
     nodes.length === 1
-      ? 'name its broker: kdr recover single-broker --broker ID'
-      : `give their ${nodes.length} brokers up: kdr recover multi-broker --gone IDS`
+      ? `name its broker: ${kdr('recover', 'single-broker', '--broker', 'ID')}`
+      : `give their ${nodes.length} brokers up: ${kdr('recover', 'multi-broker', '--gone', 'IDS')}`
   return { blocked: `${blocked}. No node has broker ${joinTruncated(missing)}`, hint: `${setId}; or ${named}` }
 }
 
@@ -116,7 +117,7 @@ export const explainIdlessNodes = (now: Survey): StepResolution<never> | null =>
  */
 export const findCoordinationProblem = (now: Survey): StepResolution<never> | null => {
   if (!now.coordination.known)
-    return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: 'kdr doctor' }
+    return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: kdr('doctor') }
   const { value: view } = now.coordination
   if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
     return {
@@ -125,7 +126,7 @@ export const findCoordinationProblem = (now: Survey): StepResolution<never> | nu
     }
   if (!isKnownFalse(view.quorum)) return null
   const refusal = hasQuorumGuard().check(now, undefined)
-  return refusal === null ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? 'kdr diagnose' }
+  return refusal === null ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? kdr('diagnose') }
 }
 
 const describeUnreadableWorkload = (now: Survey): string => {
@@ -145,13 +146,13 @@ const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResol
   if (node === undefined && isBrokerWithoutNode(now, broker))
     return {
       blocked: `no node runs broker ${broker} any more, but topics still have replicas on it`,
-      hint: `if it will never come back: kdr recover multi-broker --gone ${broker}`,
+      hint: `if it will never come back: ${kdr('recover', 'multi-broker', '--gone', broker)}`,
     }
   if (node === undefined)
     return (
       explainIdlessNodes(now) ?? {
         unknown: `kdr cannot see which node runs broker ${broker}${describeUnreadableWorkload(now)}`,
-        hint: 'kdr doctor',
+        hint: kdr('doctor'),
       }
     )
   if (!node.uid.known) {

@@ -1,11 +1,12 @@
 // Decides once, for a recovery of several brokers, which are down, which survive, and which have no node any more.
 // kdr never touches the survivors, and every later step is about one of the dead brokers.
 import { compact } from '../../collections.ts'
-import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { adviseDoctor } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import {
   type Diagnosis,
   listPartitionRows,
@@ -36,7 +37,7 @@ export interface BrokerOutage {
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
 const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<BrokersByFate> => {
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
+  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
   const ids = now.brokers.value.map(({ id }) => id)
   const nonexistent = gone.filter((id) => !ids.includes(id))
   if (nonexistent.length > 0)
@@ -49,14 +50,14 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
   if (unreadable !== undefined)
     return {
       unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`,
-      hint: DOCTOR_HINT,
+      hint: adviseDoctor(),
     }
   const unmatched = listUnmatchedBrokerNodes(now)
   if (unmatched.length > 0)
     return (
       explainIdlessNodes(now) ?? {
         unknown: `kdr cannot tell which broker runs in ${joinTruncated(unmatched)}`,
-        hint: DOCTOR_HINT,
+        hint: adviseDoctor(),
       }
     )
   const dead = statuses.filter(({ status }) => status !== 'up').map(({ id }) => id)
@@ -74,7 +75,7 @@ export const resolveBrokerOutage = (
   diagnosis: Diagnosis,
   gone: readonly number[],
 ): StepResolution<BrokerOutage> => {
-  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
+  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: kdr('doctor') }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
   const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
@@ -84,7 +85,7 @@ export const resolveBrokerOutage = (
   return 'target' in failed ? { target: { dead: failed.target, survivors, gone, unrun } } : failed
 }
 
-const formatGoneCommand = (ids: readonly number[]): string => `kdr recover multi-broker --gone ${ids.join(',')}`
+const formatGoneCommand = (ids: readonly number[]): string => kdr('recover', 'multi-broker', '--gone', ids.join(','))
 
 /** Why this is not an outage of several brokers; null when it is one. */
 const explainNotMultiBroker = (

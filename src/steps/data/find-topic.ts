@@ -29,6 +29,7 @@ import { KdrError, onKdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { listKnownValues } from '../../model/known.ts'
 import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -53,13 +54,13 @@ export interface LiveTopic {
 
 /** The topic in a survey with partitions and contents; null: it does not exist. */
 export const findLiveTopic = ({ contents, partitions }: Survey, name: string): StepResolution<LiveTopic | null> => {
-  if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}`, hint: 'kdr diagnose' }
+  if (!contents.known) return { unknown: `${TOPICS_UNREADABLE}: ${contents.why}`, hint: kdr('diagnose') }
   const topic = contents.value.topics.get(name)
   if (topic === undefined) return { target: null }
   const extents = listKnownValues(topic.partitions)
   const row = partitions.known ? partitions.value.topic(name) : undefined
   if (extents.length < topic.partitions.length || !topic.overrides.known || row === undefined)
-    return { unknown: `the id, the offsets or the settings of ${name} could not be read`, hint: 'kdr diagnose' }
+    return { unknown: `the id, the offsets or the settings of ${name} could not be read`, hint: kdr('diagnose') }
   const { replicationFactor } = topic
   const configs = Object.fromEntries(topic.overrides.value)
   return {
@@ -182,7 +183,7 @@ const resolveIncident = async (
   if (KAFKA_STATE_TOPICS.has(topic))
     return {
       blocked: `${topic} is an internal topic of Kafka, which no backup has`,
-      hint: 'kdr recover offsets --group NAME',
+      hint: kdr('recover', 'offsets', '--group', 'NAME'),
     }
   const found = await retryWhileUnknown(
     world,
@@ -193,7 +194,7 @@ const resolveIncident = async (
   const { clusterId, missing } = await world.backup.topics([topic], signal)
   const hidden = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
   if (hidden !== undefined)
-    return { unknown: `kdr cannot tell whether ${topic} exists: ${hidden.error}`, hint: 'kdr doctor' }
+    return { unknown: `kdr cannot tell whether ${topic} exists: ${hidden.error}`, hint: kdr('doctor') }
   const foundAt = world.clock.now()
   const current = live && {
     id: live.shape.id,

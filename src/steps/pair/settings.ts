@@ -22,6 +22,7 @@ import {
   SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import { type AccessForecast, type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import type { SchemaRecord } from '../../model/schemas/records.ts'
@@ -196,7 +197,7 @@ export const verifyCopiedRights = ({ incoming: { target } }: PairMove, read: Sou
       if (removed.length === 0) return { target: { forecast, until: now.takenAt + wait, wait } }
       return {
         blocked: `${target.cluster} is active, but clients will lose their access there: ${removed.join('; ')}`,
-        hint: 'declare these users, then: kdr runs resume',
+        hint: `declare these users, then: ${kdr('runs', 'resume')}`,
       }
     },
     preview: ({ forecast }) => `check them after the next turn of ${forecast.operator}`,

@@ -25,6 +25,7 @@ import {
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
@@ -135,7 +136,7 @@ const explainSecondWriter = (now: Survey): string | null => {
   if (late.length > 0) return `${from.cluster} has got records after the cut, in ${joinTruncated(late)}`
   const isBack =
     !isPlanned && !isCancelling(now) && !getPairRecord(now).unfenced && judgeWriteAccess(now, 'source') === 'open'
-  return isBack ? `${from.cluster} is back without a fence; stop it, or run kdr failback ${settings.name}` : null
+  return isBack ? `${from.cluster} is back without a fence; stop it, or run ${kdr('failback', settings.name)}` : null
 }
 
 const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] => {
@@ -244,7 +245,7 @@ const listOpenItems = async (
   if (plan.value().task === 'cancel')
     return compact([
       !getPair(now).source.contents.known &&
-        `${from.cluster} does not answer, and its mirror may be stopped: kdr readiness`,
+        `${from.cluster} does not answer, and its mirror may be stopped: ${kdr('readiness')}`,
     ])
   const settings = await readSettings(world)
   const noMirror = explainNoOutgoingMirror(move, now)
@@ -265,11 +266,11 @@ const listOpenItems = async (
       `${joinTruncated(writers)} can write to BOTH CLUSTERS: name every application in pairs.${move.settings.name}.fence`,
     move.kind === 'failover' &&
       judgeWriteAccess(now, 'source') === 'down' &&
-      `${from.cluster} is not fenced when it starts: keep clients away until kdr failback runs`,
+      `${from.cluster} is not fenced when it starts: keep clients away until ${nameCommand('failback')} runs`,
     noMirror !== null && `no mirror copies the new records of ${to.cluster}: ${noMirror}`,
     noMirror === null &&
       !outgoing.heartbeat.known &&
-      `no heartbeat has shown yet that the mirror to ${from.cluster} copies: kdr readiness`,
+      `no heartbeat has shown yet that the mirror to ${from.cluster} copies: ${kdr('readiness')}`,
     incoming.route.policy === 'default' &&
       `consumers must read both ${toTargetTopic(incoming.route, 'TOPIC')} and TOPIC`,
     plan.value().leftOut.length > 0 &&
@@ -343,7 +344,7 @@ export const verifyWriteAcls = ({ incoming: { target } }: PairMove, readSettings
         blocked:
           `${target.cluster} is active, but kdr sees no ACL that lets ${joinTruncated(lockedOut)} write there, ` +
           `and had none to bring: ${origin}`,
-        hint: 'create the ACLs with kafka-acls, then: kdr runs resume',
+        hint: `create the ACLs with kafka-acls, then: ${kdr('runs', 'resume')}`,
       }
     }),
     summary: () => 'they have ACLs to write',

@@ -3,7 +3,7 @@
 
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
 import { compact, unique } from '../../collections.ts'
-import { DOCTOR_HINT } from '../../engine/approval.ts'
+import { adviseDoctor } from '../../engine/approval.ts'
 import {
   type ChoicePart,
   choose,
@@ -23,6 +23,7 @@ import {
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, listKnownValues, mapKnown, valueOr } from '../../model/known.ts'
 import {
   describeSchemaVersion,
@@ -170,7 +171,7 @@ const resolveRegistryIncident = async (
       blocked:
         `${onlyInMemory.length} schemas exist only in the memory of an instance, not in ${view.topic}: ` +
         `${describeSchemas(onlyInMemory)}; a restart would lose them`,
-      hint: 'kdr schemas export <file>, then run this again with --schemas <file>',
+      hint: `${kdr('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
     }
   const row = diagnoseRegistry(now)
   const missing = listMissingSchemas(view, safe)
@@ -191,7 +192,7 @@ const resolveRegistryIncident = async (
     }
   }
   if (row.holds === null && missing.length === 0)
-    return { unknown: `kdr cannot tell whether the registry fails: ${row.because}`, hint: DOCTOR_HINT }
+    return { unknown: `kdr cannot tell whether the registry fails: ${row.because}`, hint: adviseDoctor() }
   const lost =
     missing.length > 0
       ? `${missing.length} schemas of the manifest are missing (${describeSchemas(missing)})`
@@ -291,8 +292,8 @@ const resolveSchemaLoss = async (
     return {
       blocked: `${lost}; without a manifest kdr cannot restore them`,
       hint:
-        'if an instance still has them in its memory, run kdr schemas export <file>, ' +
-        'then run this again with --schemas <file>',
+        `if an instance still has them in its memory, run ${kdr('schemas', 'export', 'FILE')}, ` +
+        'then run this again with --schemas FILE',
     }
   const isEmpty = keys.length === 0 || (isImporting && listUnexpectedSchemas(safe, keys).length === 0)
   const canImport = isEmpty && valueOr(view.identities, []).some(({ isKarapace }) => !isKarapace)

@@ -31,7 +31,7 @@ import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -53,7 +53,7 @@ import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
 import type { TargetTrial } from './trial.ts'
 
 const formatShowCommand = ({ name, store }: RestoreOptions): string =>
-  `kdr backup show ${shellQuote(name)}${store === '' ? '' : ` --store ${shellQuote(store)}`}`
+  kdr('backup', 'show', name, ...(store === '' ? [] : ['--store', store]))
 
 export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
   decide<ChosenBackup>({
@@ -304,7 +304,7 @@ export const resolveRestorePlan = async (
   const chain = await open(world, signal)
   const now = await world.survey()
   const surveyed = rebuilt?.(now) ?? now.contents
-  if (!surveyed.known) return { unknown: `${TOPICS_UNREADABLE}: ${surveyed.why}`, hint: 'kdr diagnose' }
+  if (!surveyed.known) return { unknown: `${TOPICS_UNREADABLE}: ${surveyed.why}`, hint: kdr('diagnose') }
   const contents = surveyed.value
   const last = chain.archives.at(-1)
   if (last === undefined) return { blocked: `${options.name} is empty` }
@@ -316,12 +316,12 @@ export const resolveRestorePlan = async (
   if (unmatchedGlobs.length > 0)
     return {
       blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
-      hint: `${formatShowCommand(options)}; for a deleted topic: kdr recover topic NAME`,
+      hint: `${formatShowCommand(options)}; for a deleted topic: ${kdr('recover', 'topic', 'NAME')}`,
     }
   if (options.topics.length > 0 && chosen.length === 0)
     return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
   const unreadable = describeUnreadableTopic(contents, chosen)
-  if (unreadable !== null) return { unknown: unreadable, hint: 'kdr diagnose' }
+  if (unreadable !== null) return { unknown: unreadable, hint: kdr('diagnose') }
   const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
   const stored = indexStoredPartitions(chain, listSources(chosen))
   const inspection = { world, options, contents, signal }

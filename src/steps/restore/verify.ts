@@ -23,6 +23,7 @@ import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
@@ -100,7 +101,7 @@ const surveyUntilReadable = async (
   throw new KdrError(`the offsets or settings of ${nameUnreadable(last)} could not be read: kdr has compared nothing`, {
     code: 'not-compared',
     exit: 'unknown',
-    hint: 'run kdr diagnose; once the brokers answer, run the same command again: the loaded records stay',
+    hint: `run ${kdr('diagnose')}; once the brokers answer, run the same command again: the loaded records stay`,
   })
 }
 
@@ -352,7 +353,7 @@ const listUnrestoredMetadata = (
     ...listUnrestored(metadata, now),
     schemas && {
       what: 'schemas',
-      why: 'restore them with kdr recover schema-registry --backup NAME',
+      why: `restore them with ${kdr('recover', 'schema-registry', '--backup', 'NAME')}`,
     },
   ])
 }

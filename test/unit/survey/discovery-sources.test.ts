@@ -138,7 +138,7 @@ describe('brokers', () => {
       id: UNKNOWN_VALUE,
       addresses: [],
       state: asKnown('stopped' as const),
-      waiting: asKnown({ reason: 'ScaledDown', message: '' }),
+      waiting: asKnown({ reason: 'ScaledDown' as const, message: '' }),
     }
     const all = pods('kafka-1')
     if (!all.known) throw new Error('no members')

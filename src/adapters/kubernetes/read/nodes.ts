@@ -274,7 +274,10 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
   if (lost.length === 0 || entry.pod === null || node.state.value === 'running') return node
   const [stranded] = listStrandedVolumes(node)
   const where = stranded === undefined ? '' : ` is on Kubernetes node ${stranded.node}, which`
-  const waiting = { reason: 'VolumeLost', message: `the volume of claim ${lost.join(', ')}${where} no longer exists` }
+  const waiting = {
+    reason: 'VolumeLost' as const,
+    message: `the volume of claim ${lost.join(', ')}${where} no longer exists`,
+  }
   return { ...node, state: known('stopped', node.state.by), waiting: known(waiting, 'PersistentVolumeClaims') }
 }
 

@@ -175,7 +175,7 @@ const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, 
     first.firstTimestamp ?? first.eventTime ?? first.metadata.creationTimestamp ?? first.lastTimestamp ?? now,
   ).getTime()
   return {
-    reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : ATTACH_FAILED_REASON,
+    reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : asWaitingCode(ATTACH_FAILED_REASON),
     message: warning.message ?? ATTACH_FAILED_REASON,
   }
 }

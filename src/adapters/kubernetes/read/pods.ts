@@ -208,7 +208,8 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
           message: `${waiting.message ?? waiting.reason}${formatLastRun(status?.lastState?.terminated)}`,
         }
   const { phase, reason, message } = pod.status ?? {}
-  const failed = phase === 'Failed' && reason !== undefined ? { reason, message: message ?? reason } : null
+  const failed =
+    phase === 'Failed' && reason !== undefined ? { reason: asWaitingCode(reason), message: message ?? reason } : null
   return describeTermination(pod) ?? findStuckInitContainer(pod) ?? own ?? failed
 }
 

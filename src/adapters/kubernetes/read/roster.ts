@@ -407,7 +407,7 @@ const listScaledDownRegistry = (
     present.some((entry) => entry.deployment?.metadata?.uid === metadata?.uid)
   )
     return []
-  const absent = { reason: 'ScaledDown', message: `Deployment ${name} has 0 replicas` }
+  const absent = { reason: 'ScaledDown' as const, message: `Deployment ${name} has 0 replicas` }
   return [
     { name, roles, pod: null, container: getTemplateContainer(deployment), statefulSet: null, deployment, absent },
   ]

@@ -2,7 +2,7 @@
 import { resolve } from 'node:path'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { replayZooKeeperFiles } from '../../../model/zookeeper-data.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import type { InvocationOf } from '../../invocation.ts'
@@ -57,9 +57,7 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
   if (name !== undefined && entry.subject !== 'topic')
     throw usageError(
       `${entry.id} takes no name, but got ${name}`,
-      entry.subject === 'group'
-        ? `kdr recover ${entry.id} --group ${shellQuote(name)}`
-        : `kdr recover ${entry.id} --help`,
+      entry.subject === 'group' ? kdr('recover', entry.id, '--group', name) : kdr('recover', entry.id, '--help'),
     )
   const data = entry.subject && {
     data: (await import('../../run/data-recovery.ts')).buildDataOptions(invocation, entry),

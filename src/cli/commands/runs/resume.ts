@@ -6,7 +6,7 @@ import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.
 import { compact } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, onCode, usageError } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import {
@@ -103,11 +103,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   const resumed = await findRunToResume(invocation)
   const { past, history } = resumed
   if (past.copyOf !== null)
-    throw usageError(
-      `${past.run} is a copy of run ${past.copyOf}`,
-      `kdr runs resume ${shellQuote(past.copyOf)}`,
-      'not-resumable',
-    )
+    throw usageError(`${past.run} is a copy of run ${past.copyOf}`, kdr('runs', 'resume', past.copyOf), 'not-resumable')
   if (past.started?.platform === 'store') {
     const { started } = past
     const what =
@@ -123,7 +119,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   if (past.started?.scenario === VERIFY_RUNBOOK_ID)
     throw usageError(
       `run ${past.run} is a verification; kdr cannot resume it`,
-      'kdr verify begins a new one',
+      `${kdr('verify')} begins a new one`,
       'not-resumable',
     )
   if (past.started?.platform === 'simulated')

@@ -7,6 +7,7 @@ import type { JournalLine } from '../../../engine/journal.ts'
 import { readRunEnd } from '../../../engine/old-journals.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../../report/history.ts'
@@ -239,7 +240,8 @@ const showRun = async (
   const following = invocation.options.follow === true
   const { store } = await readHistory()
   const chosen = args[0] === undefined ? chooseLatestRun(store) : resolveRunId(store, args[0])
-  if (chosen === undefined) throw usageError('there are no runs yet', 'kdr diagnose, then kdr recover', 'run-not-found')
+  if (chosen === undefined)
+    throw usageError('there are no runs yet', `${kdr('diagnose')}, then ${kdr('recover', 'SCENARIO')}`, 'run-not-found')
   const summary = readRunSummary(store, chosen)
   if (terminal.format === 'ndjson') for (const line of summary.lines) terminal.json(line)
   else if (terminal.format === 'json')

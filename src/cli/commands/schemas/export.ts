@@ -5,6 +5,7 @@ import { resolve } from 'node:path'
 import { serializeSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { SchemaManifest } from '../../../model/schema-registry.ts'
 import { seconds } from '../../../units.ts'
@@ -37,7 +38,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       throw new KdrError(`kdr could not see the Schema Registry: ${survey.registry.why}`, {
         code: 'nothing-seen',
         exit: 'unknown',
-        hint: 'kdr doctor',
+        hint: kdr('doctor'),
       })
     const view = survey.registry.value
     if (view === null)

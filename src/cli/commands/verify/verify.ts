@@ -13,7 +13,6 @@ import { executeRun } from '../../../engine/runner.ts'
 import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { computeOverallGrade } from '../../../judgement/findings.ts'
 import { withChecksum } from '../../../model/checksum.ts'
-import { shellQuote } from '../../../model/escaping.ts'
 import { toPlainWord } from '../../../model/evidence.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
@@ -119,7 +118,7 @@ export const readVerifyBaseline = (env: Invocation['env'], target: TargetIdentit
     )
     return { load: { at: parseInstant(takenAt), bytesPerSecond, p99: p99Millis }, schemas, connectors }
   } catch (cause) {
-    const hint = 'delete the file, then keep a new baseline: kdr verify --save-baseline'
+    const hint = `delete the file, then keep a new baseline: ${kdr('verify', '--save-baseline')}`
     throw new KdrError(`the baseline ${path} cannot be read: ${errorMessage(cause)}`, {
       code: 'bad-baseline',
       exit: 'corrupt',
@@ -232,7 +231,7 @@ const createReadOnlyLock = (lock: RunLock, invocation: Invocation, actor: LocalS
       throw new KdrError(`run ${found.holder.run} works on ${target.cluster}`, {
         code: 'locked',
         exit: 'locked',
-        hint: `wait for it: kdr runs show ${shellQuote(found.holder.run)} --follow`,
+        hint: `wait for it: ${kdr('runs', 'show', found.holder.run, '--follow')}`,
       })
     return { holder: { ...actor, run, processStart: '', since: 0, fence: 0 }, check: () => {}, release: async () => {} }
   },
@@ -371,10 +370,10 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
   if (invocation.options.saveBaseline && !parts.includes('performance'))
     throw usageError(
       '--save-baseline needs the performance part',
-      'kdr verify --save-baseline, or kdr verify performance --save-baseline',
+      `${kdr('verify', '--save-baseline')}, or ${kdr('verify', 'performance', '--save-baseline')}`,
     )
   if (invocation.options.schemas !== undefined && !parts.includes('system'))
-    throw usageError('--schemas needs the system part', 'kdr verify system --schemas <file>')
+    throw usageError('--schemas needs the system part', kdr('verify', 'system', '--schemas', 'FILE'))
   return withWorld(invocation, 'write', async (world) => {
     const verify = await createVerifier(invocation, world, parts)
     if (interval !== null)

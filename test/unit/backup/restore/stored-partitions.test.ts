@@ -91,7 +91,11 @@ describe('a partition of a chain', () => {
 })
 
 describe('a partition with records that expired before a backup read them', () => {
-  const gap = (from: number, to: number, why = GAP_REASONS.expired) => ({ from: String(from), to: String(to), why })
+  const gap = (from: number, to: number, why: string = GAP_REASONS.expired) => ({
+    from: String(from),
+    to: String(to),
+    why,
+  })
   const stored = { first: 10n, records: 30, dense: true }
 
   it.each([

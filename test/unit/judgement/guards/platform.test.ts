@@ -29,7 +29,7 @@ const argo: ManagingTool = {
   pause: 'argocd app set kafka --sync-policy none',
 }
 const with2 = (change: Partial<ClusterNode>) => changeNode(makeHealthySurvey(), 'kafka2', change)
-const scaledDown = { reason: 'ScaledDown', message: 'the StatefulSet wants 2 replicas' }
+const scaledDown = { reason: 'ScaledDown' as const, message: 'the StatefulSet wants 2 replicas' }
 const at = { broker: 2 }
 
 describe('OWNER', () => {
@@ -101,7 +101,7 @@ describe('RETURN', () => {
     })
   })
   it('refuses while an earlier ordinal holds it up, unless they start side by side', () => {
-    const waits = { waiting: asKnown({ reason: 'NotReady', message: 'its probe fails' }) }
+    const waits = { waiting: asKnown({ reason: 'CrashLoopBackOff' as const, message: 'its probe fails' }) }
     expect(check({}, waits)).toMatchObject({ because: expect.stringContaining('kafka-0') })
     expect(check({ workload: asKnown({ ...set, ordered: false }) }, waits)).toBeNull()
   })

@@ -29,7 +29,7 @@ const GONE: Partial<ClusterNode> = {
 const claim = (name: string, role: 'zookeeper' | 'controller'): ClusterNode =>
   makeNode(name, [role], 0, {
     ...GONE,
-    waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has 3 replicas' }),
+    waiting: asKnown({ reason: 'ScaledDown' as const, message: 'StatefulSet has 3 replicas' }),
   })
 
 /** Two more than run, of a set that once had five. */
@@ -116,7 +116,7 @@ describe('a quorum that is lost, with claims of an old scale-down', () => {
   /** `replicas` of the three still have a pod; no controller says who votes. */
   const lost = (voters: string, replicas = 3): Survey => {
     const now = changeQuorum(shrunk('kraft'), { quorum: asKnown(false), voters: UNKNOWN_VALUE })
-    const away = { ...GONE, waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has fewer' }) }
+    const away = { ...GONE, waiting: asKnown({ reason: 'ScaledDown' as const, message: 'StatefulSet has fewer' }) }
     const names = ['ctl1', 'ctl2', 'ctl3', 'old-3', 'old-4']
     return names.reduce(
       (survey, name, at) => changeNode(survey, name, { ...files(voters), workload, ...(at >= replicas ? away : {}) }),

@@ -1,5 +1,6 @@
 // One table of exit codes and one error type: an error is translated once at an adapter's border and
 // printed once at the edge, saying what happened, to what, and what to do next.
+import type { ErrorCode, ForeignErrorCode } from './error-codes.ts'
 
 /** Exit codes of every command; `kdr help exit-codes` prints this table. */
 export const EXIT_CODES = {
@@ -27,7 +28,7 @@ export type ExitName = keyof typeof EXIT_CODES
 
 export interface KdrErrorOptions {
   /** Stable, machine-readable, kebab-case: `lab-not-found`, `broker-unreachable`. */
-  readonly code: string
+  readonly code: ErrorCode
   readonly exit?: ExitName
   /** What to do next, imperative. */
   readonly hint?: string
@@ -41,7 +42,7 @@ export interface KdrErrorOptions {
 /** An expected failure: what happened, to what; `hint` says what to do next. */
 export class KdrError extends Error {
   override readonly name = 'KdrError'
-  readonly code: string
+  readonly code: ErrorCode
   readonly exit: ExitName
   readonly hint: string | undefined
   readonly file: string | undefined
@@ -69,7 +70,7 @@ export class TransientError extends KdrError {
 }
 
 /** A mistake in the command line or in a file that the operator wrote: kdr has touched nothing, exit 2. */
-export const usageError = (message: string, hint: string, code = 'usage'): KdrError =>
+export const usageError = (message: string, hint: string, code: ErrorCode = 'usage'): KdrError =>
   new KdrError(message, { code, exit: 'usage', hint })
 
 /** The message of any thrown value, without its stack. */
@@ -84,7 +85,7 @@ export const errorLines = (error: unknown): readonly string[] =>
 export const errorCode = (error: unknown): string | undefined =>
   error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined
 
-export const hasCode = (error: unknown, ...codes: readonly string[]): boolean =>
+export const hasCode = (error: unknown, ...codes: readonly (ErrorCode | ForeignErrorCode)[]): boolean =>
   codes.some((code) => code === errorCode(error))
 
 /**
@@ -92,7 +93,7 @@ export const hasCode = (error: unknown, ...codes: readonly string[]): boolean =>
  * `read().catch(onCode(null, 'ENOENT'))`
  */
 export const onCode =
-  <T>(fallback: T, ...codes: readonly string[]) =>
+  <T>(fallback: T, ...codes: readonly (ErrorCode | ForeignErrorCode)[]) =>
   (error: unknown): T => {
     if (hasCode(error, ...codes)) return fallback
     throw error

@@ -56,11 +56,11 @@ export interface CommandModule {
 /** The cluster as the command names it, before kdr has looked it up. */
 export const readRequestedCluster = ({ globals, options }: Invocation): CommandSelection['cluster'] => {
   const { cluster: name, config } = globals
-  const given: Readonly<Record<string, string | readonly string[] | undefined>> = { ...options, cluster: name }
+  const given: Readonly<Record<string, unknown>> = { ...options, cluster: name }
   const flags = ['--cluster', ...Object.keys(CLUSTER_FLAGS)].flatMap((syntax) => {
     const [flag = ''] = syntax.split(' ')
     const value = given[flag.slice(2).replace(/-(\w)/g, (_, letter: string) => letter.toUpperCase())]
-    return [value || []].flat().flatMap((each) => [flag, each])
+    return value ? [flag, String(value)] : []
   })
   return { name, config, flags }
 }

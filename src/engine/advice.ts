@@ -8,7 +8,7 @@ import type { RunContext } from './context.ts'
 import type { RehearsalDeps } from './interaction.ts'
 import type { JudgedRun } from './verdict.ts'
 
-type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'diagnose' | 'interrupt'>
+type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'observe' | 'diagnose' | 'interrupt'>
 
 const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): string | null => {
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
@@ -35,13 +35,10 @@ const canAskDiagnosis = ({ scenario, interrupt }: AdviceDeps): boolean =>
 const namesRepair = (hint: string | null): boolean => hint !== null && hint !== kdr('diagnose')
 
 /** For a run or a dry run that has changed nothing. `hint` is that of the step that refused. */
-export const adviseAfterRefusal = async (
-  deps: AdviceDeps,
-  world: Pick<RunContext['world'], 'survey'>,
-  hint: string | null,
-): Promise<string | null> => {
+export const adviseAfterRefusal = async (deps: AdviceDeps, hint: string | null): Promise<string | null> => {
   if (!canAskDiagnosis(deps)) return hint
-  const now = await world.survey(DIAGNOSIS_ASPECTS).catch(() => null)
+  // Like `kdr diagnose`, it builds on no earlier survey.
+  const now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal).catch(() => null)
   if (now === null) return hint ?? kdr('diagnose')
   const { command, isThisRun, byHand } = askDiagnosis(deps, now)
   if (command !== null && !isThisRun) return command
@@ -53,7 +50,7 @@ export const adviseAfterRefusal = async (
 export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<string | null> => {
   const { deps, world, failure, surveyMemory } = context
   const isSecondFailure = failure?.isSecondFailure === true
-  if (end.outcome === 'refused' && !isSecondFailure) return adviseAfterRefusal(deps, world, end.hint)
+  if (end.outcome === 'refused' && !isSecondFailure) return adviseAfterRefusal(deps, end.hint)
   const fallback = end.hint ?? adviseResume(context, end)
   if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || namesRepair(end.hint)) return fallback
   const isRecovered = end.exit === 'ok' || end.exit === 'breached' || isIncomplete(end.verdict)

@@ -116,7 +116,7 @@ export const rehearse = async <Options>(
   const { outcome, exit, message: why, hint: own, verdict } = judgeRehearsal(rehearsal)
   // After an assumed failure, the diagnosis would name the recovery of nodes that are healthy.
   const hint =
-    deps.isDryRun && outcome === 'refused' && !deps.assumesFailure ? await adviseAfterRefusal(deps, live, own) : own
+    deps.isDryRun && outcome === 'refused' && !deps.assumesFailure ? await adviseAfterRefusal(deps, own) : own
   if (deps.isDryRun) showSummary(rehearsal)
   show({
     type: 'run.finished',

@@ -1,6 +1,7 @@
 // Unknown is never success: every observation is either known or unknown, and has its source.
 
 import { omitUndefined } from '../collections.ts'
+import type { ErrorCode } from '../error-codes.ts'
 import { errorMessage, hasCode } from '../errors.ts'
 
 /** The source of an observation: `Metadata from 127.0.0.1:19101`, `process table`, `projected`. */
@@ -36,7 +37,7 @@ export const isUnknownBecause = (observed: Known<unknown>, code: UnknownCode): b
   !observed.known && observed.code === code
 
 /** Kafka's answers to a request that it does not take from this client. */
-const REFUSAL_CODES = [
+const REFUSAL_CODES: readonly ErrorCode[] = [
   'kafka-cluster-authorization-failed',
   'kafka-invalid-request',
   'kafka-unsupported-version',

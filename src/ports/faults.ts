@@ -1,4 +1,6 @@
 // Breaks a disposable cluster on purpose: the table of all faults, and the port that injects them. For labs only.
+
+import type { ErrorCode } from '../error-codes.ts'
 import { KdrError } from '../errors.ts'
 import type { NodeRole, NodeState, PlatformKind } from '../model/node.ts'
 
@@ -210,7 +212,7 @@ export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulate
 }
 
 /** This cluster cannot have the fault, or not now: nothing was broken. */
-export const impossibleFaultError = (message: string, code: string): KdrError =>
+export const impossibleFaultError = (message: string, code: ErrorCode): KdrError =>
   new KdrError(message, { code, exit: 'usage' })
 
 /** What a fault hits. Without a choice, the lab takes a broker, its sample topic, or its first stopped group. */

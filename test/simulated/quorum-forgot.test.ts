@@ -79,7 +79,8 @@ describe('a quorum that forgot', () => {
   })
 
   it('is unknown, and no broker may stop or start, if kdr cannot read that log', async () => {
-    const controllerMetadata = () => Promise.reject(new KdrError('CLUSTER_AUTHORIZATION_FAILED', { code: 'refused' }))
+    const controllerMetadata = () =>
+      Promise.reject(new KdrError('CLUSTER_AUTHORIZATION_FAILED', { code: 'kafka-cluster-authorization-failed' }))
     const now = await survey(await forgot('kraft', minutes(30)), { controllerMetadata })
     expect(diagnoseCluster(now)).toMatchObject({
       verdict: 'unknown',

@@ -22,14 +22,15 @@ const LAYERS = [
   'model',
   'collections',
   'errors',
+  'error-codes',
   'units',
   'version',
 ]
 /** Beside them: what these import besides themselves. */
 const BESIDE: Readonly<Record<string, readonly string[]>> = {
-  config: ['model', 'collections', 'errors', 'units'],
-  adapters: ['ports', 'model', 'collections', 'errors', 'units', 'version'],
-  lab: ['adapters', 'ports', 'model', 'collections', 'errors', 'units'],
+  config: ['model', 'collections', 'errors', 'error-codes', 'units'],
+  adapters: ['ports', 'model', 'collections', 'errors', 'error-codes', 'units', 'version'],
+  lab: ['adapters', 'ports', 'model', 'collections', 'errors', 'error-codes', 'units'],
 }
 /** Only the wiring of the command line knows adapters and labs; it shares the types of the command line. */
 const ALSO: Readonly<Record<string, readonly string[]>> = {

@@ -20,9 +20,9 @@ export interface AzureStoreOptions extends BucketOptions {
 }
 
 const LOGIN_HINT = 'run az login, run with a workload or managed identity, or set AZURE_STORAGE_KEY'
-const LOCKED = { code: 'object-locked', hint: 'prune it after that time' }
+const LOCKED = { code: 'object-locked' as const, hint: 'prune it after that time' }
 const ARCHIVED = {
-  code: 'object-archived',
+  code: 'object-archived' as const,
   hint: 'rehydrate it first (az storage blob set-tier), and exclude backups from the lifecycle rule that archived it',
 }
 

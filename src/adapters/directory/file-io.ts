@@ -6,6 +6,7 @@ import { constants } from 'node:fs'
 import { type FileHandle, link, lstat, open, rename, writeFile } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { errorCode, errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import { type ByteRange, type ChunkSource, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { retry } from '../../ports/retry.ts'
@@ -20,11 +21,11 @@ const DENIED_HINTS: Readonly<Record<string, string>> = {
   EROFS: 'its file system is mounted read-only: remount it writable, or choose another --store',
 }
 
-const DISK_FULL_HINTS: Readonly<Record<string, string>> = {
-  ENOSPC: 'free some space (kdr backup prune), or choose another --store',
+const listDiskFullHints = (): Readonly<Record<string, string>> => ({
+  ENOSPC: `free some space (${kdr('backup', 'prune')}), or choose another --store`,
   EDQUOT: "this user's quota is used up: ask for a larger one, or choose another --store",
   EFBIG: 'files cannot become that large here (ulimit -f, or a limit of the file system): choose another --store',
-}
+})
 
 export const noSuchFolderError = (path: string, why = 'there is no such folder'): KdrError =>
   new KdrError(`no backup store at ${path}: ${why}`, {
@@ -43,8 +44,8 @@ export const onFileError =
     const message = `cannot ${action} ${path}: ${errorMessage(error)}`
     if (DENIED_HINTS[code] !== undefined)
       throw new KdrError(message, { code: 'store-denied', cause: error, hint: DENIED_HINTS[code] })
-    if (DISK_FULL_HINTS[code] !== undefined)
-      throw new KdrError(message, { code: 'store-full', cause: error, hint: DISK_FULL_HINTS[code] })
+    const hint = listDiskFullHints()[code]
+    if (hint !== undefined) throw new KdrError(message, { code: 'store-full', cause: error, hint })
     throw new KdrError(message, { code: 'store-failed', cause: error })
   }
 
@@ -71,7 +72,7 @@ const READ_CHUNK_BYTES = MIB
 const truncatedFileError = (path: string, end: number): KdrError =>
   new KdrError(`${path} ends before byte ${end}`, {
     code: 'store-failed',
-    hint: 'the file was cut: kdr backup verify shows what is left',
+    hint: `the file was cut: ${kdr('backup', 'verify', 'NAME')} shows what is left`,
   })
 
 /** Reads exactly these bytes. Throws `store-failed` where the file ends before. */

@@ -6,6 +6,7 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import type Docker from 'dockerode'
+import type { ForeignErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { Instant } from '../../units.ts'
@@ -92,8 +93,8 @@ export const onEngineStatus = (status: number) => (error: unknown) => {
   throw error
 }
 
-const FORBIDDEN_CODES = ['EACCES', 'EPERM']
-const UNREACHABLE_CODES = [
+const FORBIDDEN_CODES: readonly ForeignErrorCode[] = ['EACCES', 'EPERM']
+const UNREACHABLE_CODES: readonly ForeignErrorCode[] = [
   'ECONNREFUSED',
   'ENOENT',
   'ENOTFOUND',

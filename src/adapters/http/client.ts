@@ -8,6 +8,9 @@ import type { ServiceProbe } from '../../ports/services.ts'
 import { formatDuration, MIB, type Millis } from '../../units.ts'
 import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames } from '../system/tls.ts'
 
+/** Begins the codes of its errors. */
+type HttpService = 'connect' | 'prometheus' | 'registry' | 'service'
+
 export interface HttpConnection {
   readonly dial: (host: string, port: number) => Duplex
   /** PEM; null: the system's authorities. */
@@ -66,7 +69,7 @@ const buildHeaders = (
 const readResponse = (
   url: URL,
   response: IncomingMessage,
-  name: string,
+  name: HttpService,
   resetTimeout: () => void,
 ): Promise<HttpResponse> =>
   new Promise((resolve, reject) => {
@@ -94,7 +97,7 @@ const SERVICE_TLS_NAMES: TlsSettingNames = {
   cert: 'another URL: kdr shows a client certificate only to Kafka and ZooKeeper',
 }
 
-const toConnectionError = (url: URL, name: string, cause: unknown): KdrError => {
+const toConnectionError = (url: URL, name: HttpService, cause: unknown): KdrError => {
   if (cause instanceof KdrError) return cause
   // Only this proves that no program listens. An unknown name or a missing route says nothing about the service.
   const refused = `${errorCode(cause)} ${errorMessage(cause)}`.includes('ECONNREFUSED')
@@ -112,7 +115,7 @@ const toConnectionError = (url: URL, name: string, cause: unknown): KdrError => 
  * Throws the signal's reason once it is aborted.
  */
 export const sendHttpRequest = (
-  name: string,
+  name: HttpService,
   baseUrl: string,
   outgoing: HttpRequest,
   connection: HttpConnection,

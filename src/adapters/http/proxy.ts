@@ -10,6 +10,7 @@ import {
 import { Agent as HttpsAgent, type RequestOptions, request as secure } from 'node:https'
 import { BlockList, isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, KdrError, TransientError } from '../../errors.ts'
 import { formatHostPort } from '../../model/connection.ts'
 import type { Millis } from '../../units.ts'
@@ -59,13 +60,16 @@ export const resolveProxyUrl = (server: string, env: ProgramEnv): string | null 
 const PROXY_ERROR_CODE = 'EPROXY'
 const PROXY_TIMEOUT_MS: Millis = 8000
 
+/** The proxy has failed, not the server behind it. */
+export class ProxyError extends Error {}
+
 /** Names only the proxy's host: its URL may have a password. A network error keeps its code. */
 const toProxyError = (proxy: URL, cause: Error): Error => {
   const [, status] = /^Bad response: (\d+)/.exec(cause.message) ?? []
   const why = status === undefined ? `cannot be reached: ${cause.message}` : `answered ${status}`
   const isTransient = status === undefined || isTransientStatus(Number(status))
   const code = errorCode(cause) ?? (isTransient ? 'ETIMEDOUT' : PROXY_ERROR_CODE)
-  return Object.assign(new Error(`the proxy ${proxy.host} ${why}`), { code })
+  return Object.assign(new ProxyError(`the proxy ${proxy.host} ${why}`), { code })
 }
 
 type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
@@ -87,7 +91,7 @@ export const openProxyAgents = async (
       if (url === null) return connectDirectly(target, done)
       if (!URL.canParse(url) || !/^https?:/i.test(url)) {
         const message = `${scheme.toUpperCase()}_PROXY is no address such as http://proxy:3128`
-        return void done(Object.assign(new Error(message), { code: PROXY_ERROR_CODE }))
+        return void done(Object.assign(new ProxyError(message), { code: PROXY_ERROR_CODE }))
       }
       const proxy = new URL(url)
       const tunnel = new (scheme === 'https' ? HttpsProxyAgent : HttpProxyAgent)({ ...options, proxy })
@@ -112,7 +116,7 @@ interface HttpPostOptions {
   readonly env: ProgramEnv
   readonly signal: AbortSignal
   /** The error code for all failures. */
-  readonly code: string
+  readonly code: ErrorCode
 }
 
 /** No such service answers with more. */
@@ -178,13 +182,13 @@ export const requestViaProxy = async (
   })
 }
 
-/** The text of an answer with 2xx. Also throws a `TransientError` for 408, 429 and 5xx. */
+/** The text of an answer with 2xx. Throws a `TransientError` for 408, 429 and 5xx, else an error with `status`. */
 export const postViaProxy = async (request: HttpPostRequest, options: HttpPostOptions): Promise<string> => {
   const { status, headers, text } = await requestViaProxy({ ...request, method: 'POST' }, options)
   if (status >= 200 && status < 300) return text
   const excerpt = text.trim().slice(0, 300)
   const message = `${new URL(request.url).host} answered ${status}${excerpt === '' ? '' : `: ${excerpt}`}`
   const { code } = options
-  if (!isTransientStatus(status)) throw new KdrError(message, { code })
+  if (!isTransientStatus(status)) throw Object.assign(new KdrError(message, { code }), { status })
   throw new TransientError(message, { code, retryAfter: parseRetryAfter(headers) })
 }

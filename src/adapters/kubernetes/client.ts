@@ -22,6 +22,7 @@ import {
   ServerConfiguration,
 } from '@kubernetes/client-node'
 import { omitUndefined, pick } from '../../collections.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -94,7 +95,7 @@ export const getKubeStatusBody = (error: unknown): Readonly<Record<string, unkno
   }
 }
 
-const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = {
+const ERROR_CODE_BY_STATUS: Readonly<Record<number, ErrorCode>> = {
   401: 'forbidden',
   403: 'forbidden',
   404: 'not-found',

@@ -4,6 +4,7 @@ import type { RequestOptions } from 'node:https'
 import path from 'node:path'
 import { ApiException, KubeConfig, type User } from '@kubernetes/client-node'
 import { parse } from 'yaml'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { Millis } from '../../units.ts'
 import { resolveProxyUrl } from '../http/proxy.ts'
@@ -257,7 +258,7 @@ interface KubeconfigFile {
   readonly tokenFiles: ReadonlyMap<string, string>
 }
 
-const kubeconfigError = (message: string, code: string, hint: string, cause?: unknown): KdrError =>
+const kubeconfigError = (message: string, code: ErrorCode, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code, exit: 'usage', hint, cause })
 
 const readKubeconfigFile = (file: string): KubeconfigFile => {

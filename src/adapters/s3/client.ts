@@ -6,11 +6,12 @@ import type { Readable } from 'node:stream'
 import type { HeadObjectCommandOutput, S3Client } from '@aws-sdk/client-s3'
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import type { ByteRange } from '../../ports/backup-store.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
-import { openProxyAgents } from '../http/proxy.ts'
+import { openProxyAgents, ProxyError } from '../http/proxy.ts'
 import {
   type BucketLocation,
   type BucketOptions,
@@ -94,7 +95,7 @@ const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknow
     cause,
   })
 
-const classifyError = (error: unknown): { readonly code: string; readonly hint?: string } => {
+const classifyError = (error: unknown): { readonly code: ErrorCode; readonly hint?: string } => {
   const [name, status] = [getErrorName(error), getS3Status(error)]
   if (name === 'InvalidObjectState') return { code: 'object-archived', hint: ARCHIVED_HINT }
   // Ceph answers 403 at its quota.
@@ -104,7 +105,7 @@ const classifyError = (error: unknown): { readonly code: string; readonly hint?:
   if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
-  if (status === 0 && /^the proxy |^HTTPS?_PROXY /.test(errorMessage(error)))
+  if (status === 0 && error instanceof ProxyError)
     return { code: 'store-unreachable', hint: 'check HTTPS_PROXY and its login, or add the store to NO_PROXY' }
   if (status === 0 && isNetworkError(error)) return { code: 'store-unreachable', hint: UNREACHABLE_STORE_HINT }
   return {

@@ -103,7 +103,7 @@ const getSettingPath = (kind: 'config' | 'mode', subject: string | null): string
  * own.
  */
 const onNotFound = <T>(fallback: T, ...codes: readonly number[]) =>
-  onCode(fallback, ...codes.map((code) => `registry-${code}`))
+  onCode(fallback, ...codes.map((code) => `registry-${code}` as const))
 
 const toRequestBody = ({ type, schema, references }: SchemaText): Record<string, unknown> => ({
   schema,

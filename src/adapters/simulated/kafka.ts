@@ -1,6 +1,7 @@
 // The Kafka ports over the simulated cluster: Metadata, the quorum, configurations, elections, and probes on kdr's own
 // topics. Metadata keeps its old answers while the cluster has no quorum.
 import { compact, pick } from '../../collections.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
@@ -276,7 +277,7 @@ const describeProducers = async (
 const connectToAllBrokers = async (
   cluster: SimCluster,
   what: string,
-  code: string,
+  code: ErrorCode,
   signal: AbortSignal,
 ): Promise<void> => {
   const [problem] = compact(await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal))))

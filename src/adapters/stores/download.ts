@@ -2,6 +2,7 @@
 // the rest, and makes sure that it is still the same object.
 import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import { copyIntoShared } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { ByteRange } from '../../ports/backup-store.ts'
@@ -18,7 +19,12 @@ const downloadError = ({ location }: Bucket, name: string, why: string, hint?: s
   new KdrError(`${name} in ${location.where} ${why}`, { code: 'store-failed', ...omitUndefined({ hint }) })
 
 export const truncatedObjectError = (bucket: Bucket, name: string, end: number): KdrError =>
-  downloadError(bucket, name, `ends before byte ${end}`, 'the object was cut: kdr backup verify shows what is left')
+  downloadError(
+    bucket,
+    name,
+    `ends before byte ${end}`,
+    `the object was cut: ${kdr('backup', 'verify', 'NAME')} shows what is left`,
+  )
 
 const brokenAnswerError = ({ location: { where, server } }: Bucket, name: string, error: unknown): KdrError =>
   new KdrError(`cannot read ${name} in ${where}: ${server} cut its answer short (${errorMessage(error)})`, {

@@ -3,7 +3,7 @@
 // itself: locks and incomplete files.
 import { createHash } from 'node:crypto'
 import { KdrError, TransientError } from '../../errors.ts'
-import { shellQuote } from '../../model/escaping.ts'
+import { kdr, nameCommand } from '../../model/kdr-command.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStoreWriter, ByteRange } from '../../ports/backup-store.ts'
 import { retry } from '../../ports/retry.ts'
@@ -28,7 +28,7 @@ export const requireObjectName = (name: string): string => {
   throw new KdrError(`${JSON.stringify(name)} cannot be the name of an object in a backup store`, {
     code: 'bad-object-name',
     exit: 'usage',
-    hint: 'use the name as kdr backup list shows it',
+    hint: `use the name as ${nameCommand('backup list')} shows it`,
   })
 }
 
@@ -52,7 +52,7 @@ export const noSuchObjectError = (where: string, name: string): KdrError =>
   new KdrError(`there is no ${name} in ${where}`, {
     code: 'no-such-object',
     exit: 'noSuchStore',
-    hint: `kdr backup list --store ${shellQuote(where)}`,
+    hint: kdr('backup', 'list', '--store', where),
   })
 
 export const objectExistsError = (what: string): KdrError =>

@@ -4,6 +4,7 @@ import { setMaxListeners } from 'node:events'
 import { type ClientRequest, Agent as HttpAgent } from 'node:http'
 import { Agent as HttpsAgent } from 'node:https'
 import { omitUndefined } from '../../collections.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { type ExitName, errorMessage, KdrError } from '../../errors.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { retry } from '../../ports/retry.ts'
@@ -54,12 +55,12 @@ export interface RequestFailure {
   /** 0: the server has not answered. */
   readonly status: number
   /** Left out: the status decides. */
-  readonly code?: string
+  readonly code?: ErrorCode
   readonly hint?: string
 }
 
 /** `beyond-end` never leaves the adapter. */
-const CODES_BY_STATUS: Readonly<Record<number, string>> = {
+const CODES_BY_STATUS: Readonly<Record<number, ErrorCode>> = {
   0: 'store-unreachable',
   404: 'no-such-object',
   412: 'object-exists',

@@ -4,10 +4,18 @@ import { randomBytes } from 'node:crypto'
 import { constants, readFileSync } from 'node:fs'
 import { copyFile, link, open, readFile, rename, unlink } from 'node:fs/promises'
 import * as v from 'valibot'
+import type { ErrorCode, ForeignErrorCode } from '../../error-codes.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 
 /** Errors of file systems without hard links, such as SMB and exFAT. */
-export const NO_HARD_LINK_CODES = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EMLINK', 'EINVAL']
+export const NO_HARD_LINK_CODES: readonly ForeignErrorCode[] = [
+  'EPERM',
+  'ENOTSUP',
+  'EOPNOTSUPP',
+  'ENOSYS',
+  'EMLINK',
+  'EINVAL',
+]
 
 export const unlinkQuietly = (path: string): Promise<void> => unlink(path).catch(() => {})
 
@@ -58,7 +66,7 @@ interface LockFileKind<Owner> {
    */
   readonly worksWithoutLinks: boolean
   /** An unreadable lock is still a lock. */
-  readonly unreadable: { readonly code: string; readonly hint: string }
+  readonly unreadable: { readonly code: ErrorCode; readonly hint: string }
   lockedError(owner: Owner): KdrError
 }
 

@@ -1,6 +1,7 @@
 // What the adapters for Docker, hosts and processes have in common: errors, exit codes, tool arguments and disks.
 import { constants } from 'node:os'
 import { basename, dirname } from 'node:path'
+import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { parseFolderTopic } from '../../model/disks.ts'
 import { addBootstrapArgs } from '../../model/kafka-tools.ts'
@@ -18,7 +19,7 @@ export type NodeLogRange = Parameters<PlatformReader['logs']>[1]
 export const rejectUnsupported = (message: string): Promise<never> =>
   Promise.reject(new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' }))
 
-export const refusedChangeError = (message: string, hint: string, code: string): KdrError =>
+export const refusedChangeError = (message: string, hint: string, code: ErrorCode): KdrError =>
   new KdrError(message, { code, exit: 'refused', hint })
 
 export const deploymentChangedError = (message: string): KdrError =>

@@ -3,6 +3,7 @@
 import fs, { closeSync, fsyncSync, openSync, renameSync, writeSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, KdrError } from '../../errors.ts'
 import { formatBytes, KIB, MIB } from '../../units.ts'
 
@@ -66,7 +67,7 @@ const formatOtherFolderHint = (root: string): string => {
 }
 
 /** `what`: what the folder was meant to hold, for example "a journal". */
-export const stateFolderError = (root: string, what: string, code: string, error: unknown): KdrError => {
+export const stateFolderError = (root: string, what: string, code: ErrorCode, error: unknown): KdrError => {
   const why = describeUnwritable(error)
   const message =
     why === null

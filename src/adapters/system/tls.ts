@@ -92,7 +92,10 @@ export interface TlsMistake {
   readonly why: string
 }
 
-export const NEEDS_TLS: TlsMistake = { kind: 'needs-tls', why: 'it requires TLS, and kdr connects without' }
+export const NEEDS_TLS: TlsMistake & { readonly kind: 'needs-tls' } = {
+  kind: 'needs-tls',
+  why: 'it requires TLS, and kdr connects without',
+}
 export const HAS_NO_TLS: TlsMistake = { kind: 'has-no-tls', why: 'it has no TLS, and kdr connects with TLS' }
 
 /** The first bytes of what a TLS server answers to plain text. */

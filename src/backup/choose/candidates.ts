@@ -2,6 +2,7 @@
 // shows most defects. For a backup without one, kdr also reads the manifests and tries the key. A store may have
 // backups of other clusters, too: cluster ids and broker addresses tell them apart.
 
+import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { isInfrastructureTopic } from '../../judgement/loss/complete-loss.ts'
@@ -122,13 +123,14 @@ export const listRebuildCandidates = async (
 export const findDefectiveLink = ({ name, links, defect }: BackupCandidate): string =>
   defect?.link ?? links.find((link) => defect?.file?.startsWith(`${link}.`)) ?? name
 
-const DEFECT_BY_ERROR_CODE: Readonly<Record<string, BackupDefect['kind']>> = {
+const DEFECT_BY_ERROR_CODE: Readonly<Partial<Record<ErrorCode, BackupDefect['kind']>>> = {
   'wrong-key': 'wrong-key',
   'archive-corrupt': 'damaged',
   'chain-broken': 'damaged',
   'format-unknown': 'damaged',
   'object-archived': 'damaged',
 }
+const DEFECT_CODES = Object.keys(DEFECT_BY_ERROR_CODE) as readonly ErrorCode[]
 
 const findLeftOutTopics = (manifest: ArchiveManifest | undefined): BackupDefect | null => {
   const topics = manifest === undefined ? [] : listTopicsLeftOutOfBackup(manifest)
@@ -143,10 +145,7 @@ const readOwnManifest = (
   { name }: BackupCandidate,
   signal: AbortSignal,
 ): Promise<ArchiveManifest | undefined> =>
-  loadManifestPair(store, name, signal).then(
-    ({ manifest }) => manifest,
-    onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)),
-  )
+  loadManifestPair(store, name, signal).then(({ manifest }) => manifest, onCode(undefined, ...DEFECT_CODES))
 
 /**
  * Reads only one manifest, which is quick: a store may have a small backup for every few minutes. null if the backup
@@ -296,7 +295,7 @@ const isOwnCluster = async (
   if (isOwn === undefined || newest === undefined) return isOwn?.(addresses, undefined) ?? false
   const metadata = await openArchive(store, newest.name, opener, signal)
     .then((archive) => archive.metadata(signal))
-    .catch(onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)))
+    .catch(onCode(undefined, ...DEFECT_CODES))
   return isOwn(addresses, metadata?.deployment)
 }
 

@@ -3,6 +3,7 @@
 // their number.
 
 import { groupBy } from '../../collections.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, hasCode, KdrError, TransientError } from '../../errors.ts'
 import { limitHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -55,7 +56,13 @@ const RETRY_DELAY_MS: Millis = 250
 const STALL_CHECK_INTERVAL_MS: Millis = 2000
 
 /** Errors without an answer: the broker may have stored the batches or not. */
-const NO_RESPONSE_CODES = ['broker-silent', 'broker-refused', 'broker-unreachable', 'no-leader', 'no-broker-answered']
+const NO_RESPONSE_CODES: readonly ErrorCode[] = [
+  'broker-silent',
+  'broker-refused',
+  'broker-unreachable',
+  'no-leader',
+  'no-broker-answered',
+]
 
 /**
  * How long requests may stay in flight after the write lease was lost or has expired. A request has no timeout of its

@@ -3,6 +3,7 @@
 // which no second run could be refused: that gets a second, beside the preflight.
 
 import type { SurveyTaker } from '../../engine/interaction.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -41,7 +42,7 @@ export const endsWithin = (
 export const formatResumeWithLock = (run: string, lock: Pick<TeamLock, 'alive'> | null | undefined): string =>
   kdr('runs', 'resume', run, ...(lock?.alive === 'unknown' ? ['--take-over', run] : []))
 
-export const teamLockedError = (lock: TeamLock, code = 'locked'): KdrError => {
+export const teamLockedError = (lock: TeamLock, code: ErrorCode = 'locked'): KdrError => {
   const { run, user } = lock.holder
   const takeOver = `--take-over ${shellQuote(run)}`
   const verb = lock.alive === false ? 'continue that run' : `make sure that the kdr of ${user} has stopped, then`

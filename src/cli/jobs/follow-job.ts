@@ -3,6 +3,7 @@
 // without kdr.
 import process from 'node:process'
 import type { Gate } from '../../engine/events.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { EXIT_CODES, type ExitName, errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
@@ -50,7 +51,7 @@ const toExitName = (code: unknown): ExitName =>
 const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessage): KdrError | null =>
   schema === 'kdr/error/1'
     ? new KdrError(String(message), {
-        code: String(code),
+        code: String(code) as ErrorCode,
         exit: toExitName(exitCode),
         ...(typeof hint === 'string' ? { hint } : {}),
       })

@@ -1,6 +1,7 @@
 // Writes files outside the run folders: complete or not at all, and readable only by their owner.
 import fs from 'node:fs'
 import { dirname } from 'node:path'
+import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 
 export const toSafeFileName = (name: string): string => name.replaceAll(/[^\w.-]/g, '_')
@@ -52,7 +53,7 @@ export const writeOutputFile = (path: string, text: string | Uint8Array, overwri
 export const writeReportFile = (
   file: string,
   text: string,
-  { what, code, mode }: { what: string; code: string; mode: number },
+  { what, code, mode }: { what: string; code: ErrorCode; mode: number },
 ): void => {
   try {
     fs.writeFileSync(file, text, { mode })

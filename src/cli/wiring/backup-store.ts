@@ -23,6 +23,7 @@ import {
 } from '../../config/backup.ts'
 import { type LoadedConfig, loadConfig } from '../../config/load.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -73,7 +74,7 @@ const noStoreError = (path: string | null): KdrError =>
   usageError(
     'no backup store was named',
     'name one with --store (a folder or s3://bucket/prefix), ' +
-      `or set backup: { store: … } in ${path ?? 'a configuration (kdr config init)'}`,
+      `or set backup: { store: … } in ${path ?? `a configuration (${kdr('config', 'init')})`}`,
     'no-store',
   )
 

@@ -14,6 +14,7 @@ import type { CachedJournal, JournalKeys } from '../../backup/runs/team-store.ts
 import type { TeamCalls, TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { parseJsonObject } from '../../collections.ts'
 import type { BucketSettings } from '../../config/backup.ts'
+import type { ErrorCode } from '../../error-codes.ts'
 import { type ExitName, errorCode, errorMessage, KdrError } from '../../errors.ts'
 import { INSTALL_PATHS } from '../../lab/installed.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
@@ -33,7 +34,12 @@ export interface TeamWorkerSettings {
 interface WorkerReply {
   readonly id: number
   readonly result?: unknown
-  readonly error?: { readonly message: string; readonly code: string; readonly exit: ExitName; readonly hint?: string }
+  readonly error?: {
+    readonly message: string
+    readonly code: ErrorCode
+    readonly exit: ExitName
+    readonly hint?: string
+  }
 }
 
 /** How long the worker goes on after its kdr has ended. */
@@ -114,7 +120,12 @@ export const serveTeamWorker = async (host: NodeJS.Process): Promise<void> => {
   const toReply = (error: unknown): Pick<WorkerReply, 'error'> => {
     const { exit = 'failed', hint } = error instanceof KdrError ? error : {}
     return {
-      error: { message: errorMessage(error), code: errorCode(error) ?? 'store-failed', exit, ...(hint && { hint }) },
+      error: {
+        message: errorMessage(error),
+        code: (errorCode(error) ?? 'store-failed') as ErrorCode,
+        exit,
+        ...(hint && { hint }),
+      },
     }
   }
   // Only a kill ends a process whose threads hang: at its exit, Node waits for them, and no timer fires any more.

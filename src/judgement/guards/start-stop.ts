@@ -46,7 +46,7 @@ import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from '
 // G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is
 // lost. A combined node of that quorum still starts, because it brings the quorum back.
 
-const OTHER_VOTER_ADVICE =
+const adviseOtherVoter = (): string =>
   `bring another node of the quorum back first: ${formatQuorumCommand('kraft')}; ` +
   'if there is none, restart this one by hand'
 const adviseRetry = (): string =>
@@ -111,7 +111,7 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
     return buildUnknownRefusal(MAJORITY_GUARD, `${because}; kdr cannot tell whether the other voters take part`, [
       node.name,
     ])
-  return buildRefusal(MAJORITY_GUARD, because, [node.name], OTHER_VOTER_ADVICE)
+  return buildRefusal(MAJORITY_GUARD, because, [node.name], adviseOtherVoter())
 }
 
 const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>

@@ -134,14 +134,14 @@ const SNAPSHOT_HINT =
   "If you have a copy of a node's data, run this again with --snapshot <file or folder>. " +
   'kdr then stops the brokers and compares their log end offsets, because an older copy has stale ISRs'
 
-const ZOOKEEPER_HAND_OVER = {
+const describeZooKeeperHandOver = () => ({
   blocked:
     'the data of every ZooKeeper node is gone: ' +
     'empty nodes would create metadata without topics and users, with another cluster.id',
   hint:
     'keep the brokers running: they still serve the partitions that they lead. ' +
     `${SNAPSHOT_HINT}; ${adviseCompleteLoss()}`,
-}
+})
 
 export const handOverLostEnsemble = ({ failedQuorum }: QuorumStepInputs): Step =>
   inspect<{ readonly blocked: string }>({
@@ -150,7 +150,7 @@ export const handOverLostEnsemble = ({ failedQuorum }: QuorumStepInputs): Step =
     why: 'Nodes that start on empty disks now would elect each other, and the brokers would follow them.',
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
-      const { blocked, hint } = ZOOKEEPER_HAND_OVER
+      const { blocked, hint } = describeZooKeeperHandOver()
       return { blocked: `${failedQuorum.value().because}: ${blocked}`, hint }
     },
     preview: ({ blocked }) => blocked,

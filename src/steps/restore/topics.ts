@@ -72,7 +72,7 @@ export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestor
     return [`${target} has ${actual}, not ${partitions} and ${replicationFactor}`]
   })
 
-const MISMATCH_HINT =
+const adviseOnMismatch = (): string =>
   'another client created it meanwhile (auto.create.topics.enable?): ' +
   `stop that client; then ${adviseOnForeignRecords()}`
 
@@ -130,7 +130,7 @@ const checkTopicsCreated = (restore: RestoreContext, now: Survey, { topics }: Re
   if (existing === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
   const [mismatch] = describeTopicMismatches(now, getTopicPlans(restore, { topics }))
   if (mismatch !== undefined)
-    return { state: 'not-started', detail: mismatch, fatalReason: `${mismatch}; ${MISMATCH_HINT}` }
+    return { state: 'not-started', detail: mismatch, fatalReason: `${mismatch}; ${adviseOnMismatch()}` }
   const measure = { done: existing.length, total: topics.length, unit: 'topics' }
   return existing.length === topics.length
     ? { state: 'done', detail: `${plural(topics.length, 'topic')} created`, measure }
@@ -163,7 +163,7 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
       const existing = filterExistingTopics(now, planned)
       if (existing === null) return { unknown: TOPICS_UNREADABLE }
       const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
-      if (mismatch !== undefined) return { blocked: mismatch, hint: MISMATCH_HINT }
+      if (mismatch !== undefined) return { blocked: mismatch, hint: adviseOnMismatch() }
       const found = new Set(existing)
       const missing = planned.filter((name) => !found.has(name))
       return missing.length === 0 ? { nothing: 'every topic already exists' } : { target: { topics: missing } }

@@ -14,7 +14,7 @@ afterAll(() => rmSync(folder, { recursive: true }))
 /** Fewer runs than elsewhere: each one writes a file. */
 const FEW = Math.ceil(FUZZ_RUNS / 10)
 const file = join(folder, 'file.yaml')
-const own = (error: unknown): boolean => error instanceof KdrError && error.code !== ''
+const own = (error: unknown): boolean => error instanceof KdrError
 const kubeconfig = (text: string | Buffer) => {
   writeFileSync(file, text)
   return loadKubeconfig({ kubeconfig: file, context: null, env: {} })

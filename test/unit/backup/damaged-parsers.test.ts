@@ -38,7 +38,7 @@ import {
 /** The number of cases for tests that take some milliseconds each. */
 const FEW = Math.ceil(FUZZ_RUNS / 10)
 
-const own = (error: unknown): boolean => error instanceof KdrError && error.code !== ''
+const own = (error: unknown): boolean => error instanceof KdrError
 
 describe("a copy of ZooKeeper's data with right checksums", () => {
   const nodes = { '': '', '/brokers/topics/orders': '{"partitions":{"0":[1,2,3]}}' }

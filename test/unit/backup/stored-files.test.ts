@@ -104,7 +104,7 @@ const notesIn = (store: MemoryStore): LoadMarkerStore => ({ store, processes: { 
 const LOAD = { id: 'restores/cluster.run-1', over: false, claims: new Map() }
 const WORKER = { jobToken: 'job', ...SINGLE_VERIFY_SHARD }
 const refused = (): never => {
-  throw new KdrError('refused', { code: 'refused', exit: 'corrupt' })
+  throw new KdrError('refused', { code: 'failed', exit: 'corrupt' })
 }
 
 const surveyText = async (): Promise<Buffer> =>

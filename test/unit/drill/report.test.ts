@@ -23,7 +23,7 @@ it('keeps the last drill of each scenario', async () => {
 it.each([
   ['Object Lock keeps', 'object-locked'],
   ['kdr may not delete', 'store-denied'],
-])('is known where %s the drill before', async (_, code) => {
+] as const)('is known where %s the drill before', async (_, code) => {
   const store = createMemoryStore()
   const signal = AbortSignal.timeout(10_000)
   const keeping = { ...store, remove: () => Promise.reject(new KdrError('kept', { code })) }

@@ -26,7 +26,7 @@ const broken = (ports: ReadPorts, names: readonly string[], how: 'hang' | 'fail'
   const act = () =>
     how === 'hang'
       ? new Promise<never>(() => undefined)
-      : Promise.reject(new KdrError('the port is broken', { code: 'broken' }))
+      : Promise.reject(new KdrError('the port is broken', { code: 'failed' }))
   const wrap = <T extends object>(port: T): T =>
     new Proxy(port, { get: (target, name) => (names.includes(String(name)) ? act : Reflect.get(target, name)) })
   return {

@@ -59,7 +59,7 @@ const toKerberosError = (cause: unknown, login: KerberosLogin): KdrError => {
   // It speaks of its cache even if it has looked into the keytab.
   const lacksKey = login.keytab !== null && status.startsWith("Can't find client principal")
   const reason = lacksKey ? `${login.keytab} has no key for ${login.principal}` : status
-  const options = { code: 'no-ticket', hint: adviseOnKerberosFailure(reason, login), cause }
+  const options = { code: 'no-ticket' as const, hint: adviseOnKerberosFailure(reason, login), cause }
   const message = `Kerberos gave no ticket: ${reason}`
   return KDC_UNREACHABLE_PATTERN.test(reason) ? new TransientError(message, options) : new KdrError(message, options)
 }

@@ -110,7 +110,11 @@ export const createMskTokenSigner = (
   let hasWorked = false
   const toNoTokenError = (cause: unknown): KdrError => {
     const settings = nameLoginSetting('awsRole', login.spelling)
-    const options = { code: 'no-token', hint: `Check ${settings}. aws sts get-caller-identity has to work.`, cause }
+    const options = {
+      code: 'no-token' as const,
+      hint: `Check ${settings}. aws sts get-caller-identity has to work.`,
+      cause,
+    }
     const message = `AWS gave no credentials: ${errorMessage(cause)}`
     const { name, $fault } = cause as { readonly name?: string; readonly $fault?: string }
     const isRefusal = $fault === 'client' && name?.startsWith('Throttling') !== true

@@ -137,7 +137,8 @@ const findFaultySetting = (error: unknown): LoginSetting => {
   const cause = error instanceof Error ? error.cause : undefined
   if (/CERT|UNABLE_TO_VERIFY/.test(errorCode(cause) ?? '')) return 'tokenTls'
   if (errorMessage(error).includes('invalid_scope')) return 'scope'
-  return / answered 40[013]\b/.test(errorMessage(error)) ? 'client' : 'tokenUrl'
+  const status = error instanceof KdrError && 'status' in error ? error.status : null
+  return status === 400 || status === 401 || status === 403 ? 'client' : 'tokenUrl'
 }
 
 /** Throws `no-token`: a `TransientError` if another attempt may help. */
@@ -148,7 +149,7 @@ export const fetchOAuthToken = async (
 ): Promise<ExpiringToken> => {
   const { host } = new URL(url)
   const describe = (setting: LoginSetting) => ({
-    code: 'no-token',
+    code: 'no-token' as const,
     hint: `Check ${nameLoginSetting(setting, spelling)}.`,
   })
   const client = [clientId, clientSecret].map((part) => (urlencode ? encodeURIComponent(part) : part))

@@ -1,5 +1,7 @@
 // Record batches as stored, from the present leader or a nearby follower. A broker answers one request
 // of a connection at a time, so kdr opens more than one connection to each broker.
+
+import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { measureCompleteBatches } from '../../../model/batches/batch.ts'
 import { kdr } from '../../../model/kdr-command.ts'
@@ -64,7 +66,13 @@ const RETRIABLE_ERRORS = [
   'OFFSET_NOT_AVAILABLE',
 ]
 const UNKNOWN_TOPIC_ERROR = 'UNKNOWN_TOPIC_OR_PARTITION'
-const FATAL_ERROR_CODES = ['authentication-failed', 'closed', 'malformed-answer', 'old-message-format', 'corrupt-batch']
+const FATAL_ERROR_CODES: readonly ErrorCode[] = [
+  'authentication-failed',
+  'closed',
+  'malformed-answer',
+  'old-message-format',
+  'corrupt-batch',
+]
 
 const EMPTY_FETCH = {
   logStart: -1n,

@@ -6,6 +6,7 @@ import type { RequestOptions } from 'node:https'
 import { connect } from 'node:net'
 import { ApiException } from '@kubernetes/client-node'
 import WebSocket from 'ws'
+import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import { KIB, MIB, type Millis } from '../../../units.ts'
@@ -43,7 +44,7 @@ const CLOSE_TIMEOUT_MS: Millis = 2_000
 const MAX_FRAME_BYTES = 32 * MIB
 const MAX_ERROR_BODY_LENGTH = 64 * KIB
 
-const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = { 403: 'forbidden', 404: 'not-found' }
+const ERROR_CODE_BY_STATUS: Readonly<Record<number, ErrorCode>> = { 403: 'forbidden', 404: 'not-found' }
 
 /** Why the API server refused to upgrade the connection: its Status, else the bare text. */
 const upgradeRefusedError = (what: string, { code: status, body }: ApiException<string>): KdrError => {

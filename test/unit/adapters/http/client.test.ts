@@ -39,7 +39,7 @@ const here: HttpConnection = {
 const soon = () => AbortSignal.timeout(5000)
 const get = (at: string, connection: Partial<HttpConnection> = {}, signal = soon()) =>
   sendHttpRequest(
-    'it',
+    'service',
     at,
     { method: 'GET', path: '/x?y=z', accept: 'application/json' },
     { ...here, ...connection },
@@ -60,7 +60,7 @@ describe('a request', () => {
     })
     const body = { type: 'application/thing', json: { snow: '雪' } }
     const answer = await sendHttpRequest(
-      'it',
+      'service',
       at,
       { method: 'PUT', path: '/a%2Fb?c', accept: '*/*', body },
       here,
@@ -94,15 +94,15 @@ describe('a request', () => {
   })
 
   it('to a closed port is unreachable; to a server that hangs up, it failed', async () => {
-    await expect(get(`http://${await findClosedAddress()}`)).rejects.toMatchObject({ code: 'it-unreachable' })
+    await expect(get(`http://${await findClosedAddress()}`)).rejects.toMatchObject({ code: 'service-unreachable' })
     const hangsUp = `http://127.0.0.1:${await listen(createPlain((socket) => socket.destroy()))}`
-    await expect(get(hangsUp)).rejects.toMatchObject({ code: 'it-failed' })
+    await expect(get(hangsUp)).rejects.toMatchObject({ code: 'service-failed' })
   })
 
   it('without an answer ends with its timeout or its signal', async () => {
     const at = await serving(() => {})
     const start = performance.now()
-    await expect(get(at)).rejects.toMatchObject({ code: 'it-silent' })
+    await expect(get(at)).rejects.toMatchObject({ code: 'service-silent' })
     expect(performance.now() - start).toBeLessThan(3000)
     const reason = new Error('enough')
     const abort = new AbortController()
@@ -127,7 +127,7 @@ describe('a request', () => {
     const stops = await serving((_, response) => {
       response.write('[')
     })
-    await expect(get(stops)).rejects.toMatchObject({ code: 'it-silent' })
+    await expect(get(stops)).rejects.toMatchObject({ code: 'service-silent' })
     const endless = await serving((_, response) => {
       const chunk = Buffer.alloc(1 << 20)
       const more = (): void => {
@@ -137,7 +137,7 @@ describe('a request', () => {
       more()
     })
     await expect(get(endless, { timeout: 5000 }, AbortSignal.timeout(30_000))).rejects.toMatchObject({
-      code: 'it-failed',
+      code: 'service-failed',
     })
   })
 
@@ -147,7 +147,7 @@ describe('a request', () => {
       setTimeout(() => response.socket?.destroy(), 30)
     })
     await expect(get(at)).rejects.toMatchObject({
-      code: 'it-failed',
+      code: 'service-failed',
       message: expect.stringContaining('cut its answer short'),
     })
     await expect(openSchemaRegistry(here).subjects(at, { deleted: false }, soon())).rejects.toMatchObject({
@@ -221,21 +221,21 @@ describe('over TLS', () => {
     expect((await get(`https://registry-1:${port}`, { ca: pem('ca.pem'), auth })).text).toMatch(/^Basic /)
     const named = await failure(get(`https://registry-2:${port}`, { ca: pem('ca.pem'), auth }))
     expect([named.code, named.message]).toEqual([
-      'it-failed',
+      'service-failed',
       expect.stringContaining('is for registry-1, not for registry-2'),
     ])
     const address = await failure(get(`https://127.0.0.1:${port}`, { ca: pem('ca.pem'), auth }))
     expect([address.code, address.message]).toEqual([
-      'it-failed',
+      'service-failed',
       expect.stringContaining('is for registry-1, not for 127.0.0.1'),
     ])
     const signed = await failure(get(`https://registry-1:${port}`, { ca: pem('other.pem'), auth }))
     expect([signed.code, signed.message]).toEqual([
-      'it-failed',
+      'service-failed',
       expect.stringMatching(/unable to (verify|get local issuer)|self.signed/i),
     ])
     const unknown = await failure(get(`https://registry-1:${port}`, { auth }))
-    expect(unknown.code).toBe('it-failed')
+    expect(unknown.code).toBe('service-failed')
     for (const error of [named, address, signed, unknown])
       expect(JSON.stringify([error.message, error.hint])).not.toContain('secret')
   })

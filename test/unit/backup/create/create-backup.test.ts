@@ -400,7 +400,7 @@ describe('an incomplete backup', () => {
       },
     }
     const schemas = async () => {
-      throw new KdrError('registry refused', { code: 'registry' })
+      throw new KdrError('registry refused', { code: 'registry-failed' })
     }
     const result = await create({}, { backup, schemas })
     expect(result.status).toBe('incomplete')

@@ -24,7 +24,7 @@ const OPTIONS: CreateBackupOptions = {
   holder: 'test',
 }
 const OF = 3
-const KILLED = new KdrError('killed', { code: 'killed' })
+const KILLED = new KdrError('killed', { code: 'failed' })
 
 let simulation: Simulation
 let store: MemoryStore

@@ -15,7 +15,7 @@ import { buildRecordBatch, decodeRecords, encodeBatches } from '../../../../src/
 import { makeStoredRecord } from '../../../helpers/batches.ts'
 import { fuzzParser } from '../../../helpers/fuzz.ts'
 
-const own = (error: unknown): boolean => error instanceof KdrError && error.code !== ''
+const own = (error: unknown): boolean => error instanceof KdrError
 
 /** TEXT of codecs.test.ts by the zstd tool. */
 const ZSTD = Buffer.from('KLUv/QRopQAAaGFja25vd2xlZGdlZCABAPigzi/M32QN', 'base64')

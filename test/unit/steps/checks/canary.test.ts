@@ -2,6 +2,7 @@
 // those records.
 import { expect, it } from 'vitest'
 import { isWriteStep } from '../../../../src/engine/step.ts'
+import type { ErrorCode } from '../../../../src/error-codes.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../../../src/judgement/findings.ts'
 import type { KafkaProbe, KafkaReader } from '../../../../src/ports/kafka.ts'
@@ -52,7 +53,7 @@ const sent = async (change: Change) => {
   return { ...step.done({ ...makeHealthySurvey('kraft'), ...finding }, TARGET), took: clock.monotonic() - start }
 }
 
-const refusing = (code: string): Change => {
+const refusing = (code: ErrorCode): Change => {
   const deleteTopic = () => Promise.reject(new KdrError('the topic was not deleted', { code }))
   return () => ({ probe: { deleteTopic } })
 }

@@ -14,6 +14,7 @@ import type { Gate } from '../../../../engine/events.ts'
 import type { GateAnswer } from '../../../../engine/interaction.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
+import { kdr } from '../../../../model/kdr-command.ts'
 import { SIGNAL_EXITS } from '../../../../model/verdict.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { formatBytes, type Instant, plural } from '../../../../units.ts'
@@ -242,7 +243,7 @@ const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJou
       throw new KdrError(`the store ${store.location} has changed since kdr showed the plan`, {
         code: 'plan-outdated',
         exit: 'refused',
-        hint: 'kdr deleted nothing; run kdr backup prune again',
+        hint: `kdr deleted nothing; run ${kdr('backup', 'prune')} again`,
       })
     return removeBackups(locked, listBackupRemovals(now), run.record, signal)
   })
@@ -272,8 +273,8 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
     if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, run.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))
     if (pruned.stopped)
-      terminal.err(...wrapText(`Stopped: ${why}. kdr backup prune makes a new plan.`, terminal.columns))
-    terminal.err(`Record: kdr runs show ${shellQuote(run.id)}`)
+      terminal.err(...wrapText(`Stopped: ${why}. ${kdr('backup', 'prune')} makes a new plan.`, terminal.columns))
+    terminal.err(`Record: ${kdr('runs', 'show', run.id)}`)
     return exit
   } catch (error) {
     throw run.failed(error)

@@ -355,13 +355,13 @@ export const resumeRestore = async (
     },
   )
 
-const SHARD_EXAMPLE = 'kdr backup restore latest all --shard 1/4'
+const formatShardExample = (): string => kdr('backup', 'restore', 'latest', 'all', '--shard', '1/4')
 
-const WORKER_HINTS = {
-  machines: 'on machines of your own, start kdr backup restore --shard 1/4 on one, 2/4 on the next, and so on',
+const listWorkerHints = () => ({
+  machines: `on machines of your own, start ${kdr('backup', 'restore', 'NAME', 'all', '--shard', '1/4')} on one, 2/4 on the next, and so on`,
   alone: 'without --in-cluster, this machine loads the records',
-}
-const IN_CLUSTER_EXAMPLE = 'kdr backup restore latest all --in-cluster --workers 4'
+})
+const formatInClusterExample = (): string => kdr('backup', 'restore', 'latest', 'all', '--in-cluster', '--workers', '4')
 
 const parseRestoreScope = (word: string | undefined): RestoreOptions['what'] =>
   word === 'metadata' || word === 'data' ? word : 'all'
@@ -396,11 +396,14 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   parseGrants(invocation)
   // A pod of the Job that the coordinator has started.
   const isWorker = !inPods && options.workers !== undefined
-  const shard = isWorker ? readJobWorker(invocation, WORKER_HINTS) : options.shard
+  const shard = isWorker ? readJobWorker(invocation, listWorkerHints()) : options.shard
   if (inPods && shard !== undefined)
-    throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', IN_CLUSTER_EXAMPLE)
+    throw usageError(
+      '--shard is for kdr on machines of your own, and --in-cluster starts pods',
+      formatInClusterExample(),
+    )
   if (options.shardTimeout !== undefined && shard === undefined)
-    throw usageError('--shard-timeout needs --shard', SHARD_EXAMPLE)
+    throw usageError('--shard-timeout needs --shard', formatShardExample())
   const chosen = chooseBackupStore(invocation, given)
   const pods = inPods ? (await import('./in-cluster.ts')).parseRestorePodOptions(invocation, chosen) : null
   const isCoordinator = !isWorker && (shard === undefined || shard.shard === 1)

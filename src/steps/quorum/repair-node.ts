@@ -65,14 +65,16 @@ export const toQuorumNodeTarget = (
   { failedQuorum, member }: QuorumNodeInputs,
   uid: string | null,
 ): QuorumNodeTarget => {
-  const disk = findQuorumNode(now, member)?.disk ?? 'unknown'
+  const operated = planOperatedStart(now, member)
+  const found = findQuorumNode(now, member)
+  const disk = found?.lacksMachine && operated?.lostClaims.length ? 'blank' : (found?.disk ?? 'unknown')
   return {
     member,
     clusterId: failedQuorum.value().clusterId,
     uid,
     disk,
     besides: listCoStartedPods(now, member),
-    operated: planOperatedStart(now, member),
+    operated,
   }
 }
 

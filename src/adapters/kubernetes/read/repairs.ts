@@ -38,6 +38,13 @@ interface RepairSubject {
 const findMachineRepair = ({ entry, node, snapshot, kubectl }: RepairSubject): ManualRepair | null => {
   const name = valueOr(node.node, null) ?? ''
   const machine = findByName(snapshot.nodes, name)
+  if (snapshot.nodes.known && machine === undefined && entry.pod?.spec?.nodeName === name)
+    return {
+      cause: 'machine',
+      because: `${entry.name} is on ${name}, which was deleted`,
+      advice: 'wait about a minute, until Kubernetes has replaced the pod',
+      command: kubectl(`get pod ${entry.name} --watch`),
+    }
   const problem = machine === undefined ? null : describeNotReady(machine)
   const isPinned = node.volumes.some(({ backing }) => backing?.node === name)
   if (problem === null || (!isPinned && entry.pod?.spec?.nodeName !== name)) return null

@@ -68,7 +68,8 @@ const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): Chec
   const missing = subtractSchemas(expected, stored)
   if (missing.length > 0)
     return failCheck(
-      `${missing.length} of ${expected.length} are missing or have another text: ${joinTruncated(missing.map(describeSchemaVersion), 3)}`,
+      `${missing.length} of ${expected.length} are missing or have another text: ` +
+        joinTruncated(missing.map(describeSchemaVersion), 3),
     )
   const same = `the same on ${view.instances.length} instances`
   const text =

@@ -223,4 +223,15 @@ describe('with backups', () => {
     expect(await readSchema(target, 13)).toBe(name === 'everything' ? toAvro('payments') : undefined)
     expect(await readSchema(target, 1)).toBe(toAvro('mails'))
   })
+
+  it('ends a restore as incomplete if the operator declines the schemas', async () => {
+    const [source, store] = [await openWithSchemas(), createMemoryStore()]
+    await write(source, 'notes', Buffer.from('plain'))
+    const { deps } = composeRestore(openSimulation({ registries: 2 }), store, { name: await backUp(source, store) })
+    const ask: typeof deps.approver.ask = async (gate, ...rest) => ({
+      ...(await deps.approver.ask(gate, ...rest)),
+      approved: !gate.text.join().includes('to _schemas'),
+    })
+    expect(summarize(await executeRun({ ...deps, approver: { ask } }))).toMatchObject(toIncomplete(/5 saved schemas/))
+  })
 })

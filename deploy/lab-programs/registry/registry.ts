@@ -42,7 +42,7 @@ const notPermittedError = (why: string) => new RestError(42205, why)
 // another's data.
 
 /** A schema's text and its references. */
-export interface AvroSource {
+interface AvroSource {
   readonly schema: string
   readonly references: readonly StoredReference[]
 }

@@ -1,4 +1,4 @@
-// Gives the registry of the target the schemas of the source: from the source or its backup, and from the mirror's copy.
+// Gives the target's registry the schemas of the source: from the source or its backup, and from the mirror's copy.
 
 import { onCode } from '../../errors.ts'
 import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'

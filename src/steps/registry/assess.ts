@@ -287,7 +287,7 @@ const resolveSchemaLoss = async (
     if (unreserved !== null) return toLoss('replay', unreserved)
     return toLoss('none', expected.length === 0 ? 'not checked: kdr has no earlier list of schemas' : complete)
   }
-  const lost = `${missing.length} of ${expected.length} schemas are lost from ${view.topic}: ${describeSchemas(missing)}`
+  const lost = `${view.topic} has lost ${missing.length} of ${expected.length} schemas: ${describeSchemas(missing)}`
   if (safe.length === 0)
     return {
       blocked: `${lost}; without a manifest kdr cannot restore them`,

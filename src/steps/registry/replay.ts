@@ -111,6 +111,8 @@ interface SchemaClashes {
   readonly reused: readonly AmbiguousId[]
   /** Saved versions that come back only if their meaning wins. */
   readonly withheld: readonly SchemaKey[]
+  /** The number of other saved versions that the topic still lacks, as after a declined append. */
+  readonly lacking: number
   /** Those of the registry's topic and of the topics with a clashing id. */
   readonly partitions: readonly string[]
 }
@@ -126,7 +128,7 @@ const findClashes = (compare: SchemaComparer): Decision<SchemaClashes> =>
     budget: REPLAY_BUDGET,
     resolve: async (world) => {
       const merge = await compare(world, false)
-      if (merge === null) return { target: { clashing: [], reused: [], withheld: [], partitions: [] } }
+      if (merge === null) return { target: { clashing: [], reused: [], withheld: [], lacking: 0, partitions: [] } }
       const clashing = listClashingIds(merge.clashes, merge.uses, new Set(merge.topics.map(({ name }) => name)))
       const affected = new Set([merge.topic, ...clashing.flatMap(({ topics }) => topics)])
       const partitions = merge.topics
@@ -135,11 +137,23 @@ const findClashes = (compare: SchemaComparer): Decision<SchemaClashes> =>
           partitions.map((_, partition) => formatPartition({ topic, partition })),
         )
       const reused = listReusedIds(merge.live, merge.saved, merge.uses)
-      return { target: { clashing, reused, withheld: merge.withheld.map(toSchemaKey), partitions } }
+      return {
+        target: {
+          clashing,
+          reused,
+          withheld: merge.withheld.map(toSchemaKey),
+          lacking: merge.restored.length,
+          partitions,
+        },
+      }
     },
     isRoutine: (found) => describeClashes(found).length === 0,
     summary: (found) => describeClashes(found).join('; ') || 'kdr has found none',
-    shortfalls: (_, found) => describeClashes(found).map((what) => shortfall('inconsistent', what)),
+    shortfalls: (_, found) =>
+      compact([
+        ...describeClashes(found).map((what) => shortfall('inconsistent', what)),
+        found.lacking > 0 && shortfall('not-restored', `the registry lacks ${plural(found.lacking, 'saved schema')}`),
+      ]),
   })
 
 const overwriteClashes = (

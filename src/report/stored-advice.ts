@@ -1,5 +1,5 @@
 // Decodes the advice in a journal, which has commands as shell lines. An older kdr wrote them without their cluster, and
-// a colleague's kdr with the paths of another machine.
+// the kdr of a colleague or of a Job with the paths of another machine.
 import { formatKdrCommand, nameCommand } from '../model/kdr-command.ts'
 
 /** A command with plain words only. */

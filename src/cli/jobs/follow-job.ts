@@ -8,6 +8,7 @@ import { EXIT_CODES, type ExitName, errorMessage, hasCode, KdrError } from '../.
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import type { JobRunner, WorkerEvent } from '../../ports/workers.ts'
+import { reprintStoredAdvice } from '../../report/stored-advice.ts'
 import { type Millis, minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
@@ -53,7 +54,7 @@ const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessa
     ? new KdrError(String(message), {
         code: String(code) as ErrorCode,
         exit: toExitName(exitCode),
-        ...(typeof hint === 'string' ? { hint } : {}),
+        ...(typeof hint === 'string' ? { hint: reprintStoredAdvice(hint) ?? hint } : {}),
       })
     : null
 

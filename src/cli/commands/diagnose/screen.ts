@@ -5,7 +5,7 @@ import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
-import { formatKdrCommand, kdr } from '../../../model/kdr-command.ts'
+import { formatKdrCommand, kdr, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { formatDuration } from '../../../units.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
@@ -187,7 +187,8 @@ export const formatDiagnosis = (
   const rows = isQuiet ? all.length : SCREEN_ROWS - sumBy(ending, (line) => countScreenRows(line, columns))
   const texts = all.map(([, text]) => text)
   const fitted = fitTexts(texts, rows, width, style.busy)
-  // A name that is longer than a line would take further rows.
-  const clip = (line: string): string => clipText(line, width, style.busy)
+  // A name that is longer than a line would take further rows. A command may, so that it can be copied.
+  const clip = (line: string): string =>
+    line.includes(' ') && splitOutsideCommands(line).length === 1 ? line : clipText(line, width, style.busy)
   return [...all.flatMap((entry, at) => format(entry, (fitted[at] ?? []).map(clip))), ...ending]
 }

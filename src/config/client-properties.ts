@@ -5,7 +5,7 @@ import { resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { errorMessage, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
-import { decodeJavaProperties } from '../model/java-properties.ts'
+import { decodeJavaProperties } from '../model/formats/java-properties.ts'
 import { type ClientPropertiesReader, readSaslLogin } from './client-login.ts'
 import {
   clientConfigError,

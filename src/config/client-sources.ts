@@ -4,7 +4,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { compact } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { decodeJavaProperties, parseJavaProperties } from '../model/java-properties.ts'
+import { decodeJavaProperties, parseJavaProperties } from '../model/formats/java-properties.ts'
 import type { ConfigRequest, MovedFile } from './load.ts'
 import { readConfigFile } from './read-file.ts'
 

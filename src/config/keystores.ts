@@ -4,7 +4,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { createRequire } from 'node:module'
 import { compact, unique } from '../collections.ts'
 import { errorMessage, hasCode, type KdrError } from '../errors.ts'
-import { decodeJavaProperties } from '../model/java-properties.ts'
+import { decodeJavaProperties } from '../model/formats/java-properties.ts'
 import { openPkcs8Key, readPkcs12 } from './pkcs12.ts'
 
 const require = createRequire(import.meta.url)

@@ -6,10 +6,10 @@ import type { RunVerdict, SignalName } from '../model/verdict.ts'
 import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { ReadPorts, WritePorts } from '../ports/world.ts'
-import type { createSurveyTaker } from '../survey/observe.ts'
+import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
-import type { OwnStepSet } from './own-steps.ts'
+import type { OwnStepSet } from './own-steps/placement.ts'
 import type { Effect, Runbook } from './step.ts'
 
 export interface GateAnswer {
@@ -88,8 +88,6 @@ export interface ApprovalGrants {
  * Takes a survey through the read ports. `base` has the aspects that are not read again. `topics`: those whose contents
  * are read; otherwise all.
  */
-export type SurveyTaker = ReturnType<typeof createSurveyTaker>
-
 export interface RehearsalDeps<Options> {
   /** The operator reads the end of this rehearsal: after a refusal, the diagnosis gives the advice. */
   readonly isDryRun?: boolean

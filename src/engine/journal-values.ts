@@ -1,7 +1,7 @@
 // Targets and options on their way into the journal and back: JSON with bigints, so that offsets and zxids survive a
 // crash, detection of missing fields, and redacted options on resume.
 import { isPlainObject } from '../collections.ts'
-import { toCanonicalJson } from '../model/checksum.ts'
+import { toCanonicalJson } from '../model/formats/checksum.ts'
 import { REDACTED } from './redact.ts'
 
 const BIGINT_KEY = '$bigint'

@@ -15,7 +15,7 @@ import type { JournalEntry, RunEvent, TransientEntry } from './events.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunResult } from './interaction.ts'
 import { mapStrings } from './journal-values.ts'
 import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
-import { requireAnsweredSteps, withOwnSteps } from './own-steps.ts'
+import { requireAnsweredSteps, withOwnSteps } from './own-steps/placement.ts'
 import { isWriteStep, type Step, type StepInterpreter, UndecidedError, type WriteStep, walkRunbook } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 

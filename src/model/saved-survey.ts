@@ -2,7 +2,7 @@
 // losses against it later. It is saved every minute, so partitions are stored in columns, topic by topic, in order of
 // their numbers.
 import { formatInstant, type Instant } from '../units.ts'
-import { withChecksum } from './checksum.ts'
+import { withChecksum } from './formats/checksum.ts'
 
 export const SAVED_SURVEY_FORMAT = 'kdr/survey/1'
 

@@ -7,6 +7,7 @@ import type { PasswordLogin } from '../model/connection.ts'
 import type { AccessForecast, ClientAccess, DeclaredTopics } from '../model/contents.ts'
 import type { LogDirEntries, LogDirFiles } from '../model/damaged-files/formats.ts'
 import type { ReplicaOnDisk } from '../model/disks.ts'
+import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { KafkaToolInput } from '../model/kafka-tools.ts'
 import type { Known } from '../model/known.ts'
 import type { MetadataLogCopy, MetadataLogInstall } from '../model/metadata-log.ts'
@@ -18,7 +19,6 @@ import type {
   SavedDeployment,
   UnusedVolume,
 } from '../model/rebuild.ts'
-import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Instant, Millis } from '../units.ts'
 
 /**

@@ -1,8 +1,8 @@
 // The read half and the write half of all ports. Only `act` gets the write half, so a step that writes too early does
 // not compile. A dry run has no write half at all.
 import type { KdrError } from '../errors.ts'
+import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
-import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'

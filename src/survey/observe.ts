@@ -241,3 +241,5 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     }
   }
 }
+
+export type SurveyTaker = ReturnType<typeof createSurveyTaker>

@@ -5,14 +5,12 @@ import type { Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
-import type { createSurveyTaker } from './observe.ts'
+import type { SurveyTaker } from './observe.ts'
 import { readKnown } from './requests.ts'
-
-type Observer = ReturnType<typeof createSurveyTaker>
 
 /** The same cluster, with requests that may take most of a survey's time. */
 interface SlowAccess extends Pick<ReadPorts, 'clock' | 'kafka'> {
-  readonly observe: Observer
+  readonly observe: SurveyTaker
 }
 
 const listSilentEndpoints = ({ brokers }: Survey): readonly string[] =>
@@ -33,7 +31,7 @@ const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly 
 }
 
 /** Waits once for each silence, and never in the partial surveys of a waiting step. */
-export const withWaitForSlowBrokers = (observe: Observer, slow: SlowAccess, timeout: Millis): Observer => {
+export const withWaitForSlowBrokers = (observe: SurveyTaker, slow: SlowAccess, timeout: Millis): SurveyTaker => {
   const { clock } = slow
   let waitedFor: readonly string[] = []
   return async (aspects, base, signal, ...rest) => {

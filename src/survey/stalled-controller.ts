@@ -1,11 +1,11 @@
 // Finds out whether the controller of a cluster with ZooKeeper still acts. One that does not looks like any other broker,
 // and Metadata goes on to show the cluster as it was. So kdr compares Metadata with the changes that ZooKeeper knows of.
 import { parseJsonObject } from '../collections.ts'
+import { CONTROLLER_ZNODE } from '../model/formats/zookeeper-data.ts'
 import { isKnownFalse, isKnownTrue, known, valueOr } from '../model/known.ts'
 import { formatPartition, type PartitionRow } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
-import { CONTROLLER_ZNODE } from '../model/zookeeper-data.ts'
 import type { MetadataView } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import type { ZNode, ZooKeeperReader } from '../ports/services.ts'

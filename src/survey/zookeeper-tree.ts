@@ -3,14 +3,14 @@
 import { compact, parseJsonObject, unique } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { formatHostPort } from '../model/connection.ts'
-import { type Known, unknown, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
 import {
   CLUSTER_ID_ZNODE,
   type KafkaChroot,
   parseClusterIdZnode,
   parseZooKeeperConnect,
-} from '../model/zookeeper-data.ts'
+} from '../model/formats/zookeeper-data.ts'
+import { type Known, unknown, valueOr } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
 import type { Instant } from '../units.ts'

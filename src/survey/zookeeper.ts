@@ -1,6 +1,7 @@
 // Asks ZooKeeper for everything at once, and judges whether its servers have quorum and what their answers are worth
 // without one. `srvr` shows a quorum. `ruok` never does, because it only proves that a process runs.
 import { unique } from '../collections.ts'
+import { parseZooKeeperConnect } from '../model/formats/zookeeper-data.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
@@ -10,7 +11,6 @@ import {
   type ZooKeeperServer,
   type ZooKeeperView,
 } from '../model/quorum.ts'
-import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import type { ZooKeeperReader } from '../ports/services.ts'
 import type { Millis } from '../units.ts'
 import { type RequestScope, readKnown, unknownNotAsked } from './requests.ts'

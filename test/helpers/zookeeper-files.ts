@@ -1,5 +1,5 @@
 // Writes the files of a ZooKeeper server byte by byte, in the format of zookeeper.jute, FileSnap and FileTxnLog.
-import { adler32 } from '../../src/model/zookeeper-data.ts'
+import { adler32 } from '../../src/model/formats/zookeeper-data.ts'
 
 export const encodeInt32 = (value: number) => {
   const buffer = Buffer.alloc(4)

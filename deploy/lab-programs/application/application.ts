@@ -3,7 +3,7 @@ import { createServer, type IncomingMessage, type Server } from 'node:http'
 import { type Consumer, Kafka, type LogEntry, logLevel } from 'kafkajs'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { errorMessage, KdrError } from '../../../src/errors.ts'
-import { parseServerProperties } from '../../../src/model/java-properties.ts'
+import { parseServerProperties } from '../../../src/model/formats/java-properties.ts'
 import { retry } from '../../../src/ports/retry.ts'
 import { MIB, type Millis } from '../../../src/units.ts'
 

@@ -1,6 +1,6 @@
 // A registry's properties file, with Confluent's names where they exist.
 import { KdrError } from '../../../src/errors.ts'
-import { parseServerProperties } from '../../../src/model/java-properties.ts'
+import { parseServerProperties } from '../../../src/model/formats/java-properties.ts'
 import type { Millis } from '../../../src/units.ts'
 
 /** The address at which other instances reach it, as it advertises to the group. */

@@ -1,7 +1,7 @@
 // Reads the Kafka services of one host from systemd and /proc: their state, their process and their settings.
 import { unique } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { parseServerProperties } from '../../model/java-properties.ts'
+import { parseServerProperties } from '../../model/formats/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeRole, type NodeSettings } from '../../model/node.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from '../nodes/environment.ts'

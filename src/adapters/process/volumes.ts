@@ -16,7 +16,7 @@ import {
   type ZooKeeperContent,
 } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { parseServerProperties } from '../../model/java-properties.ts'
+import { parseServerProperties } from '../../model/formats/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeSettings, type NodeVolume } from '../../model/node.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'

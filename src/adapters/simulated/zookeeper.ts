@@ -2,9 +2,9 @@
 // a majority serves, and snapshot files.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
+import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/formats/zookeeper-data.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import { adler32, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { applyChroot } from '../zookeeper/open-zookeeper.ts'
 import { encodeJuteBytes, encodeJuteInt } from '../zookeeper/protocol.ts'

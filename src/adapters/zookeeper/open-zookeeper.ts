@@ -3,9 +3,9 @@
 // where zookeeper.set.acl is on.
 import type { Duplex } from 'node:stream'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import { CONTROLLER_ZNODE } from '../../model/zookeeper-data.ts'
 import type { ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames, type TlsSettings } from '../system/tls.ts'

@@ -3,7 +3,7 @@
 import * as v from 'valibot'
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { withChecksum } from '../../model/checksum.ts'
+import { withChecksum } from '../../model/formats/checksum.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { MIB } from '../../units.ts'
 import { parseChecksummedJson, rfc3339TimeSchema } from './json.ts'

@@ -2,7 +2,7 @@
 // The first invalid field rejects the whole text.
 import * as v from 'valibot'
 import type { KdrError } from '../../errors.ts'
-import { CHECKSUM_MISMATCH_TEXT, matchesChecksum, splitChecksum } from '../../model/checksum.ts'
+import { CHECKSUM_MISMATCH_TEXT, matchesChecksum, splitChecksum } from '../../model/formats/checksum.ts'
 import { KIB, MIB, parseInstant } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 

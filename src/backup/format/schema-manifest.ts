@@ -2,7 +2,7 @@
 // cluster.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
-import { withChecksum } from '../../model/checksum.ts'
+import { withChecksum } from '../../model/formats/checksum.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import {
   compareSchemaVersions,

@@ -4,7 +4,7 @@
 import * as v from 'valibot'
 import { groupBy } from '../../collections.ts'
 import { KdrError, onKdrError, usageError } from '../../errors.ts'
-import { withChecksum } from '../../model/checksum.ts'
+import { withChecksum } from '../../model/formats/checksum.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { ProducerIdentity } from '../../ports/kafka-backup.ts'
 import type { ProcessIdentity, ProcessLiveness, RestoreWorkerPods } from '../../ports/workers.ts'

@@ -2,7 +2,6 @@
 // the requests. A run waits for a store only while that answers at once. The exception is its first answer, without
 // which no second run could be refused: that gets a second, beside the preflight.
 
-import type { SurveyTaker } from '../../engine/interaction.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -12,6 +11,7 @@ import type { Clock } from '../../ports/clock.ts'
 import { poll } from '../../ports/retry.ts'
 import type { RunSharing, TeamLock } from '../../ports/run-store.ts'
 import type { ProcessIdentity } from '../../ports/workers.ts'
+import type { SurveyTaker } from '../../survey/observe.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { findLastTurn, type RunTurn, toTurnFileName } from './journal-copy.ts'
 import type { RunConflict } from './shared-run.ts'

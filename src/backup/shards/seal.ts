@@ -3,7 +3,7 @@
 
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, toCanonicalJson } from '../../model/formats/checksum.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SchemaManifest } from '../../model/schema-registry.ts'

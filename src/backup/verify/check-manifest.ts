@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
-import { splitChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import { splitChecksum, toCanonicalJson } from '../../model/formats/checksum.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { MIB } from '../../units.ts'
 import { buildBackupManifest, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'

@@ -2,7 +2,7 @@
 // computes the result. A worker that was killed starts again, unless its file exists.
 import * as v from 'valibot'
 import { KdrError, onCode } from '../../errors.ts'
-import { withChecksum } from '../../model/checksum.ts'
+import { withChecksum } from '../../model/formats/checksum.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
 import { parseChecksummedJson } from '../format/json.ts'

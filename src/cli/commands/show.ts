@@ -4,7 +4,7 @@
 
 import { compact, unique } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'
-import { describeOwnAction, describeOwnConditions, withOwnSteps } from '../../engine/own-steps.ts'
+import { describeOwnAction, describeOwnConditions, withOwnSteps } from '../../engine/own-steps/placement.ts'
 import { rehearse } from '../../engine/rehearsal.ts'
 import {
   type Effect,

@@ -1,8 +1,9 @@
 // What a command gets of a cluster. world.ts opens it, and loads compose-world.ts only then.
-import type { SurveyTaker } from '../../engine/interaction.ts'
+
 import type { ClusterNode } from '../../model/node.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts, WritePorts } from '../../ports/world.ts'
+import type { SurveyTaker } from '../../survey/observe.ts'
 import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
 

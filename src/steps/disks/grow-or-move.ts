@@ -18,6 +18,7 @@ import {
 } from '../../judgement/plans/reassignment.ts'
 import { isMeasured, listVolumeSizes } from '../../judgement/survey-views.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -215,11 +216,11 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
 
 /** Kafka removes a replica only when the new one is in sync. Until then another broker has to have its records. */
 const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskStepInputs): Guard<unknown> => ({
-  name: 'G1',
+  name: MIN_ISR_GUARD,
   check: (now) => {
     const names = plan.value().moves.map(formatPartition)
     if (!now.partitions.known)
-      return buildUnknownRefusal('G1', `the partitions were not seen: ${now.partitions.why}`, names)
+      return buildUnknownRefusal(MIN_ISR_GUARD, `the partitions were not seen: ${now.partitions.why}`, names)
     const table = now.partitions.value
     const { broker } = from.value()
     const moving = new Set(names)
@@ -229,7 +230,7 @@ const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskSte
     const alone = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
     if (alone.length === 0) return null
     return buildRefusal(
-      'G1',
+      MIN_ISR_GUARD,
       'other brokers no longer have them in sync',
       alone,
       'wait until their replicas are in sync, then resume',

@@ -1,6 +1,7 @@
 // Elects a replica that kdr has chosen, outside the last known ISR (KIP-460: a one-time election; the topic's setting
 // stays off). Kafka has no request for that: it elects the first live replica. So kdr puts the chosen one first, and
 // restores the order afterwards.
+
 import { compact, sumBy } from '../../collections.ts'
 import { act, forEach, type Guard, type RunbookPart, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -11,6 +12,7 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { listLiveReplicas } from '../../judgement/plans/unclean-election.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -216,20 +218,25 @@ const planProtectiveElections = (now: Survey, disks: ReplicaDisks, broker: numbe
 
 /** The partitions still have no leader, and the controller would elect the chosen brokers. Cannot be forced. */
 const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, { elections }) => {
     for (const election of elections) {
       const { name, leader, reordered } = election
       const row = findPartitionRow(now, election)
-      if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [name])
+      if (row === undefined) return buildUnknownRefusal(BLANK_DISK_GUARD, 'the partition could not be read', [name])
       if (row.leader >= 0) {
         const because = `broker ${row.leader} still counts as the leader`
-        return buildUnknownRefusal('G2', because, [name], 'run this again when its registration has expired')
+        return buildUnknownRefusal(
+          BLANK_DISK_GUARD,
+          because,
+          [name],
+          'run this again when its registration has expired',
+        )
       }
       const [first] = listLiveReplicas(now, { ...row, replicas: reordered ?? row.replicas })
       if (first !== leader) {
         const because = `the controller would not elect broker ${leader}, which has the records`
-        return buildRefusal('G2', because, [name], 'run this again')
+        return buildRefusal(BLANK_DISK_GUARD, because, [name], 'run this again')
       }
     }
     return null

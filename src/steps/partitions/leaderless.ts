@@ -28,6 +28,7 @@ import {
   listLiveReplicas,
   type UncleanElection,
 } from '../../judgement/plans/unclean-election.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import {
@@ -212,14 +213,16 @@ export const requirePartitionLeaders = (
  * is alive. Cannot be forced.
  */
 const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
-  name: 'G2',
+  name: BLANK_DISK_GUARD,
   check: (now, target) => {
-    const refuse = (because: string, instead: string) => buildRefusal('G2', because, [target.name], instead)
+    const refuse = (because: string, instead: string) => buildRefusal(BLANK_DISK_GUARD, because, [target.name], instead)
     const row = findPartitionRow(now, target)
-    if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [target.name])
+    if (row === undefined)
+      return buildUnknownRefusal(BLANK_DISK_GUARD, 'the partition could not be read', [target.name])
     if (row.leader >= 0) return refuse('it has a leader', kdr('diagnose'))
     const lastKnownIsr = listElectableReplicas(row)
-    if (lastKnownIsr === null) return buildUnknownRefusal('G2', 'its last known ISR could not be read', [target.name])
+    if (lastKnownIsr === null)
+      return buildUnknownRefusal(BLANK_DISK_GUARD, 'its last known ISR could not be read', [target.name])
     const withDisk = lastKnownIsr.filter((id) => !isDataProvenLost(now, id, inputs.outage.value().gone))
     if (withDisk.length > 0)
       return refuse(

@@ -1,5 +1,6 @@
 // Repairs replicas of running brokers with Kafka's own means: moves leadership off a damaged copy, lets a broker fetch
 // a replica again, and starts its log cleaner again. No broker stops for that.
+
 import { compact } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
@@ -14,6 +15,7 @@ import {
   type ReplicaRefetch,
   type ReplicaRepairPlan,
 } from '../../judgement/plans/stalled-replicas.ts'
+import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
@@ -208,11 +210,15 @@ interface RefetchTarget {
 
 /** G1: the replicas that stay serve and are in sync, one of them leads, and acks=all goes on working. */
 const keptCopiesGuard: Guard<RefetchTarget> = {
-  name: 'G1',
+  name: MIN_ISR_GUARD,
   check: (now, { refetches }) => {
     const { partitions } = now
     if (!partitions.known)
-      return buildUnknownRefusal('G1', unreadablePartitions(partitions.why).unknown, refetches.map(formatPartition))
+      return buildUnknownRefusal(
+        MIN_ISR_GUARD,
+        unreadablePartitions(partitions.why).unknown,
+        refetches.map(formatPartition),
+      )
     for (const { brokers, kept, ...at } of refetches) {
       const [row, name] = [findRow(now, at), formatPartition(at)]
       if (
@@ -221,7 +227,7 @@ const keptCopiesGuard: Guard<RefetchTarget> = {
         !kept.every((id) => row.isr.includes(id) && isBrokerUp(now, id))
       )
         return buildRefusal(
-          'G1',
+          MIN_ISR_GUARD,
           `broker ${joinTruncated(kept)} must lead ${name} and be in sync`,
           [name],
           kdr('diagnose'),
@@ -229,14 +235,16 @@ const keptCopiesGuard: Guard<RefetchTarget> = {
       // Kafka may refuse to assign a replica to a broker that is down.
       const down = brokers.filter((id) => row.replicas.includes(id) && !isBrokerUp(now, id))
       if (down.length > 0)
-        return buildUnknownRefusal('G1', `broker ${joinTruncated(down)} must be up to fetch ${name} again`, [name])
+        return buildUnknownRefusal(MIN_ISR_GUARD, `broker ${joinTruncated(down)} must be up to fetch ${name} again`, [
+          name,
+        ])
       if (!brokers.some((id) => row.isr.includes(id))) continue
       const minIsr = getEffectiveMinIsr(partitions.value, row)
       if (!minIsr.known)
-        return buildUnknownRefusal('G1', `min.insync.replicas could not be read: ${minIsr.why}`, [name])
+        return buildUnknownRefusal(MIN_ISR_GUARD, `min.insync.replicas could not be read: ${minIsr.why}`, [name])
       if (kept.length < minIsr.value) {
         const because = `without broker ${joinTruncated(brokers)} the ISR would be below min.insync.replicas`
-        return buildRefusal('G1', because, [name], 'lower its min.insync.replicas for now, then resume')
+        return buildRefusal(MIN_ISR_GUARD, because, [name], 'lower its min.insync.replicas for now, then resume')
       }
     }
     return null

@@ -3,8 +3,8 @@
 import { act, type Step } from '../../engine/step.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
+import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
 import { known, valueOr } from '../../model/known.ts'
-import { CONTROLLER_ZNODE } from '../../model/zookeeper-data.ts'
 import { minutes, seconds } from '../../units.ts'
 
 interface StalledController {

@@ -16,11 +16,16 @@ import {
 } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import {
+  findKafkaChroots,
+  replayZooKeeperFiles,
+  selectChroot,
+  type ZooKeeperFile,
+} from '../../model/formats/zookeeper-data.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../../model/guards.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
-import { findKafkaChroots, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'

@@ -13,12 +13,10 @@ import { type Millis, minutes, seconds } from '../../units.ts'
 import { findUndrained } from '../mirror/compare.ts'
 import { readMirroredHeartbeat, readMirrorRoute } from '../mirror/mirror-topics.ts'
 import { listTopicPartitions, type MirrorLink } from '../mirror/records.ts'
-import type { createSurveyTaker } from '../observe.ts'
+import type { SurveyTaker } from '../observe.ts'
 import { type RequestScope, readKnown, unknownNotAsked } from '../requests.ts'
 import { readMirrorStatus } from './mirror-status.ts'
 import { pickNewestRecord, readPairRecord } from './record.ts'
-
-type Observer = ReturnType<typeof createSurveyTaker>
 
 /** A topic that has not grown for so long is quiet. */
 const QUIET_MS: Millis = seconds(3)
@@ -146,8 +144,8 @@ export interface PairObserverInput {
   /** The alias of the source. */
   readonly from: string
   readonly isPlanned: boolean
-  readonly observeSource: Observer
-  readonly observeTarget: Observer
+  readonly observeSource: SurveyTaker
+  readonly observeTarget: SurveyTaker
   /** Those that the configuration names for the source. */
   readonly applications: readonly string[]
   /** The topics of the source that the move is about. */
@@ -195,7 +193,7 @@ const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
 }
 
 /** A survey with the aspect `pair` reads all of it again, and the contents of the target. */
-export const createPairObserver = (input: PairObserverInput): Observer => {
+export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
   const { ports, isPlanned, timeout } = input
   const direction = getMirrorDirection(ports, input.from)
   const { source: from, target: to } = direction

@@ -1,8 +1,8 @@
 // A run acts only on the target that it began with. Quick surveys keep the last known target while the platform is
 // silent.
 import { expect, it } from 'vitest'
-import type { SurveyTaker } from '../../../src/engine/interaction.ts'
 import { startRun } from '../../../src/engine/runner.ts'
+import type { SurveyTaker } from '../../../src/survey/observe.ts'
 import {
   createRoom,
   makeLampRunbook,

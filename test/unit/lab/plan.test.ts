@@ -5,7 +5,7 @@ import { isLabProcess } from '../../../src/lab/lifecycle.ts'
 import { type ProcessLabPlan, planProcessLab } from '../../../src/lab/plan.ts'
 import { type LabControllerMode, type LabServiceFlags, listLabPortOffsets } from '../../../src/lab/properties.ts'
 import { getKafkaRelease, getToolClasses, KAFKA_RELEASES, LAB_PROFILE_SPECS } from '../../../src/lab/versions.ts'
-import { parseServerProperties } from '../../../src/model/java-properties.ts'
+import { parseServerProperties } from '../../../src/model/formats/java-properties.ts'
 import type { LabProfile, LabVersion } from '../../../src/model/lab.ts'
 
 const ALL = { registries: true, application: true }

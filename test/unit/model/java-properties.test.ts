@@ -1,7 +1,7 @@
 // Properties files as java.util.Properties reads them. The expected values are Java's own.
 import { describe, expect, it } from 'vitest'
 import { parseJaas } from '../../../src/config/client-login.ts'
-import { decodeJavaProperties, parseJavaProperties } from '../../../src/model/java-properties.ts'
+import { decodeJavaProperties, parseJavaProperties } from '../../../src/model/formats/java-properties.ts'
 
 const read = (text: string) => Object.fromEntries(parseJavaProperties(text))
 

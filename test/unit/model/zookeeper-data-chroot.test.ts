@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { findKafkaChroots, parseZooKeeperConnect, selectChroot } from '../../../src/model/zookeeper-data.ts'
+import { findKafkaChroots, parseZooKeeperConnect, selectChroot } from '../../../src/model/formats/zookeeper-data.ts'
 
 describe('zookeeper.connect', () => {
   it.each([

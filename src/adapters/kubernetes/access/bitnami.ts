@@ -3,7 +3,7 @@
 import type { V1PodSpec, V1Volume } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import { KdrError, onCode, onKdrError, usageError } from '../../../errors.ts'
-import { parseServerProperties } from '../../../model/java-properties.ts'
+import { parseServerProperties } from '../../../model/formats/java-properties.ts'
 import type { KubeClient } from '../client.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import { getResource } from '../resources.ts'

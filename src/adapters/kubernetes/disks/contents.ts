@@ -2,7 +2,7 @@
 // as tar archives, what they hold of each partition, and what fills them.
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
-import { parsePropertyLine } from '../../../model/java-properties.ts'
+import { parsePropertyLine } from '../../../model/formats/java-properties.ts'
 import type { MetadataLogCopy } from '../../../model/metadata-log.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'

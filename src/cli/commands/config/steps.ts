@@ -1,7 +1,7 @@
 // kdr config steps [scenario]: lists the ids of phases and steps for `before` and `after`, with the team's own steps in
 // their places. Needs no cluster.
 import { formatDidYouMean } from '../../../config/suggest.ts'
-import { withOwnSteps } from '../../../engine/own-steps.ts'
+import { withOwnSteps } from '../../../engine/own-steps/placement.ts'
 import { getOwnStep, type RunbookPart } from '../../../engine/step.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'

@@ -7,7 +7,7 @@ import { killNodeProcess, readNodeProcess, startNodeProcess } from '../../../../
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
 import { readProcessState } from '../../../../src/adapters/process/state-file.ts'
 import { shellQuote } from '../../../../src/model/escaping.ts'
-import { parseServerProperties } from '../../../../src/model/java-properties.ts'
+import { parseServerProperties } from '../../../../src/model/formats/java-properties.ts'
 import type { DeployRequest } from '../../../../src/ports/platform.ts'
 import { type ClusterFixture, createClusterFixture } from '../../../helpers/cluster-fixture.ts'
 

@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { readFileTail } from '../../../../src/adapters/process/start-script.ts'
 import type { ProcessNode } from '../../../../src/adapters/process/state-file.ts'
 import { readProcessNodeId, readProcessVolumes } from '../../../../src/adapters/process/volumes.ts'
-import { parseServerProperties } from '../../../../src/model/java-properties.ts'
+import { parseServerProperties } from '../../../../src/model/formats/java-properties.ts'
 import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
 
 let one: ProcessFixture

@@ -254,7 +254,7 @@ describe('on a terminal', () => {
     expect(play(until('step.progress')).liveLine()).toBe(
       '… 3 of 12 replicas, not registered yet (2 s, about 20 s left)',
     )
-    expect(play(until('step.progress'), { columns: 50 }).liveLine()).toMatch(/^… Start.*: 3 of.*20 s left\)$/)
+    expect(play(until('step.progress'), { columns: 50 }).liveLine()).toMatch(/^… 3 of 12 replicas.*20 s left\)$/)
     expect(play(RUN).liveLine()).toBeUndefined()
   })
 

@@ -1,7 +1,7 @@
 // Reads the files of a ZooKeeper server. test/real/quorum.suite.ts reads those of a real one.
 import { deflateSync, gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { adler32, replayZooKeeperFiles } from '../../../../src/model/zookeeper-data.ts'
+import { adler32, replayZooKeeperFiles } from '../../../../src/model/formats/zookeeper-data.ts'
 import {
   appendChecksum,
   encodeCreateTxn,

@@ -1,16 +1,16 @@
 // The end of a run with a team's own steps: runs those that come after the run, and names every one that is not done.
 // Alerts that one step has silenced must not stay silent unnoticed.
-import { compact, unique } from '../collections.ts'
-import { KdrError } from '../errors.ts'
-import { kdr } from '../model/kdr-command.ts'
-import { isAfterRun, type OwnStep } from '../model/own-steps.ts'
-import { isIncomplete, listOwnStepRemarks, nameOutcome } from '../model/verdict.ts'
-import type { RunContext } from './context.ts'
-import type { JournalLine } from './journal.ts'
-import { RunHalt } from './outcome.ts'
-import { getKey, isPending, listKeysOf, type OwnStepRunner, type RunEndFacts, readState } from './own-step-runner.ts'
-import { buildClosingPhase } from './own-steps.ts'
-import type { JudgedRun } from './verdict.ts'
+import { compact, unique } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { isAfterRun, type OwnStep } from '../../model/own-steps.ts'
+import { isIncomplete, listOwnStepRemarks, nameOutcome } from '../../model/verdict.ts'
+import type { RunContext } from '../context.ts'
+import type { JournalLine } from '../journal.ts'
+import { RunHalt } from '../outcome.ts'
+import type { JudgedRun } from '../verdict.ts'
+import { buildClosingPhase } from './placement.ts'
+import { getKey, isPending, listKeysOf, type OwnStepRunner, type RunEndFacts, readState } from './runner.ts'
 
 /** `why`: it was tried, or cannot be; null: the run did not get there. */
 interface UndoneStep {

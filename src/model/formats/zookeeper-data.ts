@@ -1,10 +1,10 @@
 // ZooKeeper's data: the chroot of a Kafka cluster, and a reader for the snapshots and transaction logs in a copy of a
 // data directory.
 import { gunzipSync } from 'node:zlib'
-import { parseJsonObject } from '../collections.ts'
-import { errorMessage, KdrError } from '../errors.ts'
-import { formatBytes, type Instant, MIB } from '../units.ts'
-import type { NodeFile } from './disks.ts'
+import { parseJsonObject } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { formatBytes, type Instant, MIB } from '../../units.ts'
+import type { NodeFile } from '../disks.ts'
 
 // A chroot is the znode under which one Kafka cluster stores everything, so that several clusters can share an ensemble
 // (zookeeper.connect=zk-1:2181,zk-2:2181/kafka). '' is the root.

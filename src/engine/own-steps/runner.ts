@@ -1,8 +1,8 @@
 // Runs a team's own steps: gate → intent → command, request or tick → settled. No survey shows what such a step has
 // done. So its state is read from the journal, and where that has no result, only the operator can decide.
-import { compact, isPlainObject, unique } from '../collections.ts'
-import { errorMessage, KdrError } from '../errors.ts'
-import { kdr } from '../model/kdr-command.ts'
+import { compact, isPlainObject, unique } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
+import { kdr } from '../../model/kdr-command.ts'
 import {
   fillInFacts,
   isAfterRun,
@@ -12,18 +12,18 @@ import {
   type OwnStep,
   type OwnStepAnswer,
   type OwnStepFacts,
-} from '../model/own-steps.ts'
-import type { RunFolder } from '../ports/run-store.ts'
-import { formatDuration } from '../units.ts'
-import { approvalMissingError, askAtGate, buildGate } from './approval.ts'
-import type { RunContext } from './context.ts'
-import type { FailureChoice } from './interaction.ts'
-import { type JournalLine, readJournal } from './journal.ts'
-import { recordIntent } from './live.ts'
-import { RunHalt, StepFailure, throwIfInterrupted, toRunHalt } from './outcome.ts'
-import { describeOwnAction, NO_OWN_STEPS, toRunbookStep } from './own-steps.ts'
-import { isHarmlessEffect, type Step, type WriteStep } from './step.ts'
-import { createProgressReporter } from './wait.ts'
+} from '../../model/own-steps.ts'
+import type { RunFolder } from '../../ports/run-store.ts'
+import { formatDuration } from '../../units.ts'
+import { approvalMissingError, askAtGate, buildGate } from '../approval.ts'
+import type { RunContext } from '../context.ts'
+import type { FailureChoice } from '../interaction.ts'
+import { type JournalLine, readJournal } from '../journal.ts'
+import { recordIntent } from '../live.ts'
+import { RunHalt, StepFailure, throwIfInterrupted, toRunHalt } from '../outcome.ts'
+import { isHarmlessEffect, type Step, type WriteStep } from '../step.ts'
+import { createProgressReporter } from '../wait.ts'
+import { describeOwnAction, NO_OWN_STEPS, toRunbookStep } from './placement.ts'
 
 /** How the run has ended, for the steps after it. */
 export interface RunEndFacts {

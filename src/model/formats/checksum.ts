@@ -2,7 +2,7 @@
 // values, not the text: a file that was indented, sorted or given other line ends reads alike. Files of an older kdr
 // have none.
 import { createHash } from 'node:crypto'
-import { isPlainObject } from '../collections.ts'
+import { isPlainObject } from '../../collections.ts'
 
 const CHECKSUM_PREFIX = 'sha256:'
 

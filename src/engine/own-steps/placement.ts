@@ -1,6 +1,6 @@
 // Puts a team's own steps into any runbook: before or after the run, a phase or a step. own-step-runner.ts runs them.
-import { compact, pick } from '../collections.ts'
-import { usageError } from '../errors.ts'
+import { compact, pick } from '../../collections.ts'
+import { usageError } from '../../errors.ts'
 import {
   isAfterRun,
   OWN_STEP_PREFIX,
@@ -8,9 +8,9 @@ import {
   type OwnStepAnswer,
   type OwnStepOutline,
   RUN_ANCHOR,
-} from '../model/own-steps.ts'
-import { minutes, seconds } from '../units.ts'
-import { act, getOwnStep, isHarmlessEffect, phase, type RunbookPart, type RunbookPhase, type Step } from './step.ts'
+} from '../../model/own-steps.ts'
+import { minutes, seconds } from '../../units.ts'
+import { act, getOwnStep, isHarmlessEffect, phase, type RunbookPart, type RunbookPhase, type Step } from '../step.ts'
 
 /** The own steps of one run. */
 export interface OwnStepSet {

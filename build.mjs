@@ -131,16 +131,38 @@ const together = {
   },
 }
 
-/** Name, version and licence of every package that has code in the bundle. */
-const thirdParty = (outputs) => {
+/** Every package that has code in the bundle, with its folder. */
+const listBundledPackages = (outputs) => {
   const inputs = outputs.flatMap((output) =>
     Object.entries(output.inputs).flatMap(([file, { bytesInOutput }]) => (bytesInOutput > 0 ? [file] : [])),
   )
   const folders = new Set(inputs.flatMap((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/.exec(file) ?? []))
-  const texts = [...folders].sort().map((folder) => {
-    const { name, version, license, author, repository } = JSON.parse(
-      readFileSync(path.join(folder, 'package.json'), 'utf8'),
-    )
+  return [...folders]
+    .sort()
+    .map((folder) => ({ ...JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8')), folder }))
+}
+
+const toComponent = (type, { name, version, license }) => ({
+  type,
+  name,
+  version,
+  purl: `pkg:npm/${name.replace('@', '%40')}@${version}`,
+  ...(typeof license === 'string' && { licenses: [{ expression: license }] }),
+})
+
+/** CycloneDX: scanners cannot see bundled packages otherwise. */
+const renderSbom = (packages) => {
+  const components = new Map(packages.map((each) => [`${each.name}@${each.version}`, toComponent('library', each)]))
+  const metadata = { component: toComponent('application', manifest) }
+  return JSON.stringify(
+    { bomFormat: 'CycloneDX', specVersion: '1.5', version: 1, metadata, components: [...components.values()] },
+    null,
+    2,
+  )
+}
+
+const renderLicences = (packages) => {
+  const texts = packages.map(({ name, version, license, author, repository, folder }) => {
     const found = readdirSync(folder).filter((file) => /^(licen[cs]e|copying|notice)/i.test(file))
     const said = found.map((file) => readFileSync(path.join(folder, file), 'utf8').trim())
     const by = `By ${author?.name ?? author}: ${repository?.url ?? repository}`
@@ -230,4 +252,6 @@ if (broken.length > 0) {
 }
 writeFileSync('dist/kdr.schema.json', await renderConfigSchema())
 writeFileSync('dist/on-demand.json', JSON.stringify(onDemand(built[0].metafile), null, 2))
-writeFileSync('dist/THIRD-PARTY.txt', thirdParty(built.flatMap(({ metafile }) => Object.values(metafile.outputs))))
+const bundled = listBundledPackages(built.flatMap(({ metafile }) => Object.values(metafile.outputs)))
+writeFileSync('dist/sbom.cdx.json', renderSbom(bundled))
+writeFileSync('dist/THIRD-PARTY.txt', renderLicences(bundled))

@@ -1,0 +1,14 @@
+// The list of bundled packages, for scanners.
+import { readFileSync } from 'node:fs'
+import { expect, it } from 'vitest'
+
+const readJson = (file: string) => JSON.parse(readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8'))
+
+it('has bundled packages in their locked versions, each once, and no tool of the build', () => {
+  const purls: string[] = readJson('dist/sbom.cdx.json').components.map(({ purl }: { purl: string }) => purl)
+  const { packages } = readJson('package-lock.json')
+  for (const name of ['node-forge', 'tar', 'ws', '@aws-sdk/client-s3'])
+    expect(purls).toContain(`pkg:npm/${name.replace('@', '%40')}@${packages[`node_modules/${name}`].version}`)
+  expect(new Set(purls).size).toBe(purls.length)
+  expect(purls.filter((purl) => /\/(vitest|esbuild)@/.test(purl))).toEqual([])
+})

@@ -1,5 +1,4 @@
 // Small functions on lists and objects that Node 20 lacks.
-
 /** null without bytes, and for JSON that is neither an object nor a list. Throws SyntaxError. */
 export const parseJsonObject = (bytes: Buffer | null): Readonly<Record<string, unknown>> | null => {
   const value: unknown = bytes === null ? null : JSON.parse(bytes.toString('utf8'))
@@ -77,4 +76,14 @@ export function* inChunks<T>(items: Iterable<T>, size: number): Generator<T[]> {
     chunk = []
   }
   if (chunk.length > 0) yield chunk
+}
+
+/** `a, b and 3 more`, so that a message never lists thousands of names. */
+export const joinTruncated = (names: readonly (string | number)[], limit = 5): string =>
+  joinTruncatedBy(names, String, limit)
+
+/** The same, but formats only the items that it shows. */
+export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => string, limit = 5): string => {
+  const names = items.slice(0, limit).map(getName).join(', ')
+  return items.length <= limit ? names : `${names} and ${items.length - limit} more`
 }

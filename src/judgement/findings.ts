@@ -1,6 +1,6 @@
 // The forms in which a judgement is given: evidence for and against a verdict, the results of health checks, and the
 // refusals of guards.
-import { omitUndefined } from '../collections.ts'
+import { joinTruncated, joinTruncatedBy, omitUndefined } from '../collections.ts'
 import type { GuardRefusal } from '../engine/step.ts'
 import { claimGoodNews, type Evidence, type GoodNews, type PlainWord, toEvidence } from '../model/evidence.ts'
 import type { GuardId } from '../model/guards.ts'
@@ -19,15 +19,7 @@ export const evidenceAgainst = (verdict: string, what: string, source: ValueSour
   source,
 })
 
-/** `a, b and 3 more`, so that a message never lists thousands of names. */
-export const joinTruncated = (names: readonly (string | number)[], limit = 5): string =>
-  joinTruncatedBy(names, String, limit)
-
-/** The same, but formats only the items that it shows. */
-export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => string, limit = 5): string => {
-  const names = items.slice(0, limit).map(getName).join(', ')
-  return items.length <= limit ? names : `${names} and ${items.length - limit} more`
-}
+export { joinTruncated, joinTruncatedBy }
 
 export const listNames = (items: readonly { readonly name: string }[]): readonly string[] =>
   items.map(({ name }) => name)

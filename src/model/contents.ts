@@ -1,6 +1,5 @@
 // The contents of a cluster, as far as a restore needs them: topics with their settings and offsets, ACLs, quotas and
 // consumer groups. They are plain text and sets, so that a step can compare what exists with what it expects.
-
 import { days, type Millis } from '../units.ts'
 import { shellQuote } from './escaping.ts'
 import type { Known } from './known.ts'
@@ -310,3 +309,6 @@ export interface AccessForecast {
   /** The command that applies a file of manifests, without the file. */
   readonly applyCommand: string
 }
+
+/** Topics that Kafka, kdr or the Schema Registry creates, not an application. */
+export const isInfrastructureTopic = (topic: string): boolean => topic.startsWith('__') || topic === '_schemas'

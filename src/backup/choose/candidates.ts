@@ -1,11 +1,10 @@
 // Lists the backups that could restore a lost cluster, and the defect of each unusable one. The listing of the store
 // shows most defects. For a backup without one, kdr also reads the manifests and tries the key. A store may have
 // backups of other clusters, too: cluster ids and broker addresses tell them apart.
-
+import { joinTruncated } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
-import { isInfrastructureTopic } from '../../judgement/loss/complete-loss.ts'
+import { isInfrastructureTopic } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { SavedDeploymentAccess } from '../../ports/platform.ts'

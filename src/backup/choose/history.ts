@@ -2,6 +2,7 @@
 // It goes by cluster, by the former ids of that cluster, and by the order in which the backups were made.
 import { groupBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
+import { PROTECT_NAME_PATTERN } from '../format/layout.ts'
 import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { findFormerClusterId, getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import {
@@ -12,7 +13,6 @@ import {
   linkBackups,
   listChain,
 } from '../read/links.ts'
-import { PROTECT_NAME_PATTERN } from '../write/store-lock.ts'
 
 /** The time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
 export const parseBackupNameTime = (name: string): Instant => {

@@ -1,8 +1,7 @@
 // Finds what a store has of a cluster and its latest backup lacks. Backups go on during a disaster, so a topic that went
 // shortly before that backup may be part of it, and makes a restore incomplete. kdr only names the rest.
-import { compact, groupBy, omitUndefined, sumBy } from '../../collections.ts'
+import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -36,7 +35,7 @@ interface TopicExtent {
 }
 
 /** By name and id. */
-type TopicExtents = ReadonlyMap<string, TopicExtent>
+type ExtentsByKey = ReadonlyMap<string, TopicExtent>
 
 /** A topic in one chain. */
 interface TopicLife extends TopicExtent {
@@ -80,7 +79,7 @@ const listTopicLives = async (
   signal: AbortSignal,
 ): Promise<readonly TopicLife[]> => {
   const lives = new Map<string, TopicLife & { readonly index: number }>()
-  const read = async (index: number): Promise<TopicExtents | undefined> => {
+  const read = async (index: number): Promise<ExtentsByKey | undefined> => {
     const { backup: last, at } = chain[index] as (typeof chain)[number]
     const extents = (await readTopics(store, last, signal))?.extents
     for (const [key, extent] of extents ?? []) {
@@ -90,7 +89,7 @@ const listTopicLives = async (
     }
     return extents
   }
-  const bisect = async (from: number, to: number, first?: TopicExtents, last?: TopicExtents): Promise<void> => {
+  const bisect = async (from: number, to: number, first?: ExtentsByKey, last?: ExtentsByKey): Promise<void> => {
     const isSame =
       chain.slice(from, to + 1).every(({ backup }) => backup.topics === first?.size) &&
       [...(first?.keys() ?? [])].every((key) => last?.has(key))

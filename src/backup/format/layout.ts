@@ -208,3 +208,6 @@ export const findTarHeaderProblem = (found: Buffer, path: string, bytes: number,
   if (size !== bytes) return `its tar header says ${size} bytes; the manifest says ${bytes}`
   return 'its tar header differs from the one that kdr writes'
 }
+
+/** The names of the backups that kdr protect writes, and of their files. */
+export const PROTECT_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{9}(?:$|[._])/

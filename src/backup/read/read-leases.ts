@@ -6,7 +6,7 @@ import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts
 import type { Clock } from '../../ports/clock.ts'
 import { days, hours, type Instant } from '../../units.ts'
 import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
-import { MERGED_FILE_PATTERN } from '../format/layout.ts'
+import { MERGED_FILE_PATTERN, PROTECT_NAME_PATTERN } from '../format/layout.ts'
 import {
   listStoredNames,
   listStoredObjects,
@@ -15,7 +15,6 @@ import {
   removeIfPermitted,
 } from '../small-objects.ts'
 import { unreadableShardFileError } from '../write/marker-files.ts'
-import { PROTECT_NAME_PATTERN } from '../write/store-lock.ts'
 
 const LEASE_FOLDER = 'reading/'
 /** Long enough to resume a killed restore on the next day. */

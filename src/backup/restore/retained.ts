@@ -1,7 +1,6 @@
 // A chain keeps records that retention or DeleteRecords has since removed from Kafka. A restore brings them back,
 // because a wrong retention is a disaster, too. This counts them, and hides them from a restore with --retained-only.
-import { sumBy } from '../../collections.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { formatBytes, parseInstant, plural } from '../../units.ts'
@@ -40,7 +39,7 @@ const readFrom = (stored: StoredSegment, from: bigint, signal: AbortSignal): Pro
     ),
   )
 
-interface PartitionCut {
+interface LogStartCut {
   readonly logStart: bigint
   /** What stays of the segment in which the log begins. */
   readonly rest: { readonly segment: ArchiveSegment; readonly largestBatch: number } | undefined
@@ -59,7 +58,7 @@ const measureRest = async (stored: StoredSegment, from: bigint, signal: AbortSig
   return { segment, largestBatch: batches.reduce((most, batch) => Math.max(most, batch.bytes.length), 0) }
 }
 
-const cutRow = (row: PartitionBackup, cut: PartitionCut | undefined): PartitionBackup => {
+const cutRow = (row: PartitionBackup, cut: LogStartCut | undefined): PartitionBackup => {
   if (cut === undefined) return row
   const { logStart, rest } = cut
   const segments = row.segments.flatMap((segment) => {
@@ -75,7 +74,7 @@ const cutRow = (row: PartitionBackup, cut: PartitionCut | undefined): PartitionB
   }
 }
 
-const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<PartitionCut> | undefined): RestoreArchive => {
+const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<LogStartCut> | undefined): RestoreArchive => {
   if (cuts === undefined) return archive
   const { partitions } = archive.manifest
   const rowAt = (at: number): PartitionBackup => {
@@ -110,7 +109,7 @@ export const applyLogStarts = async (
   { toTime, retainedOnly }: Pick<RestoreOptions, 'toTime' | 'retainedOnly'>,
   signal: AbortSignal,
 ): Promise<Pick<RestoreChain, 'archives' | 'deleted'>> => {
-  const cuts = new Map<RestoreArchive, PartitionMap<PartitionCut>>()
+  const cuts = new Map<RestoreArchive, PartitionMap<LogStartCut>>()
   const deleted = { topics: new Set<string>(), records: 0, bytes: 0, isExact: true }
   const cutSegment = async (stored: StoredSegment, logStart: bigint): Promise<void> => {
     const { archive, partition, segment } = stored

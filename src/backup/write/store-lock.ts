@@ -18,9 +18,6 @@ export const BACKUP_STORE_LOCK_KEY = 'backups'
 
 export const PROTECT_LEASE_KEY = 'protect'
 
-/** The names of the backups that kdr protect writes, and of their files. */
-export const PROTECT_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{9}(?:$|[._])/
-
 /** `incremental_backup_20261123_031500123` */
 export const buildProtectBackupName = (type: 'full' | 'incremental', at: Instant): string =>
   `${type}_backup_${formatInstant(at)

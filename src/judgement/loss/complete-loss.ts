@@ -1,10 +1,9 @@
 // Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a
 // released volume or a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not
 // have it.
-
 import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
-import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { hasLoadModeConfigs, isInfrastructureTopic } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
@@ -118,9 +117,6 @@ const listServingNodes = (now: Survey): ReadonlySet<string> => {
   )
   return new Set([...voters, ...brokers])
 }
-
-/** Topics that Kafka, kdr or the Schema Registry creates, not an application. */
-export const isInfrastructureTopic = (topic: string): boolean => topic.startsWith('__') || topic === '_schemas'
 
 /** Why the existing cluster was rebuilt by an earlier run; null: there is no sign of that. */
 const findRebuildSign = (now: Survey): string | null => {

@@ -1,5 +1,4 @@
 // Runbook page 3: every node is lost, with its disks. No broker serves, and every broker disk is lost or empty.
-
 import {
   type DiagnosisRule,
   doesBrokerAnswer,
@@ -119,6 +118,7 @@ export const completeLossScenario: Scenario = {
     '--cluster prod --dry-run',
     '--namespace kafka --store s3://backups/kafka --deployment ./manifests',
     '--cluster prod --backup full_backup_20261123_031500 --gone 1,2,3',
+    '--cluster prod --retained-only',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: { rules: [keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },

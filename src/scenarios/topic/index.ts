@@ -22,6 +22,7 @@ export const topicScenario: Scenario = {
   usages: [
     'orders --cluster prod --dry-run',
     'orders --bootstrap kafka1:9092 --store /var/kafka-backups',
+    'orders --cluster prod --retained-only',
     'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: null,

@@ -10,11 +10,11 @@ import {
   classifyCompleteLoss,
   type DeclaredLosses,
   describeManualRebuild,
-  isInfrastructureTopic,
   listDataNodes,
   toLossResolution,
 } from '../../judgement/loss/complete-loss.ts'
 import type { ClusterContents } from '../../model/contents.ts'
+import { isInfrastructureTopic } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, known, unknown, valueOr } from '../../model/known.ts'
 import type { PlatformKind } from '../../model/node.ts'

@@ -3,9 +3,9 @@
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
 import { listRestorableBackups } from '../../../backup/choose/history.ts'
+import { PROTECT_NAME_PATTERN } from '../../../backup/format/layout.ts'
 import { findMergedInto } from '../../../backup/read/links.ts'
 import { listVerifications } from '../../../backup/verify/results.ts'
-import { PROTECT_NAME_PATTERN } from '../../../backup/write/store-lock.ts'
 import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'

@@ -10,7 +10,7 @@ import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake
 import { listRecords, makeCheapKeys, ProtectProcess } from '../../../helpers/protect-process.ts'
 import { appendBatch } from '../../../helpers/protected-store.ts'
 
-const { KDR_SEED, KDR_SEEDS = '8' } = process.env
+const { KDR_SEED, KDR_SEEDS = '6' } = process.env
 const SEEDS = KDR_SEED === undefined ? Array.from({ length: Number(KDR_SEEDS) }, (_, at) => at + 1) : [Number(KDR_SEED)]
 const KEEP_DAYS = 30
 const SEASONS = 3

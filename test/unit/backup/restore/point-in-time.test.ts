@@ -131,7 +131,13 @@ const backUpAround = async (writeAll: (round: number) => void, second: 'full' | 
 describe('--to-time', () => {
   it('only filters plain topics, and takes their groups from the end', async () => {
     const { last, time } = await backUpAround(() => write('in'))
-    expect(await restore(last, time)).toEqual({ records: { in: 20 }, offset: '20', inconsistent: [], notRestored: [] })
+    expect(await restore(last, time)).toEqual({
+      records: { in: 20 },
+      offset: '20',
+      inconsistent: [],
+      mergedAway: 0,
+      notRestored: [],
+    })
   })
 
   it.each([
@@ -146,6 +152,7 @@ describe('--to-time', () => {
       records: { in: 20, [topic]: 10 },
       offset: '10',
       inconsistent: [],
+      mergedAway: 0,
       notRestored: [{ what: expect.stringContaining(topic), why: expect.stringContaining(first) }, ...more],
     })
   })
@@ -178,6 +185,7 @@ describe('--to-time', () => {
         records: { in: 10, gone: 10, other: 20 },
         offset: '10',
         inconsistent: [],
+        mergedAway: 0,
         notRestored: [{ why: expect.stringContaining('were deleted since') }],
       })
     },
@@ -209,9 +217,10 @@ it('warns about transactions in an archive of an older kdr, which had no cut', a
     const entries = archive.manifest.entries.filter(({ path }) => path !== CUT_ENTRY_PATH)
     return { ...archive, manifest: { ...archive.manifest, entries } }
   })
-  expect(await judge({ archives, lossy: null })).toEqual({ inconsistent: [], notRestored: [] })
+  expect(await judge({ archives, lossy: null })).toEqual({ inconsistent: [], mergedAway: 0, notRestored: [] })
   expect(await judge({ archives: older, lossy: null })).toEqual({
     inconsistent: [],
+    mergedAway: 0,
     notRestored: [{ what: 'a consistent state of out', why: expect.stringContaining('an older kdr') }],
   })
 })

@@ -111,7 +111,11 @@ it('kdr doctor reports the records that a complete loss would cost now', async (
   expect(
     await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), known('rebuilt', 'test')),
   ).toMatchObject([
-    { result: 'FAIL', detail: expect.stringContaining('but this cluster has rebuilt'), fix: 'kdr backup create' },
+    {
+      result: 'FAIL',
+      detail: expect.stringContaining('but this cluster has rebuilt'),
+      fix: expect.stringMatching(/^kdr backup create/),
+    },
   ])
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
   expect(

@@ -2,7 +2,9 @@
 import { expect, it } from 'vitest'
 import { noneIfLacking, readCapabilities } from '../../../../../src/adapters/kafka/admin/capabilities.ts'
 import type { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
-import { unknown } from '../../../../../src/model/known.ts'
+import { knownUnlessRefused } from '../../../../../src/adapters/kafka/connection/failures.ts'
+import { KdrError } from '../../../../../src/errors.ts'
+import { type Known, unknown, unknownAfter } from '../../../../../src/model/known.ts'
 
 const never = new AbortController().signal
 const [LEADER_AND_ISR, DELETE_RECORDS, DESCRIBE_ACLS, DESCRIBE_SCRAM_USERS] = [4, 21, 29, 50]
@@ -69,19 +71,25 @@ it('asks once', async () => {
   expect(asked.filter((name) => name === 'DescribeQuorum')).toHaveLength(1)
 })
 
+const NOT_OFFERED = unknownAfter(new KdrError('no', { code: 'api-not-offered' }), 'b:1')
+const refusedWith = (error: number) => knownUnlessRefused({ error, message: null }, [], 'b:1')
+
 it('a cluster may have ACLs that kdr cannot ask for', async () => {
   const read = (behaviour: BrokerBehaviour) =>
-    noneIfLacking(createCluster(behaviour).cluster, 'acls', Promise.resolve(unknown('does not offer', 'b:1')), never)
+    noneIfLacking(createCluster(behaviour).cluster, 'acls', Promise.resolve(NOT_OFFERED), never)
   expect(await read({ old: DESCRIBE_ACLS })).toMatchObject({ known: false })
   expect(await read({ absent: [DESCRIBE_ACLS] })).toMatchObject({ known: true, value: [] })
 })
 
 it('KRaft before 3.5 has no SCRAM users, and is no service', async () => {
-  const read = (cluster: ClusterClient, why: string) =>
-    noneIfLacking(cluster, 'scramUsers', Promise.resolve(unknown(why, 'b:1')), never)
+  const read = (cluster: ClusterClient, answer: Known<readonly never[]>) =>
+    noneIfLacking(cluster, 'scramUsers', Promise.resolve(answer), never)
   const { cluster } = createCluster({ absent: [DESCRIBE_SCRAM_USERS] })
-  expect(await read(cluster, 'b:1 does not offer it')).toMatchObject({ known: true, value: [] })
+  expect(await read(cluster, NOT_OFFERED)).toMatchObject({ known: true, value: [] })
   expect(await readCapabilities(cluster, never)).toMatchObject({ isService: false })
   const refusing = createCluster({ errors: { DescribeUserScramCredentials: NOT_AUTHORIZED } }).cluster
-  expect(await read(refusing, 'CLUSTER_AUTHORIZATION_FAILED')).toMatchObject({ known: false })
+  expect(await read(refusing, refusedWith(NOT_AUTHORIZED))).toMatchObject({ known: false })
+  const service = createCluster({ errors: { DescribeUserScramCredentials: POLICY_VIOLATION } }).cluster
+  expect(await read(service, refusedWith(POLICY_VIOLATION))).toMatchObject({ known: true, value: [] })
+  expect(await read(service, unknown('b:1 does not offer it', 'b:1'))).toMatchObject({ known: false })
 })

@@ -254,7 +254,7 @@ describe('the example', () => {
       .join('\n')
     const settings = parse(all)
     expect(settings.default).toBe('prod')
-    expect(Object.keys(settings.backup ?? {})).toEqual(['store', 's3', 'encryption', 'keep', 'protect'])
+    expect(Object.keys(settings.backup ?? {})).toEqual(['store', 's3', 'gcs', 'azure', 'encryption', 'keep', 'protect'])
     expect(settings.escalation?.levels.map(({ role }) => role)).toEqual(['DevOps engineer', 'VP Engineering'])
     expect(Object.keys(settings.clusters?.['prod'] ?? {})).toEqual([
       'platform',

@@ -69,12 +69,13 @@ const findUses = (records: readonly KafkaRecord[], of: SchemaUse['of'], hasSubje
   })
 }
 
-/** `versions`: all that the registry has or had. `names`: the topics to read; null: all. */
+/** `versions`: those of now and before. `names`: the topics to read; null: all. Once `isLate`, no more. */
 export const sampleSchemaUse = async (
   world: SamplingWorld,
   versions: readonly SchemaKey[],
   names: readonly string[] | null,
   signal: AbortSignal,
+  isLate = () => false,
 ) => {
   const [subjects, highestId] = [new Set(versions.map(toPlainSubject)), findHighestId(versions)]
   const topics = (await world.backup.topics(names, signal)).topics.filter(
@@ -84,6 +85,7 @@ export const sampleSchemaUse = async (
   const unread: { topic: string; hasSubject: boolean; why: string }[] = []
   let done = 0
   const uses = await mapConcurrently(topics, 8, async ({ name: topic, partitions }): Promise<readonly SchemaUse[]> => {
+    if (isLate()) return []
     const sides = (['key', 'value'] as const).map((of) => ({ of, hasSubject: subjects.has(`${topic}-${of}`) }))
     const all = partitions.map((_, partition) => ({ topic, partition }))
     const records = await sampleTopic(world, all, limit, signal).catch(unlessAborted(signal, errorMessage))
@@ -98,5 +100,5 @@ export const sampleSchemaUse = async (
     unread.push({ topic, hasSubject: sides.some(({ hasSubject }) => hasSubject), why: records })
     return []
   })
-  return { uses: uses.flat(), unread, topics }
+  return { uses: uses.flat(), unread, topics, isCutShort: done < topics.length }
 }

@@ -5,6 +5,7 @@ import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { joinSchemaRecords } from '../../model/schemas/merge.ts'
 import { readSchemaRecords, TOPIC_DENIED_CODE } from '../../survey/read-schemas.ts'
+import { seconds } from '../../units.ts'
 import { checkRestoredSchemas } from '../registry/check-records.ts'
 import { replaySchemas, type SavedSchemasLoader } from '../registry/replay.ts'
 import { beforeSwitch, type PairMove, surveyPair } from './context.ts'
@@ -27,11 +28,14 @@ export const moveSchemas = (move: PairMove, read: SourceSettingsReader) => {
     title: 'Give the Schema Registry the schemas that it lacks',
     // Every unattended failover has --accept-loss all, and the target's own schemas are no part of that loss.
     needsNamedLoss: true,
+    sampleTimeout: seconds(10),
     load: async (world, signal) => {
       const now = await surveyPair(world)
       const { isPlanned, incoming } = getPair(now)
       const isDrained = isPlanned && incoming.route.policy === 'identity' && listMovedTopics(now).includes(topic)
-      return isDrained ? null : load(world, signal)
+      const saved = isDrained ? null : await load(world, signal)
+      // A missing permission must not hold up the switch: the check after it reports the topics.
+      return saved && (await readSchemaRecords(world, topic, signal).catch(onCode(null, TOPIC_DENIED_CODE))) && saved
     },
   })
   const check = checkRestoredSchemas(

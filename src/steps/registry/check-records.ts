@@ -169,4 +169,5 @@ export const checkRestoredSchemas = (
         ? { state: 'done', detail: describeRecordCheck(schemas.value) }
         : { state: 'not-started', detail: 'not checked' },
     shortfalls: listRecordShortfalls,
+    coverage: () => ({ extent: 'sample', what: 'the schema ids of the records' }),
   })

@@ -119,4 +119,5 @@ export const probeSchemaRegistry = (
       return { state: 'done', detail: describeRegistryProbe(now.schemas.value) }
     },
     shortfalls: listRecordShortfalls,
+    coverage: () => ({ extent: 'sample', what: 'the schema ids of the records' }),
   })

@@ -19,7 +19,7 @@ import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { sampleSchemaUse } from '../../survey/schema-use.ts'
-import { hours, minutes, plural, seconds } from '../../units.ts'
+import { hours, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 
 /** The saved records, and the topic of the registry that gets them; null: this run has nothing to do with schemas. */
@@ -35,6 +35,8 @@ interface SchemaReplaySpec {
   readonly optional?: true
   /** `--accept-loss all` does not decide a clash. */
   readonly needsNamedLoss?: true
+  /** For reading records while clients wait. If it is too short, kdr assumes that an id is lost. */
+  readonly sampleTimeout?: Millis
   readonly guards?: readonly Guard<unknown>[]
   readonly expect?: (now: Survey) => Survey
   readonly load: SavedSchemasLoader
@@ -44,7 +46,7 @@ const REPLAY_BUDGET = { expected: seconds(10), deadline: minutes(10) } as const
 const NOTHING_MISSING = { nothing: 'no schema is known to be missing' }
 
 /** Reads the topic at each call, and the records of other topics only once. */
-const createComparer = ({ load }: SchemaReplaySpec) => {
+const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) => {
   let sample: Awaited<ReturnType<typeof sampleSchemaUse>> | undefined
   return async (world: ReadWorld, savedWins: boolean, signal = world.clock.deadline(hours(1))) => {
     const source = await load(world, signal)
@@ -53,11 +55,11 @@ const createComparer = ({ load }: SchemaReplaySpec) => {
     const live = await readSchemaRecords(world, topic, signal)
     const saved = replaySchemaRecords(records).versions
     const versions = [...saved, ...replaySchemaRecords(live).versions]
-    sample ??= await sampleSchemaUse(world, versions, null, signal)
-    const merge = planSchemaMerge(live, records, {
-      highestLost: findHighestId(listLostUses(sample.uses, versions)),
-      savedWins,
-    })
+    const until = world.clock.monotonic() + sampleTimeout
+    sample ??= await sampleSchemaUse(world, versions, null, signal, () => world.clock.monotonic() > until)
+    const assumed = sample.isCutShort ? findHighestId(versions) + 1 : 0
+    const highestLost = Math.max(assumed, findHighestId(listLostUses(sample.uses, versions)))
+    const merge = planSchemaMerge(live, records, { highestLost, savedWins })
     return { ...merge, ...sample, topic, live, saved }
   }
 }

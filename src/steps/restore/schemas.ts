@@ -48,6 +48,8 @@ export const restoreSchemas = (restore: RestoreContext): readonly Step[] => {
     id: 'restore-schemas',
     title: 'Give the Schema Registry the schemas that it lacks',
     optional: true,
+    // In a complete loss, --accept-loss all is about the time since the backup.
+    needsNamedLoss: true,
     load,
   }).steps
 }

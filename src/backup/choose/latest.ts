@@ -1,5 +1,5 @@
 // What `latest` means for a command: the newest readable backup of the right cluster, and what kdr passed over for it.
-import { compact, unique } from '../../collections.ts'
+import { compact, joinTruncated, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
@@ -23,8 +23,8 @@ interface LatestRequest {
 export interface LatestBackup extends LatestChoice {
   readonly backup: BackupManifest
   readonly listing: BackupListing
-  /** The number of other clusters in the store. */
-  readonly otherClusters: number
+  /** The last backup of each other cluster in the store. */
+  readonly otherClusters: readonly string[]
 }
 
 /** The target's own id; else that of the only cluster, or of the one that had its addresses. undefined: any. */
@@ -60,7 +60,9 @@ export const chooseLatest = async (
     backup: (toTime === null ? undefined : findChainEndCovering(listing, backup, toTime)) ?? backup,
     passedOver: toTime !== null && parseInstant(backup.date) >= toTime ? [] : passedOver,
     listing,
-    otherClusters: listPresentClusters(listing.backups).filter((other) => other !== (id ?? backup.cluster_id)).length,
+    otherClusters: listPresentClusters(listing.backups)
+      .filter((other) => other !== (id ?? backup.cluster_id))
+      .flatMap((other) => listing.backups.findLast(({ cluster_id }) => cluster_id === other)?.name ?? []),
   }
 }
 
@@ -86,8 +88,8 @@ export const describePassedOver = ({ backup, passedOver }: LatestBackup): readon
 
 export const describeOtherClusters = ({ backup, otherClusters }: LatestBackup): readonly NotRestoredItem[] =>
   compact([
-    otherClusters > 0 && {
-      what: `the backups of ${plural(otherClusters, 'other cluster')}`,
+    otherClusters.length > 0 && {
+      what: `the backups of ${plural(otherClusters.length, 'other cluster')} (${joinTruncated(otherClusters, 3)})`,
       why: `the store has several clusters, and ${backup.name} is the latest backup of cluster ${backup.cluster_id}`,
     },
   ])

@@ -177,7 +177,9 @@ const summarize = (lives: readonly TopicLife[], what: (topics: string) => string
         10,
       ),
     ),
-    why: `only in earlier backups, such as ${lives[0].last.name}`,
+    why:
+      `only in earlier backups; for ${lives[0].topic}: ` +
+      kdr('backup', 'restore', lives[0].last.name, 'all', '--topic', lives[0].topic, '--topic-prefix', 'earlier.'),
   }
 
 /** `selection`: the topics that the restore is asked for. Throws the store's errors. */
@@ -248,5 +250,5 @@ export const withRebuildOmissions = async (
   const backup = listing.backups.find(({ name }) => name === options.name)
   return backup === undefined
     ? options
-    : withOmissions(opened, { backup, listing, passedOver: [], otherClusters: 0 }, options, signal)
+    : withOmissions(opened, { backup, listing, passedOver: [], otherClusters: [] }, options, signal)
 }

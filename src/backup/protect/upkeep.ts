@@ -168,13 +168,14 @@ export class StoreUpkeep {
         plural(removals.length, `${kind} archive`),
         removals.flatMap(({ objects }) => objects),
         async () => {
+          const removeEach = () => removeBackups(held, removals, BATCH_JOURNAL, signal)
+          // Where a store cannot hide locked objects, a young archive must not keep the older ones.
+          const onLocked = (error: unknown) => (hasCode(error, 'object-locked') ? removeEach() : Promise.reject(error))
           const removing =
-            kind === 'merged'
-              ? removeReplacedArchives(held, removals, signal)
-              : removeBackups(held, removals, BATCH_JOURNAL, signal)
+            kind === 'merged' ? removeReplacedArchives(held, removals, signal).catch(onLocked) : removeEach()
           const { removed, locked } = await removing.catch((error: unknown) => {
-            if (!hasCode(error, 'store-denied', 'object-locked')) throw error
-            if (hasCode(error, 'store-denied')) this.#deniedAt = clock.now()
+            if (!hasCode(error, 'store-denied')) throw error
+            this.#deniedAt = clock.now()
             return { removed: [], locked: removals.map(({ name }) => ({ name, why: errorMessage(error) })) }
           })
           for (const { name } of locked) this.#kept.set(name, clock.now())

@@ -182,13 +182,13 @@ it.each(['store-denied', 'object-locked'] as const)('takes %s for normal, and as
   const { kdr, write } = await start()
   await write()
   await write()
-  let attempts = 0
-  kdr.store.remove = () => Promise.reject(new KdrError(`refusal ${++attempts}`, { code }))
+  const attempts = new Set<number>()
+  kdr.store.remove = () => Promise.reject(new KdrError(`refusal ${attempts.add(kdr.now).size}`, { code }))
   for (const after of [minutes(5), minutes(5), minutes(5), hours(7)]) {
     kdr.now += after
     await kdr.tidy()
   }
-  expect(attempts).toBe(2)
+  expect(attempts.size).toBe(2)
 })
 
 it('counts the records before --to-time that a merge has put behind the last moment', async () => {

@@ -150,7 +150,11 @@ export const describeS3Contract = (name: string, start: () => Promise<S3Server>)
       expect([proxy.seen.length, report.mock.calls]).toEqual([requests, []])
       proxy.break((line) => line.includes('retention'), { kind: 'answer', status: 403 })
       await extend(lockFor(40))
-      expect(report).toHaveBeenCalledWith({ type: 'note', text: expect.stringContaining('s3:PutObjectRetention') })
+      expect(report).toHaveBeenCalledWith({
+        type: 'note',
+        isWarning: true,
+        text: expect.stringContaining('s3:PutObjectRetention'),
+      })
     })
   })
 }

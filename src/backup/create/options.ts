@@ -75,7 +75,7 @@ export interface BackupProgress {
 }
 
 export type BackupEvent =
-  | { readonly type: 'note'; readonly text: string }
+  | { readonly type: 'note'; readonly text: string; readonly isWarning?: true }
   | { readonly type: 'progress'; readonly progress: BackupProgress }
 
 export type BackupEventListener = (event: BackupEvent) => void

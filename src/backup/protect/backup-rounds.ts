@@ -210,7 +210,8 @@ export class BackupRounds {
       },
       getFormerClusterId: () => this.#formerClusterId,
     }
-    const onEvent = (event: BackupEvent) => event.type === 'note' && status.log('detail', event.text)
+    const onEvent = (event: BackupEvent) =>
+      event.type === 'note' && status.log(event.isWarning ? 'warning' : 'detail', event.text)
     const backup = await createBackup(options, ports, onEvent, signal, supervisor).finally(() => {
       status.runningFull = null
     })

@@ -109,7 +109,8 @@ export class ChainRenewer {
       },
       getFormerClusterId: () => formerClusterId,
     }
-    const onEvent = (event: BackupEvent) => event.type === 'note' && status.log('detail', event.text)
+    const onEvent = (event: BackupEvent) =>
+      event.type === 'note' && status.log(event.isWarning ? 'warning' : 'detail', event.text)
     const backup = await createBackup(
       { ...options, type: 'full' },
       { ...ports, cache: this.#view.cache },

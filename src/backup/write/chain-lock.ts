@@ -23,12 +23,12 @@ interface LockedChains {
 const lockedChains = new WeakMap<StoreRetention, LockedChains>()
 
 type ChainLockContext = Pick<BackupContext, 'report' | 'signal'> & {
-  readonly ports: Pick<CreateBackupPorts, 'store' | 'clock'>
+  readonly ports: Pick<CreateBackupPorts, 'store' | 'clock' | 'cache'>
 }
 
 /** A failure is a note: the backup itself is stored and locked. */
 export const extendChainLock = async (
-  { ports: { store, clock }, report, signal }: ChainLockContext,
+  { ports: { store, clock, cache }, report, signal }: ChainLockContext,
   { name, chain }: Pick<BackupManifest, 'name' | 'chain'>,
 ): Promise<void> => {
   const { retention } = store
@@ -39,7 +39,7 @@ export const extendChainLock = async (
   if (clock.monotonic() - (locked.checkedAt.get(chain.id) ?? Number.NEGATIVE_INFINITY) < RECHECK_INTERVAL_MS) return
   locked.checkedAt.set(chain.id, clock.monotonic())
   const extend = async (): Promise<void> => {
-    const listing = await scanBackupStore(store, signal)
+    const listing = await scanBackupStore(store, signal, cache)
     const files = listing.backups
       .flatMap((one) => (one.name === name ? listChain(one, linkBackups(listing)) : []))
       .flatMap((link) => [toManifestFileName(link.name), ...link.parts.map((part) => part.name)])
@@ -50,7 +50,11 @@ export const extendChainLock = async (
   await extend().catch(
     onKdrError(signal, ({ message, code }) => {
       const cure = code === 'store-denied' ? '; grant s3:GetObjectRetention and s3:PutObjectRetention' : ''
-      report({ type: 'note', text: `Object Lock does not cover the whole chain of ${name}: ${message}${cure}` })
+      report({
+        type: 'note',
+        isWarning: true,
+        text: `Object Lock does not cover the whole chain of ${name}: ${message}${cure}`,
+      })
     }),
   )
 }

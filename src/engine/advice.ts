@@ -50,7 +50,13 @@ export const adviseAfterRefusal = async (deps: AdviceDeps, hint: string | null):
 export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<string | null> => {
   const { deps, world, failure, surveyMemory } = context
   const isSecondFailure = failure?.isSecondFailure === true
-  if (end.outcome === 'refused' && !isSecondFailure) return adviseAfterRefusal(deps, end.hint)
+  if (end.outcome === 'refused' && !isSecondFailure) {
+    const advice = await adviseAfterRefusal(deps, end.hint)
+    // The rehearsal of an unattended run shows no step, and the operator may know more than the diagnosis.
+    if (failure === null && namesRepair(end.hint) && advice !== end.hint)
+      context.journal.tryRecord({ type: 'note', text: `the step that refused advises: ${end.hint}` })
+    return advice
+  }
   const fallback = end.hint ?? adviseResume(context, end)
   if (!canAskDiagnosis(deps) || deps.scenario.restoresData === true || namesRepair(end.hint)) return fallback
   const isRecovered = end.exit === 'ok' || end.exit === 'breached' || isIncomplete(end.verdict)

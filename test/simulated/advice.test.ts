@@ -13,6 +13,7 @@ import { selectCluster } from '../../src/cli/wiring/select-cluster.ts'
 import { mapStrings } from '../../src/engine/journal-values.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { inspect } from '../../src/engine/step.ts'
 import { onKdrError } from '../../src/errors.ts'
 import { COMMAND_SELECTORS } from '../../src/model/kdr-command.ts'
 import { getFaultRecipe } from '../../src/ports/faults.ts'
@@ -120,9 +121,32 @@ describe.each([
     const loss = await openBackedUpCluster({ mode })
     await loss.simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
     await loss.simulation.clock.sleep(seconds(30))
-    const { hint } = await executeRun(composeRebuild(loss).deps)
+    const { deps, events } = composeRebuild(loss, {}, { approver: makeGrantApprover('simulated') })
+    const { hint } = await executeRun(deps)
+    expect(JSON.stringify(events)).not.toContain('recover multi-broker')
     expect(hint).toMatch(/^kdr recover single-broker --broker 2 /)
-    await expectCommandsToSelect(cluster.name, hint)
+    await expectCommandsToSelect(cluster.name, events)
+  })
+
+  it('still shows the way out that only the step knows', async () => {
+    const simulation = open()
+    await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
+    await simulation.clock.sleep(seconds(30))
+    const scenario = await loadRunbook(resolveScenario('schema-registry'))
+    const refuse = inspect({
+      id: 'refuse',
+      title: 'Refuse',
+      why: 'A test.',
+      budget: { expected: 1, deadline: seconds(1) },
+      resolve: async () => ({ blocked: 'no', hint: 'add --gone 2' }),
+      summary: () => '',
+    })
+    const { deps, events } = composeRun(simulation, {
+      scenario: { ...scenario, steps: () => [refuse] },
+      approver: makeGrantApprover('simulated'),
+    })
+    expect((await executeRun(deps)).hint).toMatch(/^kdr recover single-broker /)
+    expect(events).toContainEqual(expect.objectContaining({ text: 'the step that refused advises: add --gone 2' }))
   })
 
   it('would notice a command without its cluster', () =>

@@ -61,7 +61,7 @@ const checkVolumeLost = (
   const claim = backing === null ? '' : ` (claim ${backing.claim})`
   if (state.known)
     return state.value === 'intact'
-      ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseRecovery(now))
+      ? dataKept(`${path} of ${node.name}${claim} has its data`, hasQuorum(now) ? kdr('diagnose') : adviseRecovery(now))
       : null
   if (isDeclaredGone(node, declared)) return null
   const goneHint = `if that disk is lost for good: ${formatGoneFlag(node)}`

@@ -25,7 +25,7 @@ import {
   listUnservedPartitions,
 } from '../../judgement/pair.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { kdr, nameCommand } from '../../model/kdr-command.ts'
+import { kdr, kdrOn, nameCommand } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
@@ -245,7 +245,7 @@ const listOpenItems = async (
   if (plan.value().task === 'cancel')
     return compact([
       !getPair(now).source.contents.known &&
-        `${from.cluster} does not answer, and its mirror may be stopped: ${kdr('readiness')}`,
+        `${from.cluster} does not answer, and its mirror may be stopped: ${kdrOn(from.cluster, 'readiness')}`,
     ])
   const settings = await readSettings(world)
   const noMirror = explainNoOutgoingMirror(move, now)

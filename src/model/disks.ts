@@ -220,7 +220,7 @@ export interface ReplicaOnDisk {
   readonly topicId: string | null
   /** The offset after the last record. */
   readonly end: number
-  /** From log-start-offset-checkpoint, which has every tiered partition, and others only after kafka-delete-records. */
+  /** From log-start-offset-checkpoint, if the log begins before its first segment, as a tiered one does. */
   readonly logStart?: number
   /**
    * From the last checkpoint, which is a few seconds old (replica.high.watermark.checkpoint.interval.ms); null: no

@@ -11,6 +11,7 @@ import {
   EMPTY_SEGMENT_END,
   findLastIndexedPosition,
   parsePartitionDirName,
+  pickRemoteStart,
   scanSegmentEnd,
 } from './replicas.ts'
 import type { DiskShell } from './shell.ts'
@@ -27,7 +28,7 @@ const EXEC_LIMITS = { bytes: 16 * MIB, files: 50 }
  * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>,
  * s<topic-partition> <log start>,
  * p<directory> <last segment> <bytes> <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the
- * segment was changed, in s>. A folder that may not be read ends the script: it is not missing.
+ * segment was changed, in s> <first segment>. A folder that may not be read ends the script: it is not missing.
  */
 const LIST_SCRIPT = `
 { read -r u x < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
@@ -45,14 +46,14 @@ for d in "$@"; do
       for f in "$p/." "$p/leader-epoch-checkpoint" "$p/partition.metadata"; do
         [ -x "$p" ] && { [ ! -e "$f" ] || [ -r "$f" ]; } || { echo "cannot read $f" >&2; exit 1; }
       done
-      s=; e=-; b0=-; t=-; i=0
-      for f in "$p"/*.log; do s=$f; done
+      s=; s0=; e=-; b0=-; t=-; i=0
+      for f in "$p"/*.log; do s=$f; s0=\${s0:-$f}; done
       [ -f "$s" ] || continue
       [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do case $a$b in *[!0-9-]*) ;; *) [ -n "$b" ] && e=$a && b0=$b ;; esac; done < "$p/leader-epoch-checkpoint"
       [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && case $v in '' | *[[:space:]]*) ;; *) t=$v ;; esac; done < "$p/partition.metadata"
       z=$(stat -Lc '%s %Y' "$s" 2> /dev/null) && m=\${z#* } && z=\${z% *} || { z=$(wc -c < "$s") && m=-; } || exit 1
       [ "$z" -gt ${FULL_SCAN_MAX_BYTES} ] && [ -f "\${s%.log}.index" ] && i=$(wc -c < "\${s%.log}.index")
-      echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0 $m"
+      echo "p\${p##*/} \${s##*/} $((z)) $e $t $((i)) $b0 $m \${s0##*/}"
     done
   done
 done
@@ -101,7 +102,9 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
-      const [name = '', segment = '', bytes, epoch, topicId, index, start, changed] = line.slice(1).split(' ')
+      const [name = '', segment = '', bytes, epoch, topicId, index, start, changed, first = ''] = line
+        .slice(1)
+        .split(' ')
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
       const epochs = { epoch: parseInteger(epoch), epochStart: parseInteger(start) }
@@ -112,7 +115,10 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
         machineSince,
       }
       const path = `${folder}/${name}/${segment}`
-      const optional = omitUndefined({ modifiedAt: parseSeconds(changed) ?? undefined, logStart: starts.get(name) })
+      const optional = omitUndefined({
+        modifiedAt: parseSeconds(changed) ?? undefined,
+        ...pickRemoteStart(starts.get(name), first),
+      })
       return [
         {
           ...parsed,

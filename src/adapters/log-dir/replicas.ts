@@ -157,13 +157,18 @@ interface PartitionFiles {
   readonly name: string
   readonly epochs: string | null
   readonly metadata: string | null
+  readonly firstSegment: string
   /** The last segment. */
   readonly segment: { readonly name: string; readonly end: SegmentEnd; readonly modifiedAt: number }
 }
 
+/** After kafka-delete-records a log start is saved too, but it is within the local segments. */
+export const pickRemoteStart = (saved: number | undefined, firstSegment: string): Pick<ReplicaOnDisk, 'logStart'> =>
+  saved !== undefined && saved < Number.parseInt(firstSegment, 10) ? { logStart: saved } : {}
+
 const toReplica = (
   files: PartitionFiles,
-  watermarks: ReadonlyMap<string, number>,
+  { watermarks, starts }: Readonly<Record<'watermarks' | 'starts', ReadonlyMap<string, number>>>,
   machineSince: number | null,
 ): ReplicaOnDisk[] => {
   const { name, epochs, metadata, segment } = files
@@ -175,6 +180,7 @@ const toReplica = (
     {
       ...parsed,
       ...last,
+      ...pickRemoteStart(starts.get(name), files.firstSegment),
       topicId: /^topic_id:\s*(\S+)/m.exec(metadata ?? '')?.[1] ?? null,
       end: end ?? Number(segment.name.slice(0, 20)),
       // Producers set these times, some of them in the future, but no record is newer than the file.
@@ -186,14 +192,6 @@ const toReplica = (
       epochStart: start === undefined ? null : Number(start),
     },
   ]
-}
-
-const addLogStarts = (replicas: readonly ReplicaOnDisk[], checkpoint: string | null): readonly ReplicaOnDisk[] => {
-  const starts = parseOffsetCheckpoint(checkpoint)
-  return replicas.map((replica) => {
-    const logStart = starts.get(`${replica.topic}-${replica.partition}`)
-    return logStart === undefined ? replica : { ...replica, logStart }
-  })
 }
 
 /** A segment may hold a million batches, and one read for each of them would take 1 min. */
@@ -240,7 +238,15 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
   const last = segments.sort().at(-1)
   return last === undefined
     ? []
-    : [{ name, epochs, metadata, segment: { name: last, ...(await readSegment(join(partitionDir, last))) } }]
+    : [
+        {
+          name,
+          epochs,
+          metadata,
+          firstSegment: segments[0] ?? last,
+          segment: { name: last, ...(await readSegment(join(partitionDir, last))) },
+        },
+      ]
 }
 
 /** A broker may hold thousands of partitions. */
@@ -250,6 +256,7 @@ const PARALLEL_PARTITION_READS = 32
 export const readLogDirReplicas = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
   // Before the segments: a running broker must not seem to have committed more than it has.
   const watermarks = parseOffsetCheckpoint(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
+  const starts = parseOffsetCheckpoint(await readTextOrNull(join(folder, LOG_START_FILE)))
   const names = (await readdir(folder, { withFileTypes: true })).filter(
     (entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null,
   )
@@ -257,9 +264,9 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
   const found: ReplicaOnDisk[] = []
   for (const some of inChunks(names, PARALLEL_PARTITION_READS)) {
     const part = await Promise.all(some.map(({ name }) => readPartitionFiles(folder, name)))
-    found.push(...part.flat().flatMap((files) => toReplica(files, watermarks, machineSince)))
+    found.push(...part.flat().flatMap((files) => toReplica(files, { watermarks, starts }, machineSince)))
   }
-  return addMissingReplicas(addLogStarts(found, await readTextOrNull(join(folder, LOG_START_FILE))), watermarks)
+  return addMissingReplicas(found, watermarks)
 }
 
 /** Follows the batches of a segment as its bytes arrive, and keeps only one header. */
@@ -322,11 +329,14 @@ export const readTarReplicas = async (
     if (file === PARTITION_METADATA_FILE) files.metadata = content.toString('utf8')
     if (SEGMENT_FILE_PATTERN.test(file) && file > (files.segment?.name ?? ''))
       files.segment = { name: file, end: scanner.end(), modifiedAt }
+    if (SEGMENT_FILE_PATTERN.test(file) && file <= (files.firstSegment ?? file)) files.firstSegment = file
     partitions.set(name, files)
   }
-  const watermarks = parseOffsetCheckpoint(checkpoint)
-  const found = [...partitions].flatMap(([name, { epochs = null, metadata = null, segment }]) =>
-    segment === undefined ? [] : toReplica({ name, epochs, metadata, segment }, watermarks, machineSince),
+  const [watermarks, starts] = [parseOffsetCheckpoint(checkpoint), parseOffsetCheckpoint(logStarts)]
+  const found = [...partitions].flatMap(([name, { epochs = null, metadata = null, firstSegment = '', segment }]) =>
+    segment === undefined
+      ? []
+      : toReplica({ name, epochs, metadata, firstSegment, segment }, { watermarks, starts }, machineSince),
   )
-  return addMissingReplicas(addLogStarts(found, logStarts), watermarks)
+  return addMissingReplicas(found, watermarks)
 }

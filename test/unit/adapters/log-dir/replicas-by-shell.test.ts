@@ -97,7 +97,7 @@ describe('a log directory in a pod', () => {
         partition(folder, `long-${base}`, { [segment(base)]: long(base), [segment(base, 'index')]: index(base) })
       // Its index names batches beyond its end.
       partition(folder, 'cut-0', { [segment(0)]: long(0).subarray(0, 30.5 * BODY), [segment(0, 'index')]: index(0) })
-      writeFileSync(path.join(root, folder, 'log-start-offset-checkpoint'), '0\n1\norders 1 5')
+      writeFileSync(path.join(root, folder, 'log-start-offset-checkpoint'), '0\n2\norders 0 3\norders 1 5')
       const expected = sorted(await readLogDirReplicas(path.join(root, folder)))
       expect(expected).toHaveLength(7)
       expect(expected.flatMap(({ logStart }) => logStart ?? [])).toEqual([5])

@@ -77,7 +77,7 @@ it('recovers a recreated topic that was backed up again, across a kill -9 after 
   const junit = path.join(lab.sandbox.home, 'restore.xml')
   const plain = await kdr(['backup', 'restore', 'latest', 'all', '--topic', TOPIC, '--junit', junit, ...getGrants()])
   expect(flattenOutput(expectExit(plain, 20))).toContain(`with 300 records; kdr recover topic ${TOPIC}`)
-  expect(readFileSync(junit, 'utf8')).toContain('<failure message="the restore is incomplete"/>')
+  expect(readFileSync(junit, 'utf8')).toContain('<failure message="RECOVERED, but the restore is INCOMPLETE')
   expect(plain.out).toContain('RECOVERED, but the restore is INCOMPLETE')
   expect((await lab.sandbox.kdr(['runs', 'show'])).out).toContain('RECOVERED, but the restore is INCOMPLETE')
   const env = { KDR_KILL_TYPE: 'step.acted', KDR_KILL_STEP: 'replace-topic' }

@@ -163,7 +163,7 @@ export const executeRun = <Options>(
   relocate?: (options: Options) => Options,
 ): Promise<RunResult> => (resumed === undefined ? startRun(deps) : resumeRun(deps, resumed, relocate))
 
-export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
+const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
   requireAnsweredSteps(deps.ownSteps)
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
@@ -206,7 +206,7 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
  * supplies options that an older kdr did not have, and those that the journal must not have. `relocate` replaces
  * paths of another machine. If the run must not continue, it throws before any change.
  */
-export const resumeRun = async <Options>(
+const resumeRun = async <Options>(
   given: RunDeps<Options>,
   run: string,
   relocate = (options: Options) => options,

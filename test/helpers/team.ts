@@ -14,7 +14,7 @@ import { mergeRunHistory, readTeamView } from '../../src/cli/run/team-history.ts
 import type { Team } from '../../src/cli/wiring/team.ts'
 import { openTeamFiles } from '../../src/cli/wiring/team-worker.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Runbook } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
@@ -132,7 +132,7 @@ export const createTeamMachine = (
     }
     const changed = { ...deps, ...more?.(deps) }
     const all = { ...changed, observe: observeAndLock(changed.observe, sharing) }
-    const result = resume === undefined ? startRun(all) : resumeRun(all, resume)
+    const result = executeRun(all, resume)
     const listNotes = () => events.flatMap((event) => (event.type === 'note' ? [event.text] : []))
     const kill = (): Promise<void> => worker.finish()
     return { result, listNotes, worker, sharing, kill }

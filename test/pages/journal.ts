@@ -1,7 +1,7 @@
 // Journals for the report pages: a drill as the engine wrote it, and one with hostile markup in every text that people
 // or Kafka control.
 import { type JournalLine, readJournal } from '../../src/engine/journal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { renderHtmlReport } from '../../src/report/html.ts'
 import { buildIncidentReport } from '../../src/report/report.ts'
 import { composeRun, openSimulation } from '../simulated/harness.ts'
@@ -9,7 +9,7 @@ import { composeRun, openSimulation } from '../simulated/harness.ts'
 export const runDrillJournal = async (): Promise<readonly JournalLine[]> => {
   const simulation = openSimulation()
   await simulation.faults.inject('kill-broker', {}, new AbortController().signal)
-  const { run } = await startRun(composeRun(simulation).deps)
+  const { run } = await executeRun(composeRun(simulation).deps)
   return readJournal(simulation.store.find(run)).lines
 }
 

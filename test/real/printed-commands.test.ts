@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { withCommandConfig } from '../../src/cli/wiring/compose-world.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
 import { getToolClasses, KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { addBootstrapArgs, formatToolInput } from '../../src/model/kafka-tools.ts'
@@ -58,7 +58,7 @@ const recoverAll = async (): Promise<void> => {
         const simulation = openSimulation({ mode, registries: 2 })
         const broken = await simulation.faults.inject(fault, {}, new AbortController().signal).catch(() => null)
         if (broken !== null)
-          await startRun(
+          await executeRun(
             composeRun(simulation, { scenario: await loadRunbook(entry), ports: listening(simulation.ports) }).deps,
           )
       }
@@ -69,7 +69,7 @@ const restore = async (): Promise<void> => {
   const name = await backUpSimulation(await openSourceCluster(), store)
   const empty = openSimulation({ topics: [], groups: [] })
   const { deps } = composeRestore(empty, store, { name })
-  expect((await startRun({ ...deps, ports: listening(empty.ports) })).outcome).toBe('recovered')
+  expect((await executeRun({ ...deps, ports: listening(empty.ports) })).outcome).toBe('recovered')
 }
 
 const verify = async (): Promise<void> => {

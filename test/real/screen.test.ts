@@ -7,7 +7,7 @@ import { createPrompter } from '../../src/cli/run/approval.ts'
 import { listenForSignals } from '../../src/cli/signals.ts'
 import { openTerminal } from '../../src/cli/terminal.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import type { Notifier } from '../../src/ports/services.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
@@ -37,7 +37,7 @@ const runAtTerminal = async <Options>(deps: RunDeps<Options>, resume?: string) =
   const renderer = createLiveRenderer(terminal, { style, now: () => deps.ports.clock.now(), asks: true })
   const { approver, desk } = createPrompter({ terminal, style, interruption, host })
   const all = { ...deps, events: renderer.sink, interrupt: interruption, approver, failureHandler: desk }
-  const result = (resume === undefined ? startRun(all) : resumeRun(all, resume)).finally(renderer.close)
+  const result = executeRun(all, resume).finally(renderer.close)
   return { terminal, result }
 }
 

@@ -1,7 +1,7 @@
 // A run that a released kdr left unfinished goes on in this kdr, whatever became of its broker meanwhile.
 import { afterEach, expect, it } from 'vitest'
 import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
-import { loadRunState, resumeRun } from '../../src/engine/runner.ts'
+import { executeRun, loadRunState } from '../../src/engine/runner.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun, listViolations, openSimulation } from '../simulated/harness.ts'
@@ -34,7 +34,7 @@ const resumed = async (simulation: Simulation, commit: ReleasedCommit) => {
     zookeeper: simulation.zookeeperServers,
     deadline: seconds(6),
   })
-  return resumeRun(composeRun(simulation, { ports, observe, store }).deps, run)
+  return executeRun(composeRun(simulation, { ports, observe, store }).deps, run)
 }
 
 const startedBy = ({ world }: Simulation) =>

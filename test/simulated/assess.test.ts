@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { manifestToSavedSurvey, parseSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { createBaselineCapture } from '../../src/cli/run/saved-survey.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { AssessBaseline } from '../../src/judgement/loss/partition.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
 import { listRunSummaries } from '../../src/report/history.ts'
@@ -82,7 +82,7 @@ describe('kdr assess', () => {
     await produceSampleRecords(first, 'orders', 1, 120, 7, 7)
     const before = await saved(first)
     const second = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
     // Producers are back, and have written past what is lost.
     await produceSampleRecords(second, 'orders', 0, 9000, 50, 10)
     const against = await assessed(second, before)
@@ -101,7 +101,7 @@ describe('kdr assess', () => {
     await produceSampleRecords(first, 'orders', 0, 100, 30, 10)
     const before = await saved(first)
     const second = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(second, store, { name, offsets: 'mapped' }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name, offsets: 'mapped' }).deps)).exit).toBe('ok')
     const found = await assessed(second, before, 'survey', false)
     expect(found.partitions.find(({ topic, partition }) => topic === 'orders' && partition === 0)).toMatchObject({
       state: 'recreated',
@@ -117,7 +117,7 @@ describe('kdr assess', () => {
     const { deps, events } = composeRun(cluster, {
       baseline: createBaselineCapture({ name: 'simulated', ports: cluster.ports }),
     })
-    const { run } = await startRun(deps)
+    const { run } = await executeRun(deps)
     const kept = events.findIndex((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))
     expect(kept).toBeGreaterThan(0)
     expect(kept).toBeLessThan(events.findIndex(({ type }) => type === 'step.intent'))

@@ -2,7 +2,7 @@
 // can tell.
 import { describe, expect, it } from 'vitest'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
@@ -45,7 +45,7 @@ describe.each(CASES)('$fault, while kdr sees nothing', ({ scenario, fault }) => 
   }
 
   it('is recovered once kdr sees again', async () => {
-    expect(await startRun(blinded(await broken(), scenario, 4))).toMatchObject({
+    expect(await executeRun(blinded(await broken(), scenario, 4))).toMatchObject({
       outcome: 'recovered',
       exit: 'ok',
       rpoRecords: 0,
@@ -54,7 +54,7 @@ describe.each(CASES)('$fault, while kdr sees nothing', ({ scenario, fault }) => 
 
   it('is left as it is if kdr never does', async () => {
     const simulation = await broken()
-    expect(await startRun(blinded(simulation, scenario, Number.POSITIVE_INFINITY))).toMatchObject({
+    expect(await executeRun(blinded(simulation, scenario, Number.POSITIVE_INFINITY))).toMatchObject({
       outcome: 'unknown',
       why: expect.stringContaining('no answer'),
     })

@@ -2,7 +2,7 @@
 // end.
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../src/engine/journal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Runbook, RunbookPart, Step } from '../../src/engine/step.ts'
 import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
@@ -99,9 +99,9 @@ const endOf = ({ world }: Simulation) => ({
 const goOn = async (simulation: Simulation, scenario: Runbook<RecoveryOptions>) => {
   const { deps } = composeRun(simulation, { pace: PACE, scenario })
   const [run = ''] = simulation.store.list()
-  const first = await resumeRun(deps, run)
+  const first = await executeRun(deps, run)
   return first.why.includes('no such step')
-    ? { told: true, result: await resumeRun(composeRun(simulation, { pace: PACE, scenario }).deps, run) }
+    ? { told: true, result: await executeRun(composeRun(simulation, { pace: PACE, scenario }).deps, run) }
     : { told: false, result: first }
 }
 
@@ -110,14 +110,14 @@ describe('killed at each journal line, and resumed by a kdr with other steps', (
     '%s',
     async (_, first, second) => {
       const whole = await broken(first)
-      const { run, outcome, why } = await startRun(composeRun(whole, { pace: PACE, scenario: first }).deps)
+      const { run, outcome, why } = await executeRun(composeRun(whole, { pace: PACE, scenario: first }).deps)
       expect(outcome, why).toBe('recovered')
       const lines = readJournal(whole.store.find(run)).lines
       for (const [at, { type }] of lines.entries()) {
         if (!TOLD.has(type)) continue
         const killed = await broken(first)
         killed.crashAfterLine(at + 1)
-        await startRun(composeRun(killed, { pace: PACE, scenario: first }).deps).catch(() => {})
+        await executeRun(composeRun(killed, { pace: PACE, scenario: first }).deps).catch(() => {})
         const next = killed.reboot()
         const { told, result } = await goOn(next, second)
         expect(result.outcome, `line ${at + 1} (${type}): ${result.why}`).toBe('recovered')

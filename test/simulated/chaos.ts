@@ -5,7 +5,7 @@ import { createSeededRandom, type SeededRandom } from '../../src/adapters/simula
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { Approver, RunResult } from '../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Runbook } from '../../src/engine/step.ts'
 import { formatPartition } from '../../src/model/partitions.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -277,10 +277,10 @@ export const runChaosCase = async (
       ...(broker === null ? {} : { broker }),
     }).deps
   if (chaosCase.crash !== null) simulation.crashAfterLine(chaosCase.crash)
-  const first = await startRun(composeDeps(simulation)).catch(() => null)
+  const first = await executeRun(composeDeps(simulation)).catch(() => null)
   const after = first === null ? simulation.reboot() : simulation
   const [id] = after.store.list()
-  const result = first ?? (id === undefined ? null : await resumeRun(composeDeps(after), id).catch(() => null))
+  const result = first ?? (id === undefined ? null : await executeRun(composeDeps(after), id).catch(() => null))
   await after.clock.sleep(seconds(15))
   const harms = listHarms(after, before, accepted)
   claims.push(...checkResultClaims(after, result, before.givenUp))

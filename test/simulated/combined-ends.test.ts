@@ -1,6 +1,6 @@
 // Combined nodes start before a quorum can order them: kdr always reports a leader that lacks records of another disk.
 import { expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -24,6 +24,6 @@ it.each([
       copy.topic === 'orders' && copy.partition === 0 ? { ...copy, end: copy.end + more } : copy,
     )
   const ports = { ...simulation.ports, platform: { ...platform, replicas } }
-  const result = await startRun(composeRun(simulation, { scenario: quorumRunbook, ports }).deps)
+  const result = await executeRun(composeRun(simulation, { scenario: quorumRunbook, ports }).deps)
   expect(result, result.why ?? '').toMatchObject({ rpoRecords: lost })
 })

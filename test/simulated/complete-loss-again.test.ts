@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { seconds } from '../../src/units.ts'
 import { type CompleteLossSetup, composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
 import { getDisasters } from './disasters.ts'
@@ -34,14 +34,14 @@ const stoppedAt = async (
   rebuild = {},
 ): Promise<CompleteLossSetup> => {
   const whole = await openLostCluster(options)
-  const { run } = await startRun(composeRebuild(whole, rebuild, { pace: PACE }).deps)
+  const { run } = await executeRun(composeRebuild(whole, rebuild, { pace: PACE }).deps)
   const lines = whole.simulation.store
     .find(run)
     .read()
     .lines.map((line) => JSON.parse(line) as { type: string; step?: string })
   const loss = await openLostCluster(options)
   loss.simulation.crashAfterLine(lines.findIndex((line) => line.type === type && line.step === step) + 1)
-  await startRun(composeRebuild(loss, rebuild, { pace: PACE }).deps).catch(() => {})
+  await executeRun(composeRebuild(loss, rebuild, { pace: PACE }).deps).catch(() => {})
   return { ...loss, simulation: loss.simulation.reboot() }
 }
 
@@ -56,14 +56,14 @@ describe('complete loss, stopped for good and started again', () => {
     ['step.settled', 'start-registry'],
   ])('after %s of %s', async (type, step) => {
     const whole = await openLostCluster({ registries: 1 })
-    await startRun(composeRebuild(whole, {}, { pace: PACE }).deps)
+    await executeRun(composeRebuild(whole, {}, { pace: PACE }).deps)
     const loss = await stoppedAt(type, step)
     const [before = null] = loss.simulation.store.list()
     const approver = createGrantApprover(
       { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
       'simulated',
     )
-    const result = await startRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before, approver }).deps)
+    const result = await executeRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before, approver }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await wordsOf(loss.simulation)).toEqual(await wordsOf(whole.simulation))
     expect(released(loss.simulation)).toEqual(['schema-registry', 'billing', 'shop'])
@@ -77,7 +77,7 @@ describe('complete loss, stopped for good and started again', () => {
       const loss = await stoppedAt('step.settled', 'restore-configs', none, none)
       await produceSampleRecords(loss.simulation, 'orders', 0, 500, written, 5)
       const [before = null] = loss.simulation.store.list()
-      return startRun(composeRebuild(loss, { ...none, backupOf }, { pace: PACE, takeOver: before }).deps)
+      return executeRun(composeRebuild(loss, { ...none, backupOf }, { pace: PACE, takeOver: before }).deps)
     }
     const result = await again(clusterId, 0)
     expect(result.outcome, result.why).toBe('recovered')
@@ -103,10 +103,10 @@ describe('complete loss, stopped for good and started again', () => {
       await builder.release(application, ...rest)
     }
     const write = { ...deps.write, platform: { ...deps.write.platform, builder: { ...builder, release } } }
-    await startRun({ ...deps, write }).catch(() => {})
+    await executeRun({ ...deps, write }).catch(() => {})
     const simulation = loss.simulation.reboot()
     const [before = null] = simulation.store.list()
-    const result = await startRun(
+    const result = await executeRun(
       composeRebuild({ ...loss, simulation }, { applications: order }, { pace: PACE, takeOver: before }).deps,
     )
     expect(result.outcome, result.why).toBe('recovered')
@@ -118,7 +118,7 @@ describe('complete loss, stopped for good and started again', () => {
   it('goes on after its applications were started, and verifies', async () => {
     const loss = await stoppedAt('step.settled', 'start-applications')
     const [run = ''] = loss.simulation.store.list()
-    const result = await resumeRun(composeRebuild(loss, {}, { pace: PACE, takeOver: run }).deps, run)
+    const result = await executeRun(composeRebuild(loss, {}, { pace: PACE, takeOver: run }).deps, run)
     expect(result.outcome, result.why).toBe('recovered')
   })
 })
@@ -153,7 +153,7 @@ describe('complete loss, records older than their topic keeps them', () => {
         return { approved: optional !== true, by: 'operator', answer: '' }
       },
     }
-    const result = await startRun(composeRebuild(loss, {}, { approver }).deps)
+    const result = await executeRun(composeRebuild(loss, {}, { approver }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(result.why).toContain('left out: restore the retention of orders')
     expect(asked.join('\n')).toContain('orders: at least 320 records beyond its retention, by age')
@@ -162,13 +162,13 @@ describe('complete loss, records older than their topic keeps them', () => {
 
   it('lets them expire once that was typed', async () => {
     const loss = await withOldRecords()
-    expect((await startRun(composeRebuild(loss).deps)).outcome).toBe('recovered')
+    expect((await executeRun(composeRebuild(loss).deps)).outcome).toBe('recovered')
     expect(await retentionOf(loss.simulation)).toBe(WEEK)
   })
 
   it('shows the command that sets the retention of the backup', async () => {
     const { deps, events } = composeRebuild(await withOldRecords())
-    await startRun(deps)
+    await executeRun(deps)
     const intent = events.find((event) => event.type === 'step.intent' && event.step === 'expire-old')
     expect(JSON.stringify(intent)).toContain(`--add-config retention.ms=${WEEK} --delete-config retention.bytes`)
   })
@@ -191,7 +191,7 @@ describe('complete loss, records older than their topic keeps them', () => {
         return step === 'expire-old' ? new Map() : topicOverrides(topics, signal)
       },
     })
-    await startRun(deps)
+    await executeRun(deps)
     expect(asked.join('\n')).toContain('orders: at least 320 records beyond its retention')
   })
 
@@ -201,7 +201,7 @@ describe('complete loss, records older than their topic keeps them', () => {
       { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
       'simulated',
     )
-    const result = await startRun(composeRebuild(loss, {}, { approver }).deps)
+    const result = await executeRun(composeRebuild(loss, {}, { approver }).deps)
     expect(result.exit, result.why).toBe('ok')
     expect(await retentionOf(loss.simulation)).toBe('-1')
   })
@@ -219,7 +219,7 @@ describe('complete loss, records older than their topic keeps them', () => {
       'simulated',
     )
     const { deps, events } = composeRebuild({ ...loss, simulation, store, name }, {}, { approver })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.exit, result.why).toBe('ok')
     expect(JSON.stringify(events)).toMatch(/orders: at least \d+ records beyond its retention, by size/)
     expect(await retentionOf(simulation, 'retention.bytes')).toBe('-1')
@@ -236,7 +236,9 @@ describe('complete loss, before the applications return', () => {
       never,
     )
     const [before = null] = simulation.store.list()
-    expect((await startRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before }).deps)).outcome).toBe('recovered')
+    expect((await executeRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before }).deps)).outcome).toBe(
+      'recovered',
+    )
     const [group] = await simulation.ports.backup.groupOffsets(['late'], never)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([30n])
   })
@@ -245,11 +247,11 @@ describe('complete loss, before the applications return', () => {
     const through = await openLostCluster()
     const event = { url: 'http://shop/events', topic: 'orders' }
     const good = composeRebuild(through, { event })
-    expect((await startRun(good.deps)).outcome).toBe('recovered')
+    expect((await executeRun(good.deps)).outcome).toBe('recovered')
     expect(good.events.find((each) => each.type === 'step.settled' && each.step === 'send-event')).toMatchObject({
       detail: expect.stringMatching(/^orders has the event kdr-/),
     })
-    const astray = await startRun(
+    const astray = await executeRun(
       composeRebuild(await openLostCluster(), { event: { ...event, topic: 'people' } }).deps,
     )
     expect(astray).toMatchObject({

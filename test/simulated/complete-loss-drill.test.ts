@@ -6,7 +6,7 @@ import { runDrill } from '../../src/drill/drill.ts'
 import { createDrillBackups } from '../../src/drill/prepare.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { completeLossScenario } from '../../src/scenarios/complete-loss/index.ts'
@@ -138,7 +138,7 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
       await loss.simulation.faults.inject(fault, {}, never)
       await loss.simulation.clock.sleep(15_000)
       const before = loss.simulation.world.effects.length
-      const result = await startRun(composeRebuild(loss).deps)
+      const result = await executeRun(composeRebuild(loss).deps)
       expect(['refused', 'unknown'], `${fault}: ${result.why}`).toContain(result.outcome)
       expect(loss.simulation.world.effects.slice(before).filter(({ by }) => by === 'kdr')).toEqual([])
     }
@@ -147,7 +147,7 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
   it('is left to its own scenario by every other', async () => {
     for (const other of OTHERS) {
       const { simulation } = await openLostCluster({ mode, registries: 2 })
-      const result = await startRun(composeRun(simulation, { scenario: await loadRunbook(other) }).deps)
+      const result = await executeRun(composeRun(simulation, { scenario: await loadRunbook(other) }).deps)
       expect(result.outcome, `${other.id}: ${result.why}`).not.toBe('recovered')
       expect(simulation.world.harms, other.id).toEqual([])
     }

@@ -1,6 +1,6 @@
 // A cluster that an operator builds: it starts on kept volumes without a restore, and may come back with empty topics.
 import { expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { known } from '../../src/model/known.ts'
 import type { DeploymentPlan } from '../../src/model/rebuild.ts'
 import type { RebuildReader } from '../../src/ports/platform.ts'
@@ -31,7 +31,7 @@ it('starts on kept volumes, and keeps the records that are newer than the backup
   expect(before).not.toEqual(setup.before)
   await stopEveryNode(setup)
   amendPlan(setup, { keptVolumes: { names: ['pv-1'], problem: null } })
-  const result = await startRun(composeRebuild(setup, KEPT).deps)
+  const result = await executeRun(composeRebuild(setup, KEPT).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0, lossAccepted: [] })
   expect(await dumpAllPartitions(setup.simulation)).toEqual(before)
 })
@@ -41,7 +41,7 @@ it('does not claim that nothing is lost if the kept volumes lack a topic of the 
   await setup.simulation.write.restore.deleteTopics(['orders'], signal)
   await stopEveryNode(setup)
   amendPlan(setup, { keptVolumes: { names: ['pv-1'], problem: null } })
-  const result = await startRun(composeRebuild(setup, KEPT).deps)
+  const result = await executeRun(composeRebuild(setup, KEPT).deps)
   expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('more records of orders') })
 })
 
@@ -50,7 +50,10 @@ it('starts nothing if a volume is missing', async () => {
   await stopEveryNode(setup)
   const before = listEffects(setup)
   amendPlan(setup, { keptVolumes: { names: ['pv-1'], problem: { why: 'one is missing', hint: 'bring it back' } } })
-  expect(await startRun(composeRebuild(setup, KEPT).deps)).toMatchObject({ outcome: 'refused', hint: 'bring it back' })
+  expect(await executeRun(composeRebuild(setup, KEPT).deps)).toMatchObject({
+    outcome: 'refused',
+    hint: 'bring it back',
+  })
   expect(listEffects(setup)).toEqual(before)
 })
 
@@ -73,7 +76,7 @@ it.each([
     await simulation.clock.sleep(seconds(5))
     if (records > 0) await produceSampleRecords(simulation, 'orders', 0, 0, records, 1)
     if (declared) amendPlan(setup, { createsTopics: true })
-    const result = await startRun(composeRebuild(setup, { applications: [] }).deps)
+    const result = await executeRun(composeRebuild(setup, { applications: [] }).deps)
     expect(result.outcome, result.why).toBe(outcome)
   },
 )
@@ -92,6 +95,6 @@ it.each([
     { ...connect, role: 'application', owner, isUnscalable: true },
   ]
   const { deps } = composeRebuild(setup, { applications: [] })
-  const { outcome, hint, why } = await startRun({ ...deps, force })
+  const { outcome, hint, why } = await executeRun({ ...deps, force })
   expect({ outcome, hint }, why).toMatchObject(expected)
 })

@@ -1,7 +1,7 @@
 // What of a lost cluster was in no file: SCRAM users, quotas and settings that were changed on running brokers.
 import { expect, it } from 'vitest'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../src/backup/restore/options.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { composeRebuild } from './complete-loss-setup.ts'
 import { getDisasters } from './disasters.ts'
@@ -35,7 +35,7 @@ it('creates users again whose passwords are configured, names the others, and se
   }
   const loss = await lostWith(settings)
   const { deps, events } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   expect(result.outcome, result.why).toBe('recovered')
   const { backup } = loss.simulation.ports
   expect(await backup.scramUsers(never)).toMatchObject({ known: true, value: [{ user: 'alice', mechanisms }] })
@@ -68,7 +68,7 @@ it('names what Kafka refuses, and sets the rest', async () => {
     if ('num.io.threads' in changes) throw new Error('INVALID_CONFIG')
     await kafka.alterConfigs(resource, changes, signal)
   }
-  const result = await startRun({ ...deps, write: { ...deps.write, kafka: { ...kafka, alterConfigs } } })
+  const result = await executeRun({ ...deps, write: { ...deps.write, kafka: { ...kafka, alterConfigs } } })
   expect(result.outcome, result.why).toBe('recovered')
   expect(
     events.find((event) => event.type === 'step.settled' && event.step === 'restore-broker-settings'),

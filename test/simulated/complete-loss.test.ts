@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { isClusterDataLost } from '../../src/cli/commands/recover/rebuild-options.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { formatQuorumCommand } from '../../src/judgement/quorum/identity.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -33,7 +33,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       'complete-loss',
     )
     const { deps } = composeRebuild(loss)
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(result.exit).toBe('ok')
     const after = await dumpAllPartitions(simulation)
@@ -91,7 +91,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       const loss = await openBackedUpCluster({ mode })
       getDisasters(loss.simulation)[how]('kafka2')
       getDisasters(loss.simulation).loseEverything()
-      const result = await startRun(composeRebuild(loss).deps)
+      const result = await executeRun(composeRebuild(loss).deps)
       expect(result, how).toMatchObject({
         exit: how === 'release' ? 'refused' : 'unknown',
         why: expect.stringMatching(because),
@@ -111,7 +111,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       await simulation.clock.sleep(30_000)
       const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never))
       if (quorum === 'runs') expect(next.slice(0, 2)).toEqual(['recover', 'complete-loss'])
-      expect(await startRun(composeRebuild(loss).deps)).toMatchObject({
+      expect(await executeRun(composeRebuild(loss).deps)).toMatchObject({
         exit: 'refused',
         why: expect.stringMatching(
           /every broker disk is lost, but the metadata .* is still on (zk1, zk2, zk3|ctl1, ctl2, ctl3)$/,
@@ -124,7 +124,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       })
       getDisasters(simulation).loseEverything()
       await simulation.clock.sleep(30_000)
-      const result = await startRun(composeRebuild(loss).deps)
+      const result = await executeRun(composeRebuild(loss).deps)
       expect(result.outcome, result.why).toBe('recovered')
     },
   )
@@ -133,7 +133,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
     const loss = await openBackedUpCluster({ mode })
     getDisasters(loss.simulation).cutPower()
     const before = byKdr(loss.simulation).length
-    const result = await startRun(composeRebuild(loss).deps)
+    const result = await executeRun(composeRebuild(loss).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/not everything is lost: .* has its data/),
@@ -144,7 +144,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
 
   it('is refused on a cluster that is well', async () => {
     const loss = await openBackedUpCluster({ mode })
-    const result = await startRun(composeRebuild(loss).deps)
+    const result = await executeRun(composeRebuild(loss).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/not everything is lost: the cluster has quorum and \d topics/),
@@ -161,7 +161,7 @@ describe.each(MODES)('complete loss in %s, where nothing of the kind has happene
       if (injected === null) continue
       await simulation.clock.sleep(15_000)
       const done = byKdr(simulation).length
-      const result = await startRun(composeRebuild({ simulation, store, name, before }).deps)
+      const result = await executeRun(composeRebuild({ simulation, store, name, before }).deps)
       expect(['refused', 'unknown'], `${fault}: ${result.why}`).toContain(result.exit)
       expect(byKdr(simulation).slice(done), fault).toEqual([])
     }
@@ -184,13 +184,13 @@ describe('complete loss', () => {
     const written = await dumpPartition(simulation, 'orders', 0)
     for (const broker of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).release(broker)
     await simulation.clock.sleep(30_000)
-    const refused = await startRun(composeRebuild({ simulation, store, name, before }).deps)
+    const refused = await executeRun(composeRebuild({ simulation, store, name, before }).deps)
     expect(refused).toMatchObject({
       exit: 'refused',
       hint: expect.stringMatching(/give pv-kafka1 back .* then kdr recover multi-broker/),
     })
     for (const broker of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).giveBack(broker)
-    const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await dumpPartition(simulation, 'orders', 0)).toEqual(written)
     expect(listViolations(simulation)).toEqual([])
@@ -205,7 +205,7 @@ describe('complete loss', () => {
     await simulation.clock.sleep(60_000)
     const nothing = Buffer.from(JSON.stringify({ keytype: 'NOOP', magic: 0 }))
     await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [{ key: nothing, value: null }], never)
-    const result = await startRun(composeRebuild(loss, { applications: [] }).deps)
+    const result = await executeRun(composeRebuild(loss, { applications: [] }).deps)
     expect(result.outcome, `${result.why} ${result.hint}`).toBe('recovered')
   })
 
@@ -220,7 +220,7 @@ describe('complete loss', () => {
     expect(
       await isClusterDataLost(deps, { gone: [], goneNodes: [] }, { applications: [], deployment: [] }, never),
     ).toBe(true)
-    expect(await startRun(deps)).toMatchObject({
+    expect(await executeRun(deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/every disk of .* is lost, and kdr cannot rebuild clusters on this platform/),
       hint: expect.stringMatching(
@@ -264,7 +264,7 @@ describe('complete loss', () => {
     const loss = await openBackedUpCluster()
     getDisasters(loss.simulation).unmount('kafka2')
     getDisasters(loss.simulation).loseEverything()
-    const result = await startRun(composeRebuild(loss, {}, { gone: [2] }).deps)
+    const result = await executeRun(composeRebuild(loss, {}, { gone: [2] }).deps)
     expect(result.outcome, result.why).toBe('recovered')
   })
 
@@ -273,7 +273,7 @@ describe('complete loss', () => {
     const part = [...loss.store.objects.keys()].find((name) => name.endsWith('.tar.gz')) ?? ''
     const bytes = loss.store.objects.get(part)
     bytes?.writeUInt8(bytes.readUInt8(bytes.length >> 2) ^ 0xff, bytes.length >> 2)
-    const result = await startRun(composeRebuild(loss).deps)
+    const result = await executeRun(composeRebuild(loss).deps)
     expect(result, result.why).toMatchObject({ exit: 'corrupt' })
     expect(doneSince(loss.simulation)).toEqual([])
   })
@@ -287,7 +287,7 @@ describe('complete loss', () => {
     const [gate] = (await rehearse(deps)).gates
     expect(gate?.text).toContainEqual('All records of 2 topics that the backup leaves out are lost: empty, orders')
     expect(gate?.losses).toEqual(['people:0', 'empty:0', 'orders:0'])
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why).toMatchObject({
       exit: 'breached',
       why: expect.stringContaining('leaves out 2 topics: empty, orders'),
@@ -296,7 +296,7 @@ describe('complete loss', () => {
 
   it('has no application write before its data is back, and starts them in their order', async () => {
     const loss = await openLostCluster()
-    await startRun(composeRebuild(loss).deps)
+    await executeRun(composeRebuild(loss).deps)
     const what = doneSince(loss.simulation).map((effect) =>
       effect.what === 'release' || effect.what === 'hold' ? `${effect.what} ${effect.target}` : effect.what,
     )
@@ -313,7 +313,7 @@ describe('complete loss', () => {
     ]
     const loss = await openLostCluster({ applications })
     const named = ['billing', 'gone', 'asleep', 'shop'].map((name) => ({ name, health: [] }))
-    const result = await startRun(composeRebuild(loss, { applications: named }).deps)
+    const result = await executeRun(composeRebuild(loss, { applications: named }).deps)
     expect(result, result.why).toMatchObject({ exit: 'stopped', hint: expect.stringContaining('resume') })
     expect(result.why).toMatch(
       /INCOMPLETE: .*billing: 0 of 1 ready; asleep: the number of instances it had is not known; gone: the platform does not have it/,
@@ -326,15 +326,15 @@ describe('complete loss', () => {
   it('needs a grant for the loss if there is no terminal', async () => {
     const loss = await openLostCluster()
     const none = createGrantApprover({ allow: ['change', 'stop'], confirm: 'simulated', acceptLoss: [] }, 'simulated')
-    const refused = await startRun(composeRebuild(loss, {}, { approver: none }).deps)
+    const refused = await executeRun(composeRebuild(loss, {}, { approver: none }).deps)
     expect(refused).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--accept-loss all') })
     expect(doneSince(loss.simulation)).toEqual([])
-    const declined = await startRun(composeRebuild(loss, {}, { approver: createDrillApprover() }).deps)
+    const declined = await executeRun(composeRebuild(loss, {}, { approver: createDrillApprover() }).deps)
     expect(declined.exit).toBe('declined')
     const granted = createGrantApprover(
       { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
       'simulated',
     )
-    expect((await startRun(composeRebuild(loss, {}, { approver: granted }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRebuild(loss, {}, { approver: granted }).deps)).exit).toBe('ok')
   })
 })

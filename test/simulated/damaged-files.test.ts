@@ -4,7 +4,7 @@ import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
 import { damageSimFiles, listSimDataFiles, type SimFileDamage } from '../../src/adapters/simulated/disks.ts'
 import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { findDamagedFiles, listHeldFindings } from '../../src/judgement/damaged-files.ts'
 import { mapKnown, unknown } from '../../src/model/known.ts'
 import type { ClusterNode } from '../../src/model/node.ts'
@@ -30,7 +30,7 @@ const expectHealed = async (simulation: Simulation) =>
   expect(listRecoveryProblems(simulation, await followDiagnosis(simulation))).toEqual([])
 
 const expectSecondRound = async ({ deps, events }: ComposedRun) => {
-  expect(await startRun(deps)).toMatchObject({ exit: 'ok' })
+  expect(await executeRun(deps)).toMatchObject({ exit: 'ok' })
   const keys = events.flatMap((event) => (event.type === 'step.intent' ? [event.key] : []))
   expect(keys.filter((key) => key.startsWith('move-files-aside'))).toEqual([expect.stringContaining('[files-again]')])
 }
@@ -106,7 +106,7 @@ describe('damaged files', () => {
     const { gates } = await rehearse(composeRun(simulation).deps)
     expect(gates[0]?.text.join('\n')).toMatch(/kafka3 aside.*replication-offset-checkpoint.*lost\+found/s)
     const { deps } = composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart') })
-    expect(await startRun(deps)).toMatchObject({ exit: 'approvalMissing' })
+    expect(await executeRun(deps)).toMatchObject({ exit: 'approvalMissing' })
     expect(listEffects(simulation, 'move-aside')).toEqual([])
   })
 })
@@ -123,7 +123,7 @@ describe('the last copy', () => {
     })
     damage(simulation, 'kafka3', kinds, 'single-0')
     await simulation.clock.sleep(minutes(1))
-    expect(await startRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({
       why: expect.stringMatching(why),
     })
     expect([...listEffects(simulation, 'move-aside'), ...listEffects(simulation, 'start')]).toEqual([])
@@ -140,7 +140,7 @@ describe('the last copy', () => {
   it('of the metadata stays while the other controllers have no quorum', async () => {
     const simulation = openSimulation({ mode: 'kraft' })
     for (const name of ['ctl2', 'ctl3']) damage(simulation, name, ['snapshot'])
-    const result = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
     expect(result.why).toMatch(/last-copy refuses: ctl\d may have the last copy.*quorum is lost/)
     expect(listEffects(simulation, 'move-aside')).toEqual([])
   })
@@ -150,7 +150,7 @@ describe('the last copy', () => {
     getDisasters(simulation).forgetQuorum()
     damage(simulation, 'kafka3', ['snapshot'])
     await simulation.clock.sleep(minutes(1))
-    expect(await startRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({ exit: 'refused' })
+    expect(await executeRun(composeRun(simulation, { broker: 3 }).deps)).toMatchObject({ exit: 'refused' })
     expect(listEffects(simulation, 'move-aside')).toEqual([])
   })
 })

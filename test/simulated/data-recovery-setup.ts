@@ -5,7 +5,7 @@ import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { groupBy } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../src/scenarios/scenario.ts'
 import { DATA_REPORT_STEP_ID, type DataRecoveryOptions } from '../../src/steps/data/context.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
@@ -144,7 +144,7 @@ export class Shop {
 
   async recover(...request: Parameters<Shop['compose']>) {
     const { deps, events } = await this.compose(...request)
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     const isReport = (event: RunEvent) => event.type === 'step.settled' && event.step === DATA_REPORT_STEP_ID
     return { ...result, report: (events.find(isReport) as { readonly target?: unknown } | undefined)?.target }
   }

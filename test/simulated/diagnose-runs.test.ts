@@ -5,7 +5,7 @@ import { adviseWithRun, findOpenRun } from '../../src/cli/commands/diagnose/open
 import type { DiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
 import { buildDiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { hours, seconds } from '../../src/units.ts'
 import { selectForTest } from '../helpers/selection.ts'
@@ -37,7 +37,7 @@ const composeRealRun = (simulation: Simulation, given: Parameters<typeof compose
 const crashRun = async (world: Simulation): Promise<string> => {
   const simulation = world.beside()
   const events = ({ type }: { readonly type: string }) => type === 'gate.asked' && simulation.kill()
-  await expect(startRun(composeRealRun(simulation, { events }))).rejects.toThrow()
+  await expect(executeRun(composeRealRun(simulation, { events }))).rejects.toThrow()
   return world.store.list()[0] ?? ''
 }
 
@@ -46,7 +46,7 @@ const interruptRun = async (world: Simulation): Promise<string> => {
   const stop = new AbortController()
   const events = ({ type }: { readonly type: string }) => type === 'step.acted' && stop.abort()
   const interrupt = { signal: stop.signal, cause: () => 'SIGINT' as const }
-  const { run, outcome } = await startRun(composeRealRun(world.beside(), { events, interrupt }))
+  const { run, outcome } = await executeRun(composeRealRun(world.beside(), { events, interrupt }))
   expect(outcome).toBe('stopped')
   await world.clock.sleep(seconds(60))
   return run
@@ -63,7 +63,7 @@ it('follows a run that waits at a question', async () => {
     seen.push(await readDiagnosisView(simulation))
     return drill.ask(...given)
   }
-  const { run } = await startRun(composeRealRun(simulation.beside(), { approver: { ask } }))
+  const { run } = await executeRun(composeRealRun(simulation.beside(), { approver: { ask } }))
   const [view] = seen as [DiagnosisView]
   expect(view.next).toEqual(['runs', 'show', run, '--follow'])
   expect(await readText(view)).toMatch(
@@ -124,7 +124,7 @@ it('resumes an interrupted run while the replicas catch up', async () => {
 it('says why a run has failed, and does not advise the same failure again', async () => {
   const simulation = await openBroken()
   simulation.state.hooks.exitAfter = () => 100
-  const { why, hint } = await startRun(composeRealRun(simulation.beside()))
+  const { why, hint } = await executeRun(composeRealRun(simulation.beside()))
   expect(hint).not.toMatch(/^kdr runs resume/)
   const view = await readDiagnosisView(simulation)
   expect(view.run).toContain(why)

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { diskFullScenario } from '../../src/scenarios/disk-full/index.ts'
@@ -42,7 +42,7 @@ describe('disk-full', () => {
 
   it('deletes what Kafka would delete, then starts the broker', async () => {
     const simulation = await full()
-    const result = await startRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).slice(0, 2)).toEqual(['wipe leftovers on kafka2', 'start kafka2'])
     expect(listViolations(simulation)).toEqual([])
@@ -50,14 +50,14 @@ describe('disk-full', () => {
 
   it('grows the claim of a pod', async () => {
     const simulation = await full({ set: true })
-    const result = await startRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation)[0]).toBe('scale data-kafka-1')
   })
 
   it('moves the largest replicas to brokers with room, once the broker runs', async () => {
     const simulation = await full({ brokers: 5 })
-    const result = await startRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).some((each) => each.startsWith('reassign'))).toBe(true)
   })
@@ -67,7 +67,7 @@ describe('disk-full', () => {
     getDisasters(simulation).fill('kafka-1', { fixed: 'StorageClass standard does not allow volume expansion' })
     await simulation.clock.sleep(30_000)
     const { deps, events } = composeRun(simulation, { scenario })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation)[0]).toBe('wipe leftovers on kafka-1')
     expect(nothingIn(events, 'grow-volume')).toMatch(/has room|does not allow volume expansion/)
@@ -80,7 +80,7 @@ describe('disk-full', () => {
       fixed: 'StorageClass standard does not allow volume expansion',
     })
     await simulation.clock.sleep(30_000)
-    const result = await startRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
     expect(result).toMatchObject({
       why: expect.stringContaining('no safe way'),
       hint: expect.stringMatching(/does not allow volume expansion.*retention/),
@@ -97,7 +97,7 @@ describe('disk-full', () => {
       verdict: 'at-risk',
       next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).slice(0, 3)).toEqual(['stop kafka2', 'wipe leftovers on kafka2', 'start kafka2'])
     expect(listViolations(simulation)).toEqual([])
@@ -111,7 +111,7 @@ describe('disk-full', () => {
       verdict: 'at-risk',
       next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(done(simulation).filter((each) => /^(?:start|stop|wipe)/.test(each))).toEqual([])
     expect(done(simulation).some((each) => each.startsWith('reassign'))).toBe(true)
@@ -121,7 +121,7 @@ describe('disk-full', () => {
     const simulation = openSimulation()
     getDisasters(simulation).fill('kafka2', { left: 300 * 1024 ** 2 })
     const { deps, events } = composeRun(simulation, { scenario })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(settledIn(events, 'plan-largest')).toMatch(/shorter retention of orders would free most.*retention\.ms=/)
     expect(done(simulation).filter((each) => !each.includes('__kdr_canary'))).toEqual([])
@@ -131,7 +131,7 @@ describe('disk-full', () => {
     const simulation = await full()
     const { deps } = composeRun(simulation, { scenario })
     let filled = false
-    const first = await startRun({
+    const first = await executeRun({
       ...deps,
       events: (event) => {
         if (filled || event.type !== 'phase.started' || event.phase !== 'replicas') return
@@ -144,7 +144,7 @@ describe('disk-full', () => {
       why: expect.stringContaining('the disk is full again'),
       hint: expect.stringContaining('kdr runs resume'),
     })
-    const second = await resumeRun(composeRun(simulation.reboot(), { scenario }).deps, first.run)
+    const second = await executeRun(composeRun(simulation.reboot(), { scenario }).deps, first.run)
     expect(second.outcome, second.why).toBe('recovered')
     expect(done(simulation).filter((each) => each.startsWith('wipe'))).toHaveLength(2)
   })
@@ -167,7 +167,7 @@ describe('disk-full', () => {
     const simulation = openSimulation()
     getDisasters(simulation).ail('kafka2', 'disk-full')
     await simulation.clock.sleep(30_000)
-    const result = await startRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
     expect(result).toMatchObject({
       outcome: 'refused',
       why: expect.stringContaining('no safe way to make enough room'),
@@ -180,7 +180,7 @@ describe('disk-full', () => {
     const simulation = openSimulation()
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(30_000)
-    const result = await startRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
     expect(result).toMatchObject({
       outcome: 'refused',
       why: expect.stringContaining('no full disk was seen on broker 2'),

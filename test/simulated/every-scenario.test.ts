@@ -5,7 +5,7 @@ import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import type { ApprovalGrants, RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { EFFECTS, type Effect, type RunbookPart } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
@@ -156,14 +156,14 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
     ]
     for (const grants of less) {
       const simulation = await broken(entry, mode)
-      const result = await startRun(
+      const result = await executeRun(
         (await depsFor(entry, simulation, { approver: createGrantApprover(grants, 'simulated') })).deps,
       )
       expect(result.exit, `${JSON.stringify(grants)}: ${result.why}`).toBe('approvalMissing')
       expect(effectsOf(simulation)).toEqual([])
     }
     const simulation = await broken(entry, mode)
-    const result = await startRun(
+    const result = await executeRun(
       (await depsFor(entry, simulation, { approver: createGrantApprover(whole, 'simulated') })).deps,
     )
     expect(result.outcome, result.why).toBe(entry.drill.faults[faultOf(entry, mode)]?.outcome ?? 'recovered')
@@ -172,7 +172,7 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
   it('stops at the gate itself if the rehearsal did not find it', async () => {
     const simulation = await broken(entry, mode)
     const { ask } = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, 'simulated')
-    const result = await startRun((await depsFor(entry, simulation, { approver: { ask } })).deps)
+    const result = await executeRun((await depsFor(entry, simulation, { approver: { ask } })).deps)
     expect(result.exit, result.why).toBe('approvalMissing')
     expect(effectsOf(simulation).filter(({ what }) => what !== 'create-topic' && what !== 'delete-topic')).toEqual([])
   })
@@ -201,7 +201,7 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
       const simulation = worldOf(mode)
       await simulation.faults.inject(fault, {}, never)
       await simulation.clock.sleep(15_000)
-      const result = await startRun((await depsFor(entry, simulation)).deps)
+      const result = await executeRun((await depsFor(entry, simulation)).deps)
       expect(listViolations(simulation), fault).toEqual([])
       if (result.outcome === 'refused') expect(effectsOf(simulation), `${fault}: ${result.why}`).toEqual([])
     }

@@ -1,7 +1,7 @@
 // Compares what kdr reports with the simulation's own ledger. Bad news and "unknown" are always allowed here: only
 // false good news counts.
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/impact.ts'
 import { OFFSETS_TOPIC } from '../../src/model/contents.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
@@ -99,7 +99,7 @@ export const checkVerificationClaims = async (simulation: Simulation): Promise<r
   } as unknown as RunDeps<VerifyOptions>
   const [result, problems] = await observeWithProblems(
     () => listProblems(simulation),
-    () => startRun(run).catch(() => null),
+    () => executeRun(run).catch(() => null),
   )
   return result?.exit === 'ok' ? reportFalseClaim('PASS', problems) : []
 }

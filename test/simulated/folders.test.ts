@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import type { FolderDamage } from '../../src/adapters/simulated/state.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { seconds } from '../../src/units.ts'
 import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
@@ -43,7 +43,7 @@ const kill = async (simulation: Simulation, ...brokers: readonly number[]): Prom
 
 const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
   const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, ...given })
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   const gates = events.flatMap((event) => (event.type === 'gate.asked' ? [`${event.step} ${event.gate.effect}`] : []))
   return { result, gates }
 }
@@ -108,7 +108,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
     const declined = await run(simulation)
     expect(declined.gates.at(-1)).toBe('elect-furthest lose-data')
     expect(copies(simulation)).toEqual([0, 10, 10])
-    const resumed = await resumeRun(
+    const resumed = await executeRun(
       composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, approver: createDrillApprover(true) }).deps,
       declined.result.run,
     )
@@ -170,7 +170,10 @@ it('a folder of another topic must be moved by hand with ZooKeeper', async () =>
   const { result } = await run(simulation)
   expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('has the id of another topic') })
   getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
-  const resumed = await resumeRun(composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE }).deps, result.run)
+  const resumed = await executeRun(
+    composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE }).deps,
+    result.run,
+  )
   expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 
@@ -185,7 +188,10 @@ it('a folder that is put back before the resume is no loss', async () => {
   const log = simulation.world.log(1, AT.topic, AT.partition)
   log.records.push(...records)
   log.damage = null
-  const resumed = await resumeRun(composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE }).deps, result.run)
+  const resumed = await executeRun(
+    composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE }).deps,
+    result.run,
+  )
   expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })
 

@@ -1,6 +1,6 @@
 // Recovers as an operator does: diagnose, run the advised command, and diagnose again.
 import { createGrantApprover } from '../../src/engine/approval.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -65,7 +65,7 @@ const runAdvisedCommand = async (
     if (error instanceof KdrError) return { outcome: `threw ${error.code}`, why: error.message }
     throw error
   }
-  return startRun(deps).then(({ outcome, why }) => ({ outcome, why }), failed)
+  return executeRun(deps).then(({ outcome, why }) => ({ outcome, why }), failed)
 }
 
 /** Ends when no command is advised and the cluster has recovered, or after `maxRounds`. */

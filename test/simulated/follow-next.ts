@@ -2,7 +2,7 @@
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
-import { loadRunState, resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun, loadRunState } from '../../src/engine/runner.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
@@ -53,7 +53,7 @@ export const runCommand = async (
     events,
     ...(broker === undefined ? {} : { broker }),
   })
-  return run === null ? startRun(deps) : resumeRun(deps, run)
+  return executeRun(deps, run ?? undefined)
 }
 
 export const diagnoseNow = async (simulation: Simulation) =>

@@ -1,7 +1,7 @@
 // A log directory that failed before, on a broker that stays up: only its own restart brings that back, so no other
 // recovery waits for it.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { multiBrokerRunbook, quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
@@ -22,7 +22,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       getDisasters(simulation).cutPower(names)
       await simulation.clock.sleep(30_000)
       const { deps, events } = composeRun(simulation, { scenario })
-      const result = await startRun(deps)
+      const result = await executeRun(deps)
       expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
       expect(
         events.some(

@@ -2,7 +2,7 @@
 // more, and reassignments that wait for a broker which will not come back.
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
@@ -35,7 +35,7 @@ const powerCut = async (unflushed: number): Promise<Simulation> => {
 
 const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
   const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, ...given })
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   const detail = (step: string) =>
     events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : [])).join('\n')
   const steps = events.flatMap((event) => (event.type === 'step.intent' ? [`${event.step} ${event.key}`] : []))
@@ -167,7 +167,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
       expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
       await simulation.write.restore.deleteTopics(['once'], never)
-      const resumed = await resumeRun(
+      const resumed = await executeRun(
         composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps,
         result.run,
       )

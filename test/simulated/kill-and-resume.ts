@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import type { RunOutcome } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { PlainWord } from '../../src/model/evidence.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun, listViolations } from './harness.ts'
@@ -43,8 +43,8 @@ const resumeAfterKill = async (second: Simulation, given: KillCase['given']): Pr
   const [id] = second.store.list()
   const { deps } = composeRun(second, { pace: SLOW_POLLING, ...given, ...(id === undefined ? {} : { takeOver: id }) })
   const lines = id === undefined ? [] : second.store.find(id).read().lines
-  if (id === undefined || lines.length === 0) return startRun(deps)
-  return lines.at(-1)?.includes('"type":"run.finished"') === true ? null : resumeRun(deps, id)
+  if (id === undefined || lines.length === 0) return executeRun(deps)
+  return lines.at(-1)?.includes('"type":"run.finished"') === true ? null : executeRun(deps, id)
 }
 
 /** Polls less often than at a terminal: most of a run is polling, which is not under test here. */
@@ -68,7 +68,7 @@ const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | '
   const first = await killCase.broken()
   if (kind === 'after') first.crashAfterLine(line)
   else first.crashBeforeLine(line)
-  await startRun(composeRun(first, { pace: SLOW_POLLING, ...killCase.given }).deps).catch(() => {})
+  await executeRun(composeRun(first, { pace: SLOW_POLLING, ...killCase.given }).deps).catch(() => {})
   const second = first.reboot()
   return { second, result: await resumeAfterKill(second, killCase.given) }
 }
@@ -86,7 +86,7 @@ export const describeKills = (cases: readonly KillCase[]): void =>
           run,
           outcome: ended,
           why,
-        } = await startRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
+        } = await executeRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
         expect(ended, why).toBe(outcome)
         expect(invariants(unkilled), 'not killed').toEqual([])
         for (const line of selectKillLines(kind, unkilled.store.find(run).read().lines)) {

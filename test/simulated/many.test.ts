@@ -1,7 +1,7 @@
 // What a laboratory never has: many brokers that are down at once and say nothing, and many topics to change one by
 // one.
 import { expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { multiBrokerRunbook, quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
@@ -23,7 +23,7 @@ it.each([
       simulation.clock.sleep(3_600_000, signal).then(() => []),
   }
   const { deps } = composeRun(simulation, { scenario, ports: { ...simulation.ports, platform: silent } })
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
   expect(listViolations(simulation)).toEqual([])
 })
@@ -47,6 +47,6 @@ it('unclean election is switched off for however many topics it is on', async ()
     scenario: multiBrokerRunbook,
     write: { ...simulation.write, kafka: slow },
   })
-  await startRun(deps)
+  await executeRun(deps)
   expect(events.filter(({ type }) => type === 'step.failed')).toEqual([])
 })

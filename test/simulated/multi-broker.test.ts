@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 import type { MisbehaviourOptions } from './misbehaviour.ts'
@@ -50,13 +50,13 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
   it('runs unattended on grants, and on nothing less', async () => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-two', {}, never)
-    const none = await startRun(
+    const none = await executeRun(
       composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') }).deps,
     )
     expect(none).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow') })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     expect(
-      await startRun(
+      await executeRun(
         composeRun(simulation, {
           scenario: multiBrokerRunbook,
           approver: makeGrantApprover('simulated', 'restart', 'change'),
@@ -73,7 +73,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     await simulation.faults.inject('isr-apart', {}, never)
     expect(simulation.world.partitions().filter(({ leader }) => leader < 0).length).toBeGreaterThan(2)
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(detail(events, 'plan-starts')).toMatch(
       /1\. broker [23]: \d+ partitions wait for this broker.*2\. broker [23]: /,
     )
@@ -90,7 +90,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
   it('lose-isr: refuses to start the blank disk, and asks for each partition by name', async () => {
     const simulation = openSimulation({ mode, topics: [ORDERS] })
     await simulation.faults.inject('lose-isr', {}, never)
-    const result = await startRun(
+    const result = await executeRun(
       composeRun(simulation, {
         scenario: multiBrokerRunbook,
         approver: makeGrantApprover('simulated', 'restart', 'change', 'stop'),
@@ -102,7 +102,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
       why: expect.stringMatching(/lose-data.*--accept-loss orders:0/),
     })
     if (mode === 'zookeeper') expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
-    const drill = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
+    const drill = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(drill).toMatchObject({
       exit: mode === 'zookeeper' ? 'stopped' : 'declined',
       why: expect.stringContaining('declined'),
@@ -127,7 +127,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
       scenario: multiBrokerRunbook,
       approver: losing('orders-0', 'orders-1', 'orders-2'),
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(simulation.world.lost()).toEqual([])
     expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === replicas.length)).toBe(true)
@@ -156,7 +156,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
       scenario: multiBrokerRunbook,
       approver: losing('events-0', 'events-1', 'events-2'),
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     // There is no limit for the records that were only on the lost disk: the message says so, and gives the known
     // minimum.
     expect(result).toMatchObject({
@@ -190,7 +190,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
       gone: [2],
       approver: losing('pairs-0', 'pairs-1', 'pairs-2'),
     })
-    expect(await startRun(deps)).toMatchObject({
+    expect(await executeRun(deps)).toMatchObject({
       exit: 'stopped',
       why: expect.stringMatching(/pairs-0: only broker 2 .* may lead this partition without loss/),
     })
@@ -208,7 +208,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, partitions: 10 }] })
     await simulation.faults.inject('kill-two', {}, never)
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, gone: [5] })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === 3 && !replicas.includes(5))).toBe(
       true,
@@ -222,7 +222,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode, topics: [ORDERS], faults: { failedDir: { broker: 3 } } })
     await simulation.faults.inject('kill-two', { broker: 2 }, never)
     const start = simulation.clock.monotonic()
-    const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(result).toMatchObject({
       outcome: 'failed',
       why: expect.stringMatching(/broker 3 lost its log directory .* \(KAFKA_STORAGE_ERROR\): repair/),
@@ -237,7 +237,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
       topics: [ORDERS, { ...PAIRS, configs: { 'min.insync.replicas': '1', 'unclean.leader.election.enable': 'true' } }],
     })
     await simulation.faults.inject('kill-two', {}, never)
-    await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
+    await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     const mine = simulation.world.effects
       .filter(({ by }) => by === 'kdr')
       .map(({ what, target }) => `${what} ${target}`)
@@ -249,7 +249,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-two', {}, never)
     await simulation.faults.inject(mode === 'zookeeper' ? 'stop-zookeeper' : 'stop-controllers', {}, never)
-    const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining(mode === 'kraft' ? 'controllers:' : 'zookeeper:'),
@@ -259,17 +259,17 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
 
   it('refuses where nothing or a single broker is down, or where who is given up serves', async () => {
     const simulation = openSimulation({ mode })
-    expect(await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('no broker is down'),
     })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
-    expect(await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
       exit: 'refused',
       hint: 'kdr recover single-broker --broker 2 --cluster simulated',
     })
     await simulation.faults.inject('kill-broker', { broker: 3 }, never)
-    expect(await startRun(composeRun(simulation, { scenario: multiBrokerRunbook, gone: [1] }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook, gone: [1] }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('not down'),
     })
@@ -280,7 +280,7 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode, faults: { hangingTransaction: { topic: 'orders', partition: 3 } } })
     await simulation.faults.inject('kill-two', {}, never)
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered' })
     expect(detail(events, 'look-for-hanging')).toContain('1 hanging: orders-3 since offset 0 (producer 4711)')
   })
 })
@@ -292,7 +292,7 @@ const nobodyLeft = async (mode: 'zookeeper' | 'kraft') => {
   const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
   return {
     simulation,
-    result: await startRun(deps),
+    result: await executeRun(deps),
     plan: events.flatMap((event) =>
       event.type === 'step.settled' && event.step === 'plan-starts' ? [event.detail] : [],
     )[0],
@@ -322,7 +322,12 @@ describe('with no broker left', () => {
     await simulation.clock.sleep(30_000)
     const before = simulation.world.elections.length
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    return { simulation, events, result: await startRun(deps), elected: () => simulation.world.elections.slice(before) }
+    return {
+      simulation,
+      events,
+      result: await executeRun(deps),
+      elected: () => simulation.world.elections.slice(before),
+    }
   }
 
   it('switches unclean election off at the controllers before any broker starts, and never reports that nothing was lost before', async () => {
@@ -353,7 +358,7 @@ describe('with no broker left', () => {
       if (at.topic.name === 'pairs') Object.assign(at, { isr: [(at.index % 3) + 1] })
     const before = simulation.world.elections.length
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, ...given })
-    return { simulation, events, result: await startRun(deps), elected: simulation.world.elections.slice(before) }
+    return { simulation, events, result: await executeRun(deps), elected: simulation.world.elections.slice(before) }
   }
 
   it('needs no one broker that is on record everywhere where every file leaves unclean election off', async () => {
@@ -398,7 +403,7 @@ describe('with no broker left', () => {
     await simulation.faults.inject('kill-two', {}, never)
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.faults.inject('stop-controllers', {}, never)
-    expect(await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('controllers:'),
     })

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { minutes, seconds } from '../../src/units.ts'
@@ -25,7 +25,7 @@ const heldByHand = (names: readonly string[]) =>
 
 const recover = async (simulation: OperatedSimulation, given: Parameters<typeof composeRun>[1] = {}) => {
   const { deps, events } = composeRun(simulation, { pace: PACE, ...given })
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   return { ...result, events: JSON.stringify(events), gateText: result.gates.flatMap(({ text }) => text).join('\n') }
 }
 

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { minutes } from '../../src/units.ts'
@@ -31,7 +31,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
       verdict: 'multi-broker',
       next: ['recover', 'multi-broker', '--cluster', 'simulated'],
     })
-    const single = await startRun(composeRun(simulation, { scenario: singleBrokerRunbook }).deps)
+    const single = await executeRun(composeRun(simulation, { scenario: singleBrokerRunbook }).deps)
     expect(['refused', 'unknown']).toContain(single.outcome)
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
@@ -77,7 +77,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
       scenario: multiBrokerRunbook,
       write: { ...simulation.write, platform: { ...platform, inspect } },
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered' })
     expect(detail(events, 'look-at-disks')).toMatch(/kafka-0: intact.*kafka-1: intact.*kafka-2: intact/)
   })
@@ -95,7 +95,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
   it('is not touched without a grant', async () => {
     const simulation = await scaled(mode)
     for (const effects of [[], ['restart', 'change', 'stop']] as const) {
-      const result = await startRun(
+      const result = await executeRun(
         composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated', ...effects) })
           .deps,
       )
@@ -108,7 +108,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     const simulation = await scaled(mode)
     getDisasters(simulation).spoil('kafka-0', true)
     const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: createDrillApprover() })
-    const first = await startRun(deps)
+    const first = await executeRun(deps)
     expect(first.outcome, first.why).not.toBe('recovered')
     expect(first.why).toMatch(/not back yet: broker 1: .*Failed to load SSL keystore/)
     expect(simulation.world.registered()).toContain(3)
@@ -117,7 +117,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     expect(simulation.world.partitions().filter(({ leader }) => leader < 0)).toEqual([])
     getDisasters(simulation).spoil('kafka-0', false)
     const next = simulation.reboot()
-    const resumed = await resumeRun(
+    const resumed = await executeRun(
       composeRun(next, { scenario: multiBrokerRunbook, approver: createDrillApprover(), takeOver: first.run }).deps,
       first.run,
     )
@@ -136,7 +136,7 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       verdict: 'multi-broker',
     })
-    const first = await startRun(deps)
+    const first = await executeRun(deps)
     expect(detail(events, 'check-order')).toMatch(
       /kafka-2 \(broker 3\) waits until kafka-0 \(CrashLoopBackOff\), kafka-1 \(NotCreated\) are ready/,
     )

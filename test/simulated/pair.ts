@@ -12,7 +12,7 @@ import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../src/judgement/findings.ts'
 import type { AclBinding } from '../../src/model/contents.ts'
 import {
@@ -412,7 +412,7 @@ export class SimPair {
 
   run(kind: PairRunKind, options?: SimPairRun) {
     const { deps, finish } = this.compose(kind, options)
-    return startRun(deps).then(finish)
+    return executeRun(deps).then(finish)
   }
 
   /** The clients do not follow a dry run. */
@@ -435,8 +435,8 @@ export class SimPair {
       ...options,
       overrides: { takeOver: id ?? null, ...options?.overrides },
     })
-    if (id === undefined || lines.length === 0) return startRun(deps).then(finish)
-    return lines.at(-1)?.includes('"outcome":"recovered"') ? null : resumeRun(deps, id).then(finish)
+    if (id === undefined || lines.length === 0) return executeRun(deps).then(finish)
+    return lines.at(-1)?.includes('"outcome":"recovered"') ? null : executeRun(deps, id).then(finish)
   }
 
   /** What the end of a run of this kind would say. */

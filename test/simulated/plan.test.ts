@@ -4,7 +4,7 @@ import { formatGateScreen } from '../../src/cli/output/question.ts'
 import { loadTextStyle, measureColumns } from '../../src/cli/output/text.ts'
 import { runDrill } from '../../src/drill/drill.ts'
 import type { Approver, ChangePlan } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { choose, type RunbookPart, type Step } from '../../src/engine/step.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
@@ -66,7 +66,7 @@ it.each(FAULTS)('$id after $fault', async ({ entry, fault, expects }) => {
 
 it('a complete loss is planned to its end at the first question', async () => {
   const { plans, approver, numbers } = recordPlans()
-  const result = await startRun(composeRebuild(await openLostCluster(), {}, { approver }).deps)
+  const result = await executeRun(composeRebuild(await openLostCluster(), {}, { approver }).deps)
   expect(result.outcome, result.why).toBe('recovered')
   expect(numbers()).toEqual(plans.map((_, at) => `${at + 1}/${plans.length} #1`))
   expectOneScreenEach(plans)
@@ -76,7 +76,7 @@ describe('when the cluster changes under way', () => {
   const play = async (room: LampRoom, ...parts: readonly RunbookPart[]) => {
     const recorded = recordPlans()
     const { deps, events } = prepareLampRun(room, makeLampRunbook(...parts, verifyLight('a')), recorded)
-    expect((await startRun(deps)).outcome).toBe('recovered')
+    expect((await executeRun(deps)).outcome).toBe('recovered')
     return { ...recorded, events }
   }
   const switchAll = (room: LampRoom): readonly Step[] => [...room.lamps.keys()].map((lamp) => switchOn(room, lamp))

@@ -1,7 +1,7 @@
 // Quorum and brokers are dead at the same time, with every disk intact: one command brings back both, for every kind of
 // node.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
@@ -36,7 +36,7 @@ describe.each([
       verdict: 'zookeeper',
       next: ['recover', 'zookeeper', '--cluster', 'simulated'],
     })
-    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ verdict: 'healthy' })
     expect(listViolations(simulation)).toEqual([])
   })
@@ -52,7 +52,7 @@ it('counts nothing as lost where the last leader of a partition that crashed as 
   for (const partition of simulation.world.partitions())
     Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
   getDisasters(simulation).cutPower(KEEPERS.kraft)
-  expect(await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)).toMatchObject({
+  expect(await executeRun(composeRun(simulation, { scenario: quorumRunbook }).deps)).toMatchObject({
     outcome: 'recovered',
     rpoRecords: 0,
   })
@@ -66,7 +66,7 @@ it('one dead combined node of three is a broker: its quorum is held, and the rec
     verdict: 'single-broker',
     next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'simulated'],
   })
-  expect(await startRun(deps)).toMatchObject({
+  expect(await executeRun(deps)).toMatchObject({
     exit: 'refused',
     hint: 'kdr recover single-broker --broker 2 --cluster simulated',
   })
@@ -82,7 +82,7 @@ it.each(['zookeeper', 'kraft'] as const)(
       },
       KEEPERS[mode],
     )
-    const result = await startRun(
+    const result = await executeRun(
       composeRun(simulation, { scenario: quorumRunbook, approver: makeGrantApprover('simulated', 'restart') }).deps,
     )
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
@@ -95,6 +95,6 @@ it('brings back the controllers and the only broker, which hangs', async () => {
     KEEPERS.kraft,
   )
   await simulation.faults.inject('hang-broker', {}, never)
-  const result = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
+  const result = await executeRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
 })

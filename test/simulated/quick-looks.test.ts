@@ -1,6 +1,6 @@
 // In a large cluster, Metadata of all topics takes seconds. Waits and restores read it only where they need it.
 import { expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { SurveyAspect } from '../../src/model/survey.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -22,7 +22,7 @@ it('a wait for a broker takes quick looks, and ends with a whole one', async () 
   const events: typeof deps.events = (event) => {
     if (event.type === 'step.started') step = event.step
   }
-  expect((await startRun({ ...deps, events })).exit).toBe('ok')
+  expect((await executeRun({ ...deps, events })).exit).toBe('ok')
   for (const waiting of ['start-broker', 'await-isr'])
     expect(looks.get(waiting)?.slice(-4)).toEqual(['quick', 'quick', 'quick', 'whole'])
 })
@@ -42,7 +42,7 @@ const restored = async (existing: 'refuse' | 'recreate') => {
     surveys.push({ step, aspects })
     return deps.observe(aspects, ...rest)
   }
-  expect((await startRun({ ...deps, observe })).exit).toBe('ok')
+  expect((await executeRun({ ...deps, observe })).exit).toBe('ok')
   const reading = (aspect: SurveyAspect) => [
     ...new Set(surveys.flatMap(({ step, aspects }) => (step !== '' && aspects.includes(aspect) ? [step] : []))),
   ]

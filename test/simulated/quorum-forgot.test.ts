@@ -1,6 +1,6 @@
 // A quorum that came back empty with the old cluster id. It has a leader, and the brokers serve on from memory.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/impact.ts'
 import { brokerStartGuards, brokerStopGuards } from '../../src/judgement/guards/start-stop.ts'
@@ -113,7 +113,7 @@ describe('a quorum that forgot', () => {
       const simulation = await forgot(mode)
       getDisasters(simulation).cutPower(dead)
       await simulation.clock.sleep(seconds(30))
-      const result = await startRun(composeRun(simulation, { scenario }).deps)
+      const result = await executeRun(composeRun(simulation, { scenario }).deps)
       expect(result).toMatchObject({
         exit: 'refused',
         why: expect.stringContaining('lost the metadata of this cluster'),

@@ -1,7 +1,7 @@
 // KRaft controllers that have lost the metadata log are rebuilt from the best copy of it.
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { unknown, valueOr } from '../../src/model/known.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { seconds } from '../../src/units.ts'
@@ -32,7 +32,7 @@ describe.each(FAULTS)('after %s', (fault) => {
     const simulation = await broken(fault)
     const grants = { allow: ['restart', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] } as const
     const { deps, events } = composeRun(simulation, { ...GRANTED, approver: createGrantApprover(grants, 'simulated') })
-    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
+    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(listTouched(simulation).join()).not.toContain('kafka')
     const gate = events
       .flatMap((event) => (event.type === 'gate.asked' ? [event.gate] : []))
@@ -47,7 +47,7 @@ describe.each(FAULTS)('after %s', (fault) => {
   it('touches nothing unless the possible loss is accepted', async () => {
     const simulation = await broken(fault)
     const approver = makeGrantApprover('simulated', 'restart', 'change', 'stop')
-    const result = await startRun(composeRun(simulation, { ...GRANTED, approver }).deps).catch((error: Error) => ({
+    const result = await executeRun(composeRun(simulation, { ...GRANTED, approver }).deps).catch((error: Error) => ({
       why: error.message,
     }))
     expect(result.why).toContain('--accept-loss all')
@@ -58,7 +58,7 @@ describe.each(FAULTS)('after %s', (fault) => {
 describe('controllers that came back empty', () => {
   it('are stopped with their leader last', async () => {
     const simulation = await broken('reformat-controllers')
-    await startRun(composeRun(simulation, GRANTED).deps)
+    await executeRun(composeRun(simulation, GRANTED).deps)
     expect(
       listTouched(simulation)
         .filter((effect) => effect.startsWith('stop'))
@@ -73,7 +73,7 @@ describe('controllers that came back empty', () => {
     const simulation = await broken('reformat-controllers')
     await simulation.clock.sleep(seconds(30))
     getDisasters(simulation).cutPower(dead)
-    const result = await startRun(composeRun(simulation, GRANTED).deps)
+    const result = await executeRun(composeRun(simulation, GRANTED).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(listViolations(simulation)).toEqual([])
   })
@@ -86,7 +86,7 @@ it('starts no controller with the log of the empty quorum beside two that have t
   const copy = { files: [], seal, identity: null, formatsAll: false }
   for (const name of ['ctl1', 'ctl2'])
     await simulation.write.platform.installMetadataLog({ name, uid: null }, copy, never)
-  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  const result = await executeRun(composeRun(simulation, GRANTED).deps)
   expect(result.outcome, result.why).toBe('recovered')
   expect(listTouched(simulation).filter((effect) => effect.endsWith('ctl3'))).toEqual(['place ctl3', 'start ctl3'])
 })
@@ -109,7 +109,7 @@ it('reads the stopped claims of an interrupted rebuild before it starts a contro
       { files: [], seal, identity: null, formatsAll: false },
       never,
     )
-  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  const result = await executeRun(composeRun(simulation, GRANTED).deps)
   expect(result.outcome, result.why).toBe('recovered')
   expect(listTouched(simulation).slice(2, 5).toSorted()).toEqual(['place ctl-0', 'place ctl-1', 'place ctl-2'])
 })
@@ -123,7 +123,7 @@ it('refuses while a controller is only unreachable', async () => {
       node.name === 'ctl1' ? { ...node, state: silent, uid: silent, volumes: [] } : node,
     )
   const ports = { ...simulation.ports, platform: { ...platform, members } }
-  expect(await startRun(composeRun({ ...simulation, ports }, GRANTED).deps)).toMatchObject({
+  expect(await executeRun(composeRun({ ...simulation, ports }, GRANTED).deps)).toMatchObject({
     exit: 'refused',
     why: expect.stringContaining('kdr cannot reach ctl1, which could come back as a second quorum'),
   })
@@ -139,7 +139,7 @@ it('lets no wiped combined node lead', async () => {
       never,
     )
   for (const broker of [2, 3]) await simulation.faults.inject('wipe-broker', { broker }, never)
-  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  const result = await executeRun(composeRun(simulation, GRANTED).deps)
   expect(result.outcome, result.why).toBe('recovered')
   expect(listViolations(simulation)).toEqual([])
 })
@@ -157,7 +157,7 @@ const stopCombinedPods = async (): Promise<Simulation> => {
 
 it('measures the loss of combined pods that were down when the run began', async () => {
   const simulation = await stopCombinedPods()
-  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  const result = await executeRun(composeRun(simulation, GRANTED).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
   expect(listViolations(simulation)).toEqual([])
 })
@@ -165,7 +165,7 @@ it('measures the loss of combined pods that were down when the run began', async
 it('rebuilds the quorum of combined pods whose claims are gone, so that they show no id', async () => {
   const simulation = await stopCombinedPods()
   for (const name of ['kafka-1', 'kafka-2']) getDisasters(simulation).release(name)
-  const result = await startRun(composeRun(simulation, GRANTED).deps)
+  const result = await executeRun(composeRun(simulation, GRANTED).deps)
   // The two may have written on without kafka-0.
   expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('only on the lost disks') })
   expect(listTouched(simulation)).toContain('place kafka-2')

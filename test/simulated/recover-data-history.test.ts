@@ -8,7 +8,7 @@ import { hasAnyRecord, readFirstRecords } from '../../src/backup/recover/compare
 import { openStoredTopic } from '../../src/backup/recover/incarnations.ts'
 import { partitionByMurmur2 } from '../../src/backup/recover/route-records.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { runningClientsGuard } from '../../src/judgement/guards/clients.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
@@ -69,7 +69,7 @@ const killAfter = async (shop: Shop, step: string, given: Partial<RunDeps<Recove
     const [run = ''] = shop.simulation.store.list()
     shop.simulation.crashAfterLine(shop.simulation.store.find(run).read().lines.length + 1)
   }
-  await startRun({ ...deps, events }).catch(() => {})
+  await executeRun({ ...deps, events }).catch(() => {})
   shop.simulation = shop.simulation.reboot()
   await shop.simulation.clock.sleep(1000)
   const [run = ''] = shop.simulation.store.list()
@@ -160,7 +160,7 @@ describe('the recovery of a topic', () => {
       (merge) => merge({ members }),
     )
     for (const name of increments) for (const end of ['manifest.json', 'tar.gz']) store.objects.delete(`${name}.${end}`)
-    const result = await resumeRun((await shop.compose(topicScenario, {}, { takeOver })).deps, takeOver)
+    const result = await executeRun((await shop.compose(topicScenario, {}, { takeOver })).deps, takeOver)
     expect(result.outcome, result.why).toBe('recovered')
     await expectKeys(shop, OLD, NEWER, NEW)
   })

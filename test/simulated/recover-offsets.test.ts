@@ -1,6 +1,6 @@
 // kdr recover offsets: the group continues where it was before the reset, or kdr says why it cannot.
 import { expect, it } from 'vitest'
-import { resumeRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { offsetsScenario } from '../../src/scenarios/offsets/index.ts'
 import { numbered, Shop } from './data-recovery-setup.ts'
 import { signal } from './restore-setup.ts'
@@ -106,7 +106,7 @@ it('ends the same after a kill at every line of its journal', async () => {
     const [takeOver = ''] = shop.simulation.store.list()
     killed = !shop.simulation.store.find(takeOver).read().lines.join().includes('"run.finished"')
     if (killed)
-      expect((await resumeRun((await shop.compose(offsetsScenario, {}, { takeOver })).deps, takeOver)).outcome).toBe(
+      expect((await executeRun((await shop.compose(offsetsScenario, {}, { takeOver })).deps, takeOver)).outcome).toBe(
         'recovered',
       )
     expect(await shop.listUnread('billing'), `line ${line}`).toEqual(unread)

@@ -11,7 +11,7 @@ import { chooseTopicSources } from '../../src/backup/recover/topic-sources.ts'
 import { runDrill } from '../../src/drill/drill.ts'
 import { prepareDataDrill } from '../../src/drill/prepare-data.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { offsetsScenario } from '../../src/scenarios/offsets/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { topicScenario } from '../../src/scenarios/topic/index.ts'
@@ -231,7 +231,7 @@ describe('a topic that a client has created again', () => {
       }
       return deps.observe(...request)
     }
-    expect((await startRun({ ...deps, observe })).exit).toBe('corrupt')
+    expect((await executeRun({ ...deps, observe })).exit).toBe('corrupt')
     expect(await shop.readKeys()).toEqual([NEW])
   })
 
@@ -272,7 +272,7 @@ describe('a topic that a client has created again', () => {
       await shop.simulation.clock.sleep(1000)
       const [takeOver = ''] = shop.simulation.store.list()
       const { deps } = await shop.compose(topicScenario, {}, { takeOver })
-      const result = await (how === 'resume' ? resumeRun(deps, takeOver) : startRun(deps))
+      const result = await (how === 'resume' ? executeRun(deps, takeOver) : executeRun(deps))
       // A new run finds the topic complete if only the groups were left.
       if (how === 'new run' && result.outcome === 'refused') expect(result.why).toContain('no earlier topic')
       else

@@ -6,7 +6,7 @@ import { GAP_REASONS } from '../../src/backup/format/stored-reasons.ts'
 import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../../src/model/contents.ts'
 import { known } from '../../src/model/known.ts'
@@ -35,7 +35,7 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(first, store)
     const second = openSimulation({ topics: [] })
     const { deps, events } = composeRestore(second, store, { name })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.why).toBe('recovered and verified')
     expect(result.exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
@@ -70,7 +70,7 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(await openSourceCluster(), store)
     const second = openSimulation({ topics: [] })
     const { deps, events } = composeRestore(second, store, { name, offsets: 'mapped', topicPrefix: 'dr-' })
-    expect((await startRun(deps)).exit).toBe('ok')
+    expect((await executeRun(deps)).exit).toBe('ok')
     expect((await dumpPartition(second, 'dr-orders', 1))[0]).toBe('0 to 80')
     expect(findRestoreReport(events)).toMatchObject({ offsets: 'mapped' })
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
@@ -104,7 +104,7 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(first, store, 'incremental')
     const second = openSimulation({ topics: [] })
     const { deps, events } = composeRestore(second, store, { name })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.exit, result.why).toBe('ok')
     expect(findRestoreReport(events)).toMatchObject({
       status: 'complete',
@@ -128,7 +128,7 @@ describe('restore of a backup', () => {
       groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }],
     })
     const { deps, events } = composeRestore(second, store, { name, topicPrefix: 'dr-' })
-    expect((await startRun(deps)).exit).toBe('backupIncomplete')
+    expect((await executeRun(deps)).exit).toBe('backupIncomplete')
     expect(findRestoreReport(events)).toMatchObject({
       status: 'incomplete',
       groups: 0,
@@ -147,7 +147,7 @@ describe('restore of a backup', () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const second = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(second, store, { name, groups: false }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name, groups: false }).deps)).exit).toBe('ok')
     const rows = offsets.map((offset, partition) => ({
       topic: 'orders',
       partition,
@@ -162,7 +162,7 @@ describe('restore of a backup', () => {
       (await backup.groupOffsets(...asked)).map((group) => ({ ...group, state }))
     const ports = { ...again.deps.ports, backup: { ...backup, groupOffsets } }
     const { observe } = composeRun({ ...second, ports }).deps
-    expect((await startRun({ ...again.deps, ports, observe })).exit).toBe(
+    expect((await executeRun({ ...again.deps, ports, observe })).exit).toBe(
       status === 'complete' ? 'ok' : 'backupIncomplete',
     )
     expect(findRestoreReport(again.events)).toMatchObject({ status, notRestored: { length: said } })
@@ -173,12 +173,12 @@ describe('restore of a backup', () => {
     const first = await openSourceCluster()
     const name = await backUpSimulation(first, store)
     const second = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(second, store, { name, what: 'data' }).deps)).exit).toBe('refused')
-    expect((await startRun(composeRestore(second, store, { name, what: 'metadata' }).deps)).exit).toBe('ok')
-    expect((await startRun(composeRestore(second, store, { name, what: 'data' }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name, what: 'data' }).deps)).exit).toBe('refused')
+    expect((await executeRun(composeRestore(second, store, { name, what: 'metadata' }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name, what: 'data' }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
     // Once more changes nothing.
-    expect((await startRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
@@ -188,12 +188,12 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(first, store)
     const second = openSimulation({ topics: SOURCE_TOPICS })
     await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
-    const refused = await startRun(composeRestore(second, store, { name }).deps)
+    const refused = await executeRun(composeRestore(second, store, { name }).deps)
     expect(refused.exit).toBe('refused')
     expect(refused.why).toContain('orders already exists')
     expect(second.world.effects.filter(({ by }) => by === 'kdr').map(({ what }) => what)).toEqual(['produce'])
     const { deps } = composeRestore(second, store, { name, existing: 'recreate' })
-    expect((await startRun(deps)).exit).toBe('ok')
+    expect((await executeRun(deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
@@ -202,7 +202,7 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(await openSourceCluster(), store)
     const second = openSimulation({ topics: [] })
     const { deps, events } = composeRestore(second, store, { name, toTime: FIRST_TIMESTAMP + 54 })
-    expect((await startRun(deps)).exit).toBe('ok')
+    expect((await executeRun(deps)).exit).toBe('ok')
     expect((await dumpPartition(second, 'orders', 0))[0]).toBe('0 to 55')
     expect((await dumpPartition(second, 'orders', 1))[0]).toBe('40 to 55')
     expect(findRestoreReport(events)?.records).toBe(55 + 15 + 55 + 30)
@@ -230,7 +230,7 @@ describe('restore of a backup', () => {
     }
     const ports = { ...deps.ports, backup: noting }
     const { observe } = composeRun({ ...second, ports }).deps
-    expect((await startRun({ ...deps, ports, observe })).exit).toBe('ok')
+    expect((await executeRun({ ...deps, ports, observe })).exit).toBe('ok')
     expect([...asked].filter((topic) => topic === null || !STRIMZI_OPERATOR_TOPICS.has(topic))).toEqual(['dr-orders'])
   })
 
@@ -247,7 +247,7 @@ describe('restore of a backup', () => {
     })
     const { deps, events } = composeRestore(second, store, { name })
     const granted = createGrantApprover({ allow: ['change'], confirm: null, acceptLoss: [] }, 'simulated')
-    expect((await startRun({ ...deps, scenario, approver: granted } as typeof deps)).exit).toBe('ok')
+    expect((await executeRun({ ...deps, scenario, approver: granted } as typeof deps)).exit).toBe('ok')
     expect(opened).toBe(1)
     const told = events.find((event) => event.type === 'step.progress' && event.step === 'choose-backup')
     expect(told).toMatchObject({ detail: expect.stringMatching(/\/s$/), total: 1, unit: 'MB' })
@@ -258,7 +258,7 @@ describe('restore of a backup', () => {
     const first = await openSourceCluster()
     const name = await backUpSimulation(first, store)
     const second = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name }).deps)).exit).toBe('ok')
     const gone = [
       { topic: 'orders', partition: 0, before: 99n },
       { topic: 'orders', partition: 2, before: 30n },
@@ -266,7 +266,7 @@ describe('restore of a backup', () => {
     await second.write.restore.deleteRecords(gone, signal)
     const left = await dumpAllPartitions(second)
     const again = composeRestore(second, store, { name })
-    expect(await startRun(again.deps)).toMatchObject({ exit: 'backupIncomplete', rpoRecords: 99 })
+    expect(await executeRun(again.deps)).toMatchObject({ exit: 'backupIncomplete', rpoRecords: 99 })
     expect(await dumpAllPartitions(second)).toEqual(left)
     const report = findRestoreReport(again.events)
     expect(report).toMatchObject({ status: 'incomplete', records: 350 - 129, offsets: 'preserved', groups: 1 })
@@ -279,10 +279,10 @@ describe('restore of a backup', () => {
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([99n, 56n, 57n])
     // Its settings alone ask for no deletion.
     expect(
-      (await startRun(composeRestore(second, store, { name, what: 'metadata', existing: 'recreate' }).deps)).exit,
+      (await executeRun(composeRestore(second, store, { name, what: 'metadata', existing: 'recreate' }).deps)).exit,
     ).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(left)
-    expect((await startRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
   })
 
@@ -292,11 +292,11 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(first, store)
     const whole = await dumpAllPartitions(first)
     await first.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
-    const refused = await startRun(composeRestore(first, store, { name }).deps)
+    const refused = await executeRun(composeRestore(first, store, { name }).deps)
     expect(refused).toMatchObject({ exit: 'refused', hint: expect.stringContaining('kdr recover topic') })
     expect(refused.why).toMatch(/orders already exists: partition 0 is empty/)
     expect((await dumpPartition(first, 'orders', 0))[0]).toBe('100 to 100')
-    expect((await startRun(composeRestore(first, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(first, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(first)).toEqual(whole)
   })
 
@@ -323,7 +323,7 @@ describe('restore of a backup', () => {
     })
     const ports = { ...deps.ports, platform: { ...second.ports.platform, members, identity } }
     const { observe } = composeRun({ ...second, ports }).deps
-    await startRun({ ...deps, ports, observe })
+    await executeRun({ ...deps, ports, observe })
     const [planned] = events.flatMap((event) =>
       event.type === 'step.settled' && event.step === 'check-target' ? [event.detail] : [],
     )
@@ -346,7 +346,7 @@ describe('restore of a backup', () => {
     const scenario = buildRestoreRunbook({
       open: async () => ({ archives: [archive], lossy: 'it may have stopped early' }),
     })
-    const refused = await startRun({ ...deps, scenario } as typeof deps)
+    const refused = await executeRun({ ...deps, scenario } as typeof deps)
     expect(refused.exit).toBe('refused')
     expect(refused.why).toContain('the backup may not have all records')
     expect((await dumpPartition(second, 'orders', 0))[0]).toBe('0 to 5')
@@ -369,7 +369,7 @@ describe('restore of a backup', () => {
     const { deps } = composeRestore(second, store, { name, existing: 'recreate' })
     const lacking = { ...archive, manifest: { ...archive.manifest, partitions } }
     const scenario = buildRestoreRunbook({ open: async () => ({ archives: [lacking], lossy: null }) })
-    const result = await startRun({ ...deps, scenario } as typeof deps)
+    const result = await executeRun({ ...deps, scenario } as typeof deps)
     expect(result.exit, result.why).toBe(exit)
   })
 
@@ -377,7 +377,7 @@ describe('restore of a backup', () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const second = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(second, store, { name, topics: ['people'] }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { name, topics: ['people'] }).deps)).exit).toBe('ok')
     const { deps } = composeRestore(second, store, { name })
     // Its leader has one more that its followers never get.
     const offsets: typeof deps.ports.kafka.offsets = async (of, at, until) =>
@@ -387,7 +387,7 @@ describe('restore of a backup', () => {
           : answer,
       )
     const ports = { ...deps.ports, kafka: { ...deps.ports.kafka, offsets } }
-    expect((await startRun({ ...deps, ports })).why).toBe('recovered and verified')
+    expect((await executeRun({ ...deps, ports })).why).toBe('recovered and verified')
   })
 
   it.each([
@@ -428,7 +428,7 @@ describe('restore of a backup', () => {
       },
     }
     const { observe } = composeRun({ ...second, ports: { ...second.ports, backup: slower } }).deps
-    const result = await startRun({ ...deps, observe, events: tell })
+    const result = await executeRun({ ...deps, observe, events: tell })
     await purged
     expect(result).toMatchObject({ exit, why: expect.stringMatching(why) })
     const detail = (step: string) =>
@@ -448,7 +448,7 @@ describe('restore of a backup', () => {
     const scenario = buildRestoreRunbook({
       open: async () => ({ archives: [{ ...archive, manifest: { ...archive.manifest, partitions } }], lossy: null }),
     })
-    expect(await startRun({ ...deps, scenario } as typeof deps)).toMatchObject({
+    expect(await executeRun({ ...deps, scenario } as typeof deps)).toMatchObject({
       exit: 'corrupt',
       why: expect.stringContaining('orders should have 3 partitions, but the manifest has 2'),
     })
@@ -472,7 +472,7 @@ describe('restore of a backup', () => {
     const { deps, events } = composeRestore(second, store, { name })
     const archives = [{ ...archive, manifest: { ...archive.manifest, partitions }, metadata }]
     const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) })
-    expect((await startRun({ ...deps, scenario } as typeof deps)).exit).toBe('ok')
+    expect((await executeRun({ ...deps, scenario } as typeof deps)).exit).toBe('ok')
     const report = findRestoreReport(events)
     expect(report?.notRestored).toEqual([
       { what: 'orders-0 100 to 102', why: expect.stringContaining('set it back to 100') },
@@ -510,7 +510,7 @@ describe('restore of a backup', () => {
         ]
       }
       const write = { ...deps.write, restore: { ...second.write.restore, produceRaw } }
-      expect((await startRun({ ...deps, write })).why).toBe('recovered and verified')
+      expect((await executeRun({ ...deps, write })).why).toBe('recovered and verified')
       const values = async (simulation: Simulation) =>
         Object.values(await dumpAllPartitions(simulation)).map((words) =>
           words.slice(1).map((text) => text.replace(/^\d+ /, '')),
@@ -532,7 +532,7 @@ describe('restore of a backup', () => {
       since = Date.parse(event.at)
       broken = second.faults.inject('kill-broker', { broker: 2 }, signal)
     }
-    const { exit, why } = await startRun({ ...deps, events })
+    const { exit, why } = await executeRun({ ...deps, events })
     await broken
     const [named] = seen.flatMap((event) =>
       event.type === 'step.progress' && event.step === 'load-data' && event.detail.startsWith('waiting') ? [event] : [],
@@ -573,7 +573,7 @@ describe('restore of a backup', () => {
           })),
         ]
       }
-      const result = await startRun({
+      const result = await executeRun({
         ...deps,
         write: { ...deps.write, restore: { ...second.write.restore, produceRaw } },
       })
@@ -603,21 +603,21 @@ describe('restore of a backup', () => {
       const first = await openSourceCluster()
       const name = await backUpSimulation(first, store)
       const whole = openSimulation({ topics: [] })
-      const { run } = await startRun(composeRestore(whole, store, { name }).deps)
+      const { run } = await executeRun(composeRestore(whole, store, { name }).deps)
       const wanted = await dumpAllPartitions(first)
       const lines = whole.store.find(run).read().lines.length
       for (let line = 1; line <= lines; line += 1) {
         const killed = openSimulation({ topics: [] })
         killed.crashAfterLine(line)
-        await startRun(composeRestore(killed, store, { name }).deps).catch(() => {})
+        await executeRun(composeRestore(killed, store, { name }).deps).catch(() => {})
         const second = killed.reboot()
         const [id] = second.store.list()
         const { deps } = composeRestore(second, store, { name })
         const over = id === undefined || second.store.find(id).read().lines.at(-1)?.includes('"run.finished"') === true
         const result =
           how === 'resume' && !over && id !== undefined
-            ? await resumeRun({ ...deps, takeOver: id }, id)
-            : await startRun({ ...deps, takeOver: id ?? null })
+            ? await executeRun({ ...deps, takeOver: id }, id)
+            : await executeRun({ ...deps, takeOver: id ?? null })
         expect(result.why, `line ${line}`).toBe('recovered and verified')
         expect(await dumpAllPartitions(second), `line ${line}`).toEqual(wanted)
         const [group] = await second.ports.backup.groupOffsets(['billing'], signal)

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { unknown, valueOr } from '../../src/model/known.ts'
 import type { ClientSettings } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
@@ -23,7 +23,7 @@ const transfer = async (source: Simulation, target: Simulation, options: Partial
   const store = createMemoryStore()
   const name = await backUpSimulation(source, store)
   const { deps, events } = composeRestore(target, store, { name, ...options })
-  const { exit, why } = await startRun(deps)
+  const { exit, why } = await executeRun(deps)
   return { exit, why, events, report: findRestoreReport(events), archive: await openArchive(store, name, null, signal) }
 }
 

@@ -1,7 +1,7 @@
 // A restore beside running clients: it refuses where they would be harmed, passes where not, and names early readers.
 import { describe, expect, it } from 'vitest'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
 import {
@@ -28,7 +28,7 @@ const prepare = async (target: Simulation = openSimulation({ topics: [] })) => {
       if (event.type === 'step.started') onStep(event.step)
       deps.events(event)
     }
-    return { ...(await startRun({ ...deps, force, events: sink })), report: findRestoreReport(events) }
+    return { ...(await executeRun({ ...deps, force, events: sink })), report: findRestoreReport(events) }
   }
   return { target, restore }
 }

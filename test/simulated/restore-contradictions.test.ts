@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest'
 import type { BackupMetadata } from '../../src/backup/format/manifest.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
@@ -24,7 +24,7 @@ const restored = async (change: Change) => {
       }
     },
   })
-  const { exit, why } = await startRun({ ...deps, scenario })
+  const { exit, why } = await executeRun({ ...deps, scenario })
   return { exit, why, report: findRestoreReport(events) }
 }
 

@@ -2,7 +2,7 @@
 // offset is saved once a minute). The empty records that moved a partition to its offset are then back, and must not
 // count as restored ones.
 import { describe, expect, it } from 'vitest'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
 import {
@@ -47,13 +47,13 @@ describe('a restore whose brokers die within a minute of it', () => {
     const wanted = await dumpAllPartitions(first)
     const name = await backUpSimulation(first, store)
     const second = openSimulation({ topics: [], revives: 'always' })
-    expect((await startRun(composeRestore(second, store, { ...once, name }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(second, store, { ...once, name }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(wanted)
     await die(second)
     expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
     expect((await dumpPartition(second, 'empty', 0))[0]).toBe('0 to 15')
     const { deps, events } = composeRestore(second, store, { ...once, name })
-    expect((await startRun(deps)).why).toBe('recovered and verified')
+    expect((await executeRun(deps)).why).toBe('recovered and verified')
     expect(await dumpAllPartitions(second)).toEqual(wanted)
     expect(events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))).not.toContain('load-data')
   })
@@ -70,14 +70,14 @@ describe('a restore whose brokers die within a minute of it', () => {
       await restore.commitOffsets(...args)
       await die(second)
     }
-    const ended = await startRun({ ...deps, write: { ...deps.write, restore: { ...restore, commitOffsets } } })
+    const ended = await executeRun({ ...deps, write: { ...deps.write, restore: { ...restore, commitOffsets } } })
     expect(ended).toMatchObject({
       exit: expect.not.stringMatching(/^ok$/),
       why: expect.stringContaining('begins with empty records again'),
     })
     expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
     const [id = ''] = second.store.list()
-    expect((await resumeRun({ ...composeRestore(second, store, { ...once, name }).deps, takeOver: id }, id)).why).toBe(
+    expect((await executeRun({ ...composeRestore(second, store, { ...once, name }).deps, takeOver: id }, id)).why).toBe(
       'recovered and verified',
     )
     expect(await dumpAllPartitions(second)).toEqual(wanted)
@@ -91,7 +91,7 @@ describe('a restore whose brokers die within a minute of it', () => {
     const second = openSimulation({ topics: [{ name: 'orders', partitions: 3, configs: {} }], revives: 'always' })
     for (const partition of [0, 1, 2])
       await produceSampleRecords(second, 'orders', partition, 0, 100 + partition * 20, 10)
-    const refused = await startRun(composeRestore(second, store, { ...once, name, topics: ['orders'] }).deps)
+    const refused = await executeRun(composeRestore(second, store, { ...once, name, topics: ['orders'] }).deps)
     expect(refused).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('its records from offset 0 to 40 do not come from this backup'),

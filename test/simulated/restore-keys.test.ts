@@ -3,7 +3,7 @@ import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../src/backup/format/encryption.ts'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import {
   backUpSimulation,
@@ -42,20 +42,20 @@ const readRange = async (cluster: Simulation, topic = 'orders') => (await dumpPa
 describe('a restore of a chain with two keys', () => {
   it('names the archive whose key is missing, and deletes nothing', async () => {
     const { cluster, full, compose } = await setUp()
-    const result = await startRun(await compose(cluster, [NEW]))
+    const result = await executeRun(await compose(cluster, [NEW]))
     expect(result).toMatchObject({ exit: 'wrongKey', why: expect.stringContaining(full) })
     expect(await readRange(cluster)).toBe('0 to 115')
   })
 
   it('needs no key of an archive that has no record of the topic', async () => {
     const { cluster, compose } = await setUp()
-    expect((await startRun(await compose(cluster, [NEW], { topics: ['empty'] }))).exit).toBe('ok')
+    expect((await executeRun(await compose(cluster, [NEW], { topics: ['empty'] }))).exit).toBe('ok')
     expect(await readRange(cluster, 'empty')).toBe('0 to 10')
   })
 
   it('works with both keys, and deletes nothing if it is resumed with one', async () => {
     const whole = await setUp()
-    const { run } = await startRun(await whole.compose(whole.cluster, [OLD, NEW]))
+    const { run } = await executeRun(await whole.compose(whole.cluster, [OLD, NEW]))
     expect(await readRange(whole.cluster)).toBe('0 to 110')
     const { lines } = whole.cluster.store.find(run).read()
     const intent = lines.findIndex((line) => line.includes('"delete-topics"') && /"type":"[a-z.]*inten/.test(line)) + 1
@@ -63,10 +63,10 @@ describe('a restore of a chain with two keys', () => {
     for (const line of [intent - 3, intent]) {
       const { cluster, compose } = await setUp()
       cluster.crashAfterLine(line)
-      await startRun(await compose(cluster, [OLD, NEW])).catch(() => {})
+      await executeRun(await compose(cluster, [OLD, NEW])).catch(() => {})
       const again = cluster.reboot()
       const [id = ''] = again.store.list()
-      expect((await resumeRun({ ...(await compose(again, [NEW])), takeOver: id }, id)).exit).toBe('wrongKey')
+      expect((await executeRun({ ...(await compose(again, [NEW])), takeOver: id }, id)).exit).toBe('wrongKey')
       expect(await readRange(again), `line ${line}`).toBe('0 to 115')
     }
   })

@@ -1,7 +1,7 @@
 // A restore that an older kdr began continues in this one: the old decision says nothing about retention that is held
 // back.
 import { expect, it } from 'vitest'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { RunbookPart, Step, StepResolution } from '../../src/engine/step.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
@@ -36,7 +36,7 @@ it('goes on with a restore that an older kdr began', async () => {
     if (batches === 3) second.kill()
     return produce(...rows)
   }
-  await startRun({
+  await executeRun({
     ...deps,
     scenario: older,
     write: { ...deps.write, restore: { ...deps.write.restore, produceRaw } },
@@ -44,7 +44,7 @@ it('goes on with a restore that an older kdr began', async () => {
   const third = second.reboot()
   const [run = ''] = third.store.list()
   const again = composeRestore(third, store, { name })
-  const result = await resumeRun({ ...again.deps, takeOver: run }, run)
+  const result = await executeRun({ ...again.deps, takeOver: run }, run)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok' })
   expect(again.events.filter((event) => event.type === 'note')).toEqual([])
   expect(await dumpAllPartitions(third)).toEqual(await dumpAllPartitions(first))

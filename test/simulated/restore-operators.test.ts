@@ -4,7 +4,7 @@ import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.t
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
 import type { AclBinding } from '../../src/model/contents.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
@@ -76,7 +76,7 @@ const compose = (
 
 const restore = async (...request: Parameters<typeof compose>) => {
   const { deps, events } = compose(...request)
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   await request[0].clock.sleep(minutes(5))
   return { ...result, report: findRestoreReport(events) }
 }
@@ -106,7 +106,7 @@ describe('declared topics', () => {
     const { target, operators } = openTarget()
     operators.declare('people', 1, COMPACT)
     const { deps, events } = compose(target, plain)
-    await startRun(deps)
+    await executeRun(deps)
     const commands = events.flatMap((event) =>
       event.type === 'step.intent' && event.step === 'restore-configs' ? event.preview.commands : [],
     )
@@ -190,11 +190,11 @@ describe('declared topics', () => {
     for (const line of kills) {
       const { target, operators } = open()
       target.crashAfterLine(line)
-      await startRun(compose(target, plain, loss).deps).catch(() => {})
+      await executeRun(compose(target, plain, loss).deps).catch(() => {})
       const second = operators.attach(target.reboot())
       await second.clock.sleep(minutes(1))
       const [id = ''] = second.store.list()
-      const result = await resumeRun({ ...compose(second, plain, loss).deps, takeOver: id }, id)
+      const result = await executeRun({ ...compose(second, plain, loss).deps, takeOver: id }, id)
       await second.clock.sleep(minutes(1))
       expect(result.exit, `line ${line}: ${result.why}`).toBe('ok')
       expect(operators.listAnnotations(), `line ${line}`).toEqual(whole.operators.listAnnotations())
@@ -206,7 +206,7 @@ describe('declared topics', () => {
     const lost = await openLostCluster()
     const operators = new SimOperators(lost.simulation)
     operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('new', 1, {}, UNMANAGED_BY_KDR)
-    const result = await startRun(composeRebuild(lost, {}, { approver: grant(['all']) }).deps)
+    const result = await executeRun(composeRebuild(lost, {}, { approver: grant(['all']) }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     await lost.simulation.clock.sleep(minutes(5))
     const after = await dumpAllPartitions(lost.simulation)
@@ -228,7 +228,7 @@ describe('declared topics', () => {
       }
       return createTopics(topics, ...rest)
     }
-    await startRun(composeRebuild(lost, {}, { approver: grant(['all']) }).deps)
+    await executeRun(composeRebuild(lost, {}, { approver: grant(['all']) }).deps)
     expect((await dumpPartition(simulation, 'new', 0))[0]).toMatch(/ to 1$/)
     expect(operators.listAnnotations()).toEqual({ new: [] })
   })
@@ -238,7 +238,7 @@ describe('declared topics', () => {
     const operators = new SimOperators(simulation)
     operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('people', 1, COMPACT, UNMANAGED_BY_KDR)
     const { deps } = composeRun(simulation, { approver: createDrillApprover() })
-    await startRun({ ...deps, scenario: { ...deps.scenario, steps: manageKeptTopics } })
+    await executeRun({ ...deps, scenario: { ...deps.scenario, steps: manageKeptTopics } })
     expect(operators.listAnnotations()).toEqual({ orders: MARKED, people: [] })
   })
 
@@ -292,7 +292,7 @@ describe('users that nothing declares', () => {
     const acls = [{ resource: { type: 'topic', name: 'orders' }, operations: ['Read'] }]
     const spec = { authorization: { type: 'simple', acls } }
     operators.users.push({ apiVersion: 'v1', kind: 'KafkaUser', metadata: { name: 'alice' }, spec })
-    const resumed = await resumeRun(pair.compose('failover-planned').deps, run)
+    const resumed = await executeRun(pair.compose('failover-planned').deps, run)
     expect(resumed, resumed.why).toMatchObject(RECOVERED)
   })
 })

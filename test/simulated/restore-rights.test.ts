@@ -2,7 +2,7 @@
 // its command.
 import { describe, expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../src/adapters/simulated/cluster.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
@@ -71,7 +71,7 @@ describe('a restore whose principal lacks a right', () => {
   ])('%s: is refused before anything is created', async (one, other, words, command) => {
     const { store, name } = await backedUp()
     const second = openSimulation({ topics: [], rights: { may: without(one, other) } })
-    const result = await startRun(composeRestore(second, store, { name }).deps)
+    const result = await executeRun(composeRestore(second, store, { name }).deps)
     expect(result.exit).toBe('refused')
     expect(result.why).toContain(`kdr (User:ANONYMOUS) lacks permissions that this restore needs: ${words}`)
     expect(result.hint).toContain(`--add --allow-principal User:ANONYMOUS ${command}`)
@@ -91,7 +91,7 @@ describe('a restore whose principal lacks a right', () => {
       topics: [],
       rights: { acls: [], may: without('ALTER CLUSTER kafka-cluster', 'ALTER_CONFIGS CLUSTER kafka-cluster') },
     })
-    const result = await startRun(composeRestore(second, store, { name }).deps)
+    const result = await executeRun(composeRestore(second, store, { name }).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('Alter, AlterConfigs on the cluster'),
@@ -103,7 +103,7 @@ describe('a restore whose principal lacks a right', () => {
     const { store, name } = await backedUp()
     const may: SimAuthorizer = (_, __, operation) => ['DESCRIBE', 'DESCRIBE_CONFIGS', 'READ'].includes(operation)
     const done = openSimulation({ topics: [] })
-    expect((await startRun(composeRestore(done, store, { name }).deps)).exit).toBe('ok')
+    expect((await executeRun(composeRestore(done, store, { name }).deps)).exit).toBe('ok')
     const { deps } = composeRestore(done, store, { name })
     const authorizedOperations: KafkaRestoreReader['authorizedOperations'] = async (topics, groups) => {
       const of = (resource: string, one: string) => ({
@@ -123,14 +123,14 @@ describe('a restore whose principal lacks a right', () => {
       }
     }
     const ports = { ...deps.ports, backup: { ...done.ports.backup, authorizedOperations } }
-    expect((await startRun({ ...deps, ports })).why).toBe('recovered and verified')
+    expect((await executeRun({ ...deps, ports })).why).toBe('recovered and verified')
   })
 
   it('needs Delete where topics are in the way', async () => {
     const { store, name } = await backedUp()
     const second = openSimulation({ topics: SOURCE_TOPICS, rights: { may: without('DELETE TOPIC people') } })
     await produceSampleRecords(second, 'people', 0, 1000, 5, 5)
-    const result = await startRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)
+    const result = await executeRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('Delete on topic people') })
     expect(second.world.effects.filter(({ by, what }) => by === 'kdr' && what !== 'produce')).toEqual([])
   })
@@ -148,7 +148,7 @@ describe('a restore whose principal lacks a right', () => {
         groups: new Map(groups.map((one) => [one, why])),
       }
     }
-    const result = await startRun({
+    const result = await executeRun({
       ...deps,
       ports: { ...deps.ports, backup: { ...second.ports.backup, authorizedOperations: mute } },
     })
@@ -165,7 +165,7 @@ describe('a restore whose principal lacks a right', () => {
       const second = openSimulation({ topics: [] })
       const { deps } = composeRestore(second, store, { name })
       const validateTopics: KafkaRestoreReader['validateTopics'] = async () => new Map([['people', words]])
-      const result = await startRun({
+      const result = await executeRun({
         ...deps,
         ports: { ...deps.ports, backup: { ...second.ports.backup, validateTopics } },
       })
@@ -196,7 +196,7 @@ describe('a restore whose principal lacks a right', () => {
     }
     const ports = { ...deps.ports, backup }
     const { observe } = composeRun({ ...second, ports }).deps
-    const result = await startRun({ ...deps, ports, observe })
+    const result = await executeRun({ ...deps, ports, observe })
     expect(result).toMatchObject({
       exit: 'unknown',
       why: expect.stringContaining('groups may be hidden'),
@@ -204,6 +204,6 @@ describe('a restore whose principal lacks a right', () => {
     })
     expect((await second.ports.backup.topics(null, signal)).topics).toEqual([])
     const without_ = composeRestore(second, store, { name, groups: false })
-    expect((await startRun({ ...without_.deps, ports, observe })).exit).toBe('ok')
+    expect((await executeRun({ ...without_.deps, ports, observe })).exit).toBe('ok')
   })
 })

@@ -8,7 +8,7 @@ import {
   stopShardedLoads,
 } from '../../src/backup/restore/shard-lease.ts'
 import { type LoadMarkerStore, listShardedLoads } from '../../src/backup/restore/shard-markers.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import type { BackupStore } from '../../src/ports/backup-store.ts'
 import type { ProcessIdentity, RestoreWorkerPods } from '../../src/ports/workers.ts'
@@ -200,7 +200,7 @@ it('loads each record once, while one kdr is killed half-way, one never comes an
   const { store, first, name, second } = all
   const { deps, events } = leading(second, all, OF)
   const leads = begun(store)
-  const result = startRun(deps)
+  const result = executeRun(deps)
   await leads
   const [early, other] = [help(second, all, 2), help(second, all, 4)]
   await Promise.all([early.loads, other.loads])
@@ -223,7 +223,7 @@ it('goes on with the same shards when the leading kdr was killed', async () => {
   const { store, first, second } = all
   let alive = true
   const leads = begun(store)
-  const killed = startRun(leading(second, all, 2, () => alive).deps).catch(() => {})
+  const killed = executeRun(leading(second, all, 2, () => alive).deps).catch(() => {})
   await leads
   await second.beside().clock.sleep(seconds(20))
   alive = false
@@ -231,7 +231,7 @@ it('goes on with the same shards when the leading kdr was killed', async () => {
   await killed
   const [run = ''] = third.store.list()
   const { deps } = leading(third, all, 2)
-  expect((await resumeRun({ ...deps, takeOver: run }, run)).why).toBe('recovered and verified')
+  expect((await executeRun({ ...deps, takeOver: run }, run)).why).toBe('recovered and verified')
   expect(await records(third)).toEqual(await records(first))
 })
 
@@ -240,7 +240,7 @@ it('waits until the kdr of a restore that was given up must have stopped', async
   const { store, first, second } = all
   let alive = true
   const leads = begun(store)
-  const killed = startRun(leading(second, all, 2, () => alive).deps).catch(() => {})
+  const killed = executeRun(leading(second, all, 2, () => alive).deps).catch(() => {})
   await leads
   await second.beside().clock.sleep(seconds(20))
   alive = false
@@ -248,7 +248,7 @@ it('waits until the kdr of a restore that was given up must have stopped', async
   await killed
   const [run = ''] = third.store.list()
   const { deps, events } = leading(third, all, 1)
-  expect((await startRun({ ...deps, takeOver: run })).why).toBe('recovered and verified')
+  expect((await executeRun({ ...deps, takeOver: run })).why).toBe('recovered and verified')
   expect(toldIn(events)).toContain('another kdr had shard 1: if it still runs, it stops within 2 min; waiting for that')
   expect(notesIn(store)).toEqual([])
   expect(await records(third)).toEqual(await records(first))
@@ -270,7 +270,7 @@ it('lets the leading kdr stop before another restore writes', async () => {
   const all = await prepared()
   const { store, second } = all
   const leads = begun(store)
-  const leader = startRun(leading(second, all, 2, () => true, 10 * RATE).deps)
+  const leader = executeRun(leading(second, all, 2, () => true, 10 * RATE).deps)
   await leads
   await second.beside().clock.sleep(seconds(7))
   await stopAll(second, store)
@@ -284,7 +284,7 @@ it('stops the other kdr, which then wait for the next run', async () => {
   const all = await prepared()
   const { store, second } = all
   const leads = begun(store)
-  const leader = startRun(leading(second, all, OF).deps)
+  const leader = executeRun(leading(second, all, OF).deps)
   await leads
   const helper = help(second, all, 2)
   await helper.loads
@@ -297,7 +297,7 @@ it('does not help a restore that has all its records, because its leading kdr ma
   const all = await prepared()
   const { store, second } = all
   const leads = begun(store)
-  const leader = startRun(leading(second, all, 2, () => true, 10 * RATE).deps)
+  const leader = executeRun(leading(second, all, 2, () => true, 10 * RATE).deps)
   await leads
   const notes = [...store.objects].filter(([file]) => file.startsWith('restores/'))
   await leader
@@ -345,7 +345,7 @@ it('says before its first change that it cannot see who else loads', async () =>
     () => true,
     100 * RATE,
   )
-  expect((await startRun(deps)).why).toBe('recovered and verified')
+  expect((await executeRun(deps)).why).toBe('recovered and verified')
   const warned = events.flatMap((event) =>
     event.type === 'step.intent' && event.preview.changes.some((line) => line.includes('may not list'))
       ? [event.step]
@@ -376,7 +376,7 @@ it('lets pods load all records, the schemas too', async () => {
     { open: async () => ({ archives, lossy: null }) },
     { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders },
   )
-  expect((await startRun({ ...deps, scenario })).why).toBe('recovered and verified')
+  expect((await executeRun({ ...deps, scenario })).why).toBe('recovered and verified')
   expect(await records(second)).toEqual(await records(first))
   const shares = await Promise.all(pods.map((pod) => pod.ended))
   expect(shares.reduce((sum, { partitions }) => sum + partitions, 0)).toBe(PARTITIONS + 1)
@@ -419,12 +419,12 @@ it('starts no pods for a resumed restore that has replaced a topic and has all i
     deps.events(event)
     if (event.type === 'step.settled' && event.step === 'load-data') second.kill()
   }
-  await expect(startRun({ ...deps, events })).rejects.toThrow('killed')
+  await expect(executeRun({ ...deps, events })).rejects.toThrow('killed')
   expect(starts).toBeGreaterThan(0)
   starts = 0
   const third = second.reboot()
   const [run = ''] = third.store.list()
-  expect((await resumeRun(leadingPods(third), run)).why).toBe('recovered and verified')
+  expect((await executeRun(leadingPods(third), run)).why).toBe('recovered and verified')
   expect(starts).toBe(0)
   expect(await records(third)).toEqual(await records(first))
 })
@@ -471,7 +471,7 @@ it('does not take records from pods, because the Job of a pod without its shard 
     { open: async () => ({ archives, lossy: null }) },
     { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders },
   )
-  expect((await startRun({ ...deps, scenario })).why).toContain('the pods have failed')
+  expect((await executeRun({ ...deps, scenario })).why).toContain('the pods have failed')
   const { said, ended: helped } = helper as unknown as Helper
   await expect(helped).rejects.toMatchObject({ message: expect.stringContaining('waits for shard 1 of 2') })
   expect(said).toContainEqual(expect.stringContaining('pods in the cluster load its records'))
@@ -482,7 +482,7 @@ it('ends a pod whose topics have lost the settings for loading, because no other
   const { store, second } = all
   let alive = true
   const leads = begun(store)
-  const killed = startRun(leading(second, all, 2, () => alive).deps).catch(() => {})
+  const killed = executeRun(leading(second, all, 2, () => alive).deps).catch(() => {})
   await leads
   await second.beside().clock.sleep(seconds(20))
   alive = false
@@ -498,7 +498,7 @@ it('ends a pod that cannot read the settings of its topics for 5 min', async () 
   const { store, second } = all
   let alive = true
   const leads = begun(store)
-  const killed = startRun(leading(second, all, 2, () => alive).deps).catch(() => {})
+  const killed = executeRun(leading(second, all, 2, () => alive).deps).catch(() => {})
   await leads
   await second.beside().clock.sleep(seconds(20))
   alive = false

@@ -4,7 +4,7 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../src/ports/kafka-backup.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
@@ -41,7 +41,7 @@ const countTrials = ({ world }: Simulation) =>
 
 const expectUsualRestore = async (target: Simulation, behaviour?: TargetBehaviour) => {
   const { deps, events } = compose(target, behaviour)
-  expect((await startRun(deps)).why).toBe('recovered and verified')
+  expect((await executeRun(deps)).why).toBe('recovered and verified')
   expect(findRestoreReport(events)).toMatchObject({ records: 350, offsets: 'preserved', notRestored: [] })
   expect(listTopics(target).sort()).toEqual(['empty', 'orders', 'people'])
 }
@@ -110,11 +110,11 @@ describe('the trial before a restore', { timeout: 60_000 }, () => {
         return usual.produceRaw(rows, signal)
       },
     })
-    await startRun(compose(first, { writer: killing }).deps).catch(() => {})
+    await executeRun(compose(first, { writer: killing }).deps).catch(() => {})
     const second = first.reboot()
     expect(listTopics(second).map(isTrial)).toEqual([true])
     const [run = ''] = second.store.list()
-    expect((await resumeRun({ ...compose(second).deps, takeOver: run }, run)).why).toBe('recovered and verified')
+    expect((await executeRun({ ...compose(second).deps, takeOver: run }, run)).why).toBe('recovered and verified')
     expect(listTopics(second).sort()).toEqual(['empty', 'orders', 'people'])
   })
 
@@ -124,7 +124,7 @@ describe('the trial before a restore', { timeout: 60_000 }, () => {
     const events: typeof deps.events = (event) => {
       if (event.type === 'step.intent' && event.step === 'load-data') first.kill()
     }
-    await startRun({ ...deps, events }).catch(() => {})
+    await executeRun({ ...deps, events }).catch(() => {})
     const second = first.reboot()
     const [run = ''] = second.store.list()
     expect(second.store.find(run).read().lines.join()).not.toContain('run.finished')
@@ -136,7 +136,7 @@ describe('the trial before a restore', { timeout: 60_000 }, () => {
         return { archives: await openBackupChain(store, backup, null, signal), lossy: null }
       },
     })
-    expect((await resumeRun({ ...resumed.deps, scenario, takeOver: run }, run)).why).toBe('recovered and verified')
+    expect((await executeRun({ ...resumed.deps, scenario, takeOver: run }, run)).why).toBe('recovered and verified')
     expect(routes).toMatchObject([[{ name }]])
     expect(findRestoreReport(resumed.events)).toMatchObject({ records: 350, offsets: 'preserved' })
   })
@@ -144,7 +144,7 @@ describe('the trial before a restore', { timeout: 60_000 }, () => {
   it('refuses shards where the cluster takes only the producer ids that it assigns', async () => {
     const target = openSimulation({ topics: [] })
     const behaviour = { ...failTrialRecords('UNKNOWN_PRODUCER_ID'), isService: true }
-    const result = await startRun(compose(target, behaviour, { shards: 2 }).deps)
+    const result = await executeRun(compose(target, behaviour, { shards: 2 }).deps)
     expect(result).toMatchObject({ exit: 'refused', hint: 'restore without --shard and --in-cluster' })
     expect(listTopics(target)).toEqual([])
   })
@@ -168,7 +168,7 @@ describe('a cluster that takes only the replication factor 3', { timeout: 60_000
     const wide = await backUpSimulation(openSimulation({ seed: minIsr, brokers: 4, topics }), store)
     const target = openSimulation({ brokers: 4, topics: [] })
     const { deps, events } = compose(target, onlyThree, { name: wide, ...options })
-    return { target, exit: (await startRun(deps)).exit, report: findRestoreReport(events) }
+    return { target, exit: (await executeRun(deps)).exit, report: findRestoreReport(events) }
   }
 
   it('gets topics with 3 replicas, and the report says so', async () => {

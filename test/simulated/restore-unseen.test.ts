@@ -1,6 +1,6 @@
 // What a restore does where something could not be seen: it never takes that for absent, for compared or for done.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
@@ -35,7 +35,7 @@ describe('a restore that cannot see', () => {
     const before = await dumpAllPartitions(first)
     const { deps } = composeRestore(first, store, { name, existing: 'recreate' })
     const ports = { ...deps.ports, backup: failing(first, 'KAFKA_STORAGE_ERROR') }
-    const result = await startRun({ ...deps, ports })
+    const result = await executeRun({ ...deps, ports })
     expect(result).toMatchObject({
       exit: 'unknown',
       why: expect.stringContaining('kdr could not read orders-0 at offset 99: KAFKA_STORAGE_ERROR'),
@@ -50,7 +50,7 @@ describe('a restore that cannot see', () => {
     const { deps, events } = composeRestore(second, store, { name })
     const begun = () => events.some((event) => event.type === 'step.intent' && event.step === 'compare-records')
     const ports = { ...deps.ports, backup: failing(second, 'KAFKA_STORAGE_ERROR', begun) }
-    const result = await startRun({ ...deps, ports })
+    const result = await executeRun({ ...deps, ports })
     expect(result).toMatchObject({ exit: 'unknown', why: expect.stringContaining('KAFKA_STORAGE_ERROR') })
     expect(result.hint).toContain('run the same command again')
   })
@@ -66,7 +66,7 @@ describe('a restore that cannot see', () => {
       return { ...fetched, batches: Buffer.alloc(0), release: () => {} }
     }
     const ports = { ...deps.ports, backup: { ...first.ports.backup, fetchRaw: nothing } }
-    expect(await startRun({ ...deps, ports })).toMatchObject({
+    expect(await executeRun({ ...deps, ports })).toMatchObject({
       exit: 'unknown',
       why: expect.stringContaining('the broker returned no records'),
     })
@@ -104,7 +104,7 @@ describe('a restore that cannot see', () => {
       },
     }
     const { observe } = composeRun({ ...second, ports: seeing }).deps
-    const result = await startRun({ ...deps, ports: seeing, observe })
+    const result = await executeRun({ ...deps, ports: seeing, observe })
     expect(result).toMatchObject({
       exit: 'unknown',
       why: expect.stringMatching(/orders-0, .* could not be read: kdr has compared nothing/),
@@ -149,7 +149,7 @@ describe('a restore that cannot see', () => {
       }
       const ports = { ...deps.ports, kafka: { ...kafka, configs } }
       const { observe } = composeRun({ ...second, ports }).deps
-      expect((await startRun({ ...deps, ports, observe })).exit).toBe('ok')
+      expect((await executeRun({ ...deps, ports, observe })).exit).toBe('ok')
       const acls = await second.ports.backup.acls(signal)
       expect(acls.known && acls.value.length).toBe(created)
       expect(findRestoreReport(events)?.notRestored).toEqual(

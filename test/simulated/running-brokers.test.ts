@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
 import { expireSimSession, renewSimSession } from '../../src/adapters/simulated/lifecycle.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { getBrokerStatus, isOutOfService } from '../../src/judgement/brokers/status.ts'
 import { minIsrGuard } from '../../src/judgement/guards/partitions.ts'
 import { getZooKeeperView } from '../../src/judgement/survey-views.ts'
@@ -68,7 +68,7 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
       hint: expect.stringContaining('--force=min-isr'),
     })
     expect(listStops(simulation)).toEqual([])
-    expect((await startRun(composeRun(simulation, { force: ['G1'] }).deps)).outcome).toBe('recovered')
+    expect((await executeRun(composeRun(simulation, { force: ['G1'] }).deps)).outcome).toBe('recovered')
   })
 
   it('counts no dead broker that is still in the ISR', async () => {

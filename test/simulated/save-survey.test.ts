@@ -7,7 +7,7 @@ import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
 import { parseSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { createBaselineCapture } from '../../src/cli/run/saved-survey.ts'
 import { createRedactor, REDACTED } from '../../src/engine/redact.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { serializeSavedSurvey } from '../../src/model/saved-survey.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { formatInstant, seconds } from '../../src/units.ts'
@@ -28,7 +28,7 @@ it('keeps names and numbers that look like a secret, and hides secrets in errors
     String(survey.columns.lastTimestamp.find((at) => at !== null)).slice(0, 5),
   ])
   const baseline = async () => serializeSavedSurvey({ ...survey, missing: ['login hunter22 failed'] })
-  const { run } = await startRun(composeRun(cluster, { store: createFileRunStore(root), redact, baseline }).deps)
+  const { run } = await executeRun(composeRun(cluster, { store: createFileRunStore(root), redact, baseline }).deps)
   const text = readFileSync(join(root, 'runs', run, 'evidence', 'saved-survey.json'), 'utf8')
   expect(parseSavedSurvey(text, 'x')).toEqual({ ...survey, missing: [`login ${REDACTED} failed`] })
 })
@@ -37,7 +37,7 @@ it('says in the journal that no survey could be taken', async () => {
   const cluster = await openSourceCluster()
   const baseline = () => Promise.reject(new Error('no broker answered'))
   const { deps, events } = composeRun(cluster, { baseline })
-  await startRun(deps)
+  await executeRun(deps)
   expect(events).toContainEqual(
     expect.objectContaining({ type: 'note', text: expect.stringContaining('no survey was saved before the run') }),
   )
@@ -60,7 +60,7 @@ it.each([
     ...chosen,
   })
   const { deps, events } = composeRun(cluster, { baseline })
-  await startRun(deps)
+  await executeRun(deps)
   expect(events.some((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))).toBe(saved)
 })
 

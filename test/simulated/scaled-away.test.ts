@@ -2,7 +2,7 @@
 // the start.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -36,7 +36,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
       next: expect.arrayContaining(['recover', 'single-broker']),
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(done(simulation).slice(0, 2)).toEqual(['look kafka-2', expect.stringMatching(/^(start|recreate) /)])
     expect(listViolations(simulation)).toEqual([])
@@ -52,7 +52,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
 
   it('is started without a look if others have every partition', async () => {
     const simulation = await scaledAway(mode, [ORDERS])
-    expect(await startRun(composeRun(simulation).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(simulation).deps)).toMatchObject({ outcome: 'recovered' })
     expect(done(simulation).filter((effect) => effect.startsWith('look'))).toEqual([])
   })
 
@@ -63,7 +63,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
     const { deps, events } = composeRun(simulation, {
       write: { ...simulation.write, platform: { ...platform, inspect } },
     })
-    expect(await startRun(deps)).toMatchObject({ exit: 'refused', why: expect.stringMatching(/blank-disk.*solo-/) })
+    expect(await executeRun(deps)).toMatchObject({ exit: 'refused', why: expect.stringMatching(/blank-disk.*solo-/) })
     const looked = events.find((event) => event.type === 'step.settled' && event.step === 'look-at-disks')
     expect(looked).toMatchObject({ detail: 'kafka-2: NOT READ (kdr may not create pods)' })
   })
@@ -71,7 +71,7 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
   it('is not started if that look finds nothing on the disk', async () => {
     const simulation = await scaledAway(mode)
     await simulation.faults.inject('wipe-broker', { broker: 3 }, never)
-    const result = await startRun(composeRun(simulation).deps)
+    const result = await executeRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringMatching(/blank-disk.*solo-/) })
     expect(done(simulation).filter((effect) => effect.startsWith('start'))).toEqual([])
   })

@@ -2,7 +2,7 @@
 // (KafkaSchemaRegistry.setMode, InMemoryCache.mode), and none is left in it.
 import { describe, expect, it } from 'vitest'
 import { serializeSchemaManifest, sortSchemasForImport } from '../../src/backup/format/schema-manifest.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { SchemaVersion } from '../../src/model/schema-registry.ts'
 import { registryRunbook } from '../helpers/runbooks.ts'
 import { composeRun } from './harness.ts'
@@ -49,7 +49,7 @@ describe('an import into several contexts', () => {
       scenario: registryRunbook,
       schemas: file,
     })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await readServedVersions(simulation, FIRST)).toContain(`${SHOP}order-value 1 71`)
     for (const context of [null, SHOP, BOOKS])

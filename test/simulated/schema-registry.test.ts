@@ -6,7 +6,7 @@ import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { executeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Effect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import { listManifestRecords, replaySchemaRecords } from '../../src/model/schemas/records.ts'
@@ -41,7 +41,7 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
   it('is healthy while every instance answers and one leads', async () => {
     const simulation = await openWithSchemas({ mode })
     expect(await verdict(simulation)).toMatchObject({ verdict: 'healthy', notSeen: [] })
-    expect(await startRun(deps(simulation))).toMatchObject({
+    expect(await executeRun(deps(simulation))).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('nothing to recover'),
     })
@@ -57,7 +57,7 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
         verdict: 'schema-registry',
         next: expect.arrayContaining(['recover', 'schema-registry']),
       })
-      expect(await startRun(deps(simulation))).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
+      expect(await executeRun(deps(simulation))).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
       expect(kdr(simulation, 'start', 'stop')).toEqual(broken.map((name) => `start ${name}`))
       for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
       expect(listViolations(simulation)).toEqual([])
@@ -70,8 +70,8 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     await simulation.ports.clock.sleep(10_500, never)
     expect((await simulation.ports.kafka.describeGroup('schema-registry', never)).state).toBe('PreparingRebalance')
     expect(await rehearse(deps(simulation))).toMatchObject({ exit: 'ok' })
-    expect(await startRun(deps(simulation, { approver: granting() }))).toMatchObject({ exit: 'approvalMissing' })
-    expect(await startRun(deps(simulation, { approver: granting('restart') }))).toMatchObject({
+    expect(await executeRun(deps(simulation, { approver: granting() }))).toMatchObject({ exit: 'approvalMissing' })
+    expect(await executeRun(deps(simulation, { approver: granting('restart') }))).toMatchObject({
       outcome: 'recovered',
       exit: 'ok',
     })
@@ -87,7 +87,7 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
       verdict: 'healthy',
       notSeen: [expect.stringContaining('whether schemas were lost')],
     })
-    const result = await startRun(deps(simulation, { schemas: file }))
+    const result = await executeRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
     expect(await simulation.ports.registry.config(SECOND, 'customer', never)).toEqual({ compatibilityLevel: 'FULL' })
@@ -116,12 +116,12 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     await simulation.faults.inject('lose-schemas', {}, never)
     const effects = simulation.world.effects.length
     for (const allow of [[], ['restart']] as const) {
-      expect(await startRun(deps(simulation, { schemas: file, approver: granting(...allow) }))).toMatchObject({
+      expect(await executeRun(deps(simulation, { schemas: file, approver: granting(...allow) }))).toMatchObject({
         exit: 'approvalMissing',
       })
     }
     expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(await startRun(deps(simulation, { schemas: file, approver: granting('change') }))).toMatchObject({
+    expect(await executeRun(deps(simulation, { schemas: file, approver: granting('change') }))).toMatchObject({
       outcome: 'recovered',
     })
   })
@@ -205,7 +205,7 @@ it.each([true, false])('decodes old records in a fresh cluster, raw records in t
     scenario: registryRunbook,
     schemas: { path: 'old.json', sha256: await fresh.ports.files.digest(text) },
   })
-  const result = await startRun(staged)
+  const result = await executeRun(staged)
   expect(result.outcome, result.why).toBe('recovered')
   for (const url of REGISTRY_URLS) expect(await readServedVersions(fresh, url)).toEqual(SAMPLE_VERSIONS)
   expect(events.find((event) => event.type === 'step.settled' && event.step === 'probe-registry')).toMatchObject({
@@ -224,7 +224,7 @@ describe('a manifest that is older than the registry', () => {
     if (free === undefined) throw new Error('every version is referred to')
     await simulation.write.registry.deleteVersion(FIRST, free.subject, free.version, never)
     await simulation.faults.inject('kill-registry', {}, never)
-    const result = await startRun(deps(simulation, { schemas: file }))
+    const result = await executeRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     for (const url of REGISTRY_URLS)
       expect(await readServedVersions(simulation, url)).toContain(`${free.subject} ${free.version} ${free.id} deleted`)
@@ -240,7 +240,7 @@ describe('a manifest that is older than the registry', () => {
     })
     simulation.files.set('half.json', text)
     const file = { path: 'half.json', sha256: await simulation.ports.files.digest(text) }
-    const result = await startRun(deps(simulation, { schemas: file }))
+    const result = await executeRun(deps(simulation, { schemas: file }))
     expect(await simulation.ports.registry.mode(FIRST, 'customer', never)).not.toBe('IMPORT')
     expect(await simulation.ports.registry.mode(FIRST, null, never), result.why).toBe('READONLY')
   })
@@ -258,7 +258,7 @@ it('fills a topic that was deleted from the memory of its instances, as diagnose
   const topic = { name: '_schemas', partitions: 1, replicationFactor: 3, configs: { 'cleanup.policy': 'compact' } }
   await simulation.write.restore.createTopics([topic], never)
   expect(await rehearse(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'ok' })
-  const result = await startRun(deps(simulation, { schemas: file }))
+  const result = await executeRun(deps(simulation, { schemas: file }))
   expect(result.outcome, result.why).toBe('recovered')
   for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
   expect(listViolations(simulation)).toEqual([])
@@ -267,7 +267,7 @@ it('fills a topic that was deleted from the memory of its instances, as diagnose
 it('says that only a manifest shows whether schemas without records were lost', async () => {
   const simulation = openSimulation({ registries: 2 })
   await simulation.faults.inject('lose-schemas', {}, never)
-  expect(await startRun(deps(simulation))).toMatchObject({
+  expect(await executeRun(deps(simulation))).toMatchObject({
     exit: 'refused',
     hint: expect.stringContaining('to check for lost schemas'),
   })
@@ -289,7 +289,7 @@ describe('an import that another run left half-way', () => {
         await registry.setConfig(FIRST, 'customer', { compatibilityLevel: 'FULL' }, never)
         await registry.setConfig(FIRST, null, { compatibilityLevel: 'BACKWARD' }, never)
       }
-      const result = await startRun(deps(simulation, { schemas: file }))
+      const result = await executeRun(deps(simulation, { schemas: file }))
       expect(result.outcome, result.why).toBe('recovered')
       for (const url of REGISTRY_URLS) {
         expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
@@ -334,7 +334,7 @@ describe('what a registry recovery refuses', () => {
     const simulation = await leaderless()
     await simulation.faults.inject('kill-registry', {}, never)
     const before = kdr(simulation, 'start', 'stop', 'registry')
-    const result = await startRun(deps(simulation))
+    const result = await executeRun(deps(simulation))
     expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('kdr recover single-broker') })
     expect(kdr(simulation, 'start', 'stop', 'registry')).toEqual(before)
   })
@@ -356,7 +356,7 @@ describe('what a registry recovery refuses', () => {
       verdict: 'schema-registry',
       because: expect.stringContaining('advertises'),
     })
-    const result = await startRun(deps(simulation))
+    const result = await executeRun(deps(simulation))
     expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('host.name') })
     expect(kdr(simulation, 'start', 'stop')).toEqual([])
   })
@@ -366,7 +366,7 @@ describe('what a registry recovery refuses', () => {
     const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject('lose-schemas', {}, never)
     simulation.files.set(file.path, `${simulation.files.get(file.path)} `)
-    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({
+    expect(await executeRun(deps(simulation, { schemas: file }))).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('has changed since this run began'),
     })
@@ -385,7 +385,7 @@ describe('an interrupted import', () => {
       verdict: 'schema-registry',
       because: expect.stringContaining('IMPORT'),
     })
-    const result = await startRun(deps(simulation, { schemas: file }))
+    const result = await executeRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
     for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
@@ -406,7 +406,7 @@ describe('an interrupted import', () => {
           signal,
         )
     }
-    await startRun(
+    await executeRun(
       deps(simulation, { schemas: file, write: { ...simulation.write, registry: { ...registry, importVersion } } }),
     )
     expect(await readServedVersions(simulation, FIRST)).toContain('foreign 1 99')
@@ -425,8 +425,8 @@ describe('an interrupted import', () => {
       return registry.setConfig(at, subject, level, signal)
     }
     const write = { ...simulation.write, registry: { ...registry, setConfig } }
-    const first = await startRun(deps(simulation, { schemas: file, write }))
-    if (first.outcome !== 'recovered') await startRun(deps(simulation, { schemas: file, write }))
+    const first = await executeRun(deps(simulation, { schemas: file, write }))
+    if (first.outcome !== 'recovered') await executeRun(deps(simulation, { schemas: file, write }))
     expect(await simulation.ports.registry.config(FIRST, null, never)).toEqual({
       compatibilityLevel: 'FULL_TRANSITIVE',
     })
@@ -450,7 +450,7 @@ describe('schema-registry on a platform that restarts every stopped node', () =>
     const simulation = await openWithSchemas({ revives: 'always' })
     const { file } = await exportManifestFile(simulation)
     await simulation.faults.inject(fault, {}, never)
-    const result = await startRun(deps(simulation, { schemas: file }))
+    const result = await executeRun(deps(simulation, { schemas: file }))
     // The platform may have restarted a killed node before the first survey.
     if (result.outcome !== 'recovered') expect(result.why).toContain('nothing to recover')
     for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
@@ -463,5 +463,5 @@ it('says why it does not restart a registry whose topic is gone', async () => {
   await simulation.faults.inject('kill-registry', {}, never)
   await simulation.write.restore.deleteTopics(['_schemas'], never)
   await simulation.clock.sleep(5000)
-  expect((await startRun(deps(simulation))).why).toContain('create an empty one: do not restart the registry')
+  expect((await executeRun(deps(simulation))).why).toContain('create an empty one: do not restart the registry')
 })

@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 
@@ -36,7 +36,7 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
   it('gives the broker a new incarnation and full ISR everywhere', async () => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
-    const result = await startRun(composeRun(simulation).deps)
+    const result = await executeRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === replicas.length)).toBe(true)
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start')).toHaveLength(1)
@@ -57,11 +57,11 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
   it('runs unattended on grants, and on nothing less', async () => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 3 }, never)
-    const less = await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart') }).deps)
+    const less = await executeRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart') }).deps)
     expect(less).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow change') })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     expect(
-      await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart', 'change') }).deps),
+      await executeRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart', 'change') }).deps),
     ).toMatchObject({
       outcome: 'recovered',
     })
@@ -69,11 +69,11 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
 
   it('refuses to guess, and refuses where there is nothing to do', async () => {
     const simulation = openSimulation({ mode })
-    expect(await startRun(composeRun(simulation).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('no broker is down'),
     })
-    expect(await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated') }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { approver: makeGrantApprover('simulated') }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('no broker is down'),
     })
@@ -85,11 +85,11 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
       why: expect.stringContaining('no preview'),
     })
     await simulation.faults.inject('kill-two', {}, never)
-    expect(await startRun(composeRun(simulation).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('single-broker recovers one broker only'),
     })
-    expect(await startRun(composeRun(simulation, { broker: 9 }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { broker: 9 }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('no broker 9'),
     })
@@ -100,7 +100,7 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-broker', { broker: 3 }, never)
     await simulation.clock.sleep(20_000)
-    const result = await startRun(composeRun(simulation, { broker: 1 }).deps)
+    const result = await executeRun(composeRun(simulation, { broker: 1 }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringMatching(/min-isr.*orders-0/) })
   })
 
@@ -110,7 +110,7 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
       topics: [{ name: 'solo', partitions: 2, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }],
     })
     await simulation.faults.inject('wipe-broker', { broker: 1 }, never)
-    const result = await startRun(composeRun(simulation).deps)
+    const result = await executeRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('blank-disk') })
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start')).toEqual([])
   })

@@ -1,7 +1,7 @@
 // Replicas of terabytes: a broker that is back needs hours until they are in sync, and an operator's own reassignment
 // is still under way when kdr begins.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { known } from '../../src/model/known.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
@@ -56,7 +56,7 @@ describe('a broker whose replicas take five hours to copy', () => {
     await simulation.clock.sleep(seconds(30))
     await write(simulation, 40)
     const { deps, events } = composed(simulation, perHour, { scenario: singleBrokerRunbook })
-    return { simulation, events, result: await startRun(deps) }
+    return { simulation, events, result: await executeRun(deps) }
   }
 
   it('is waited for as long as they get nearer', async () => {
@@ -96,7 +96,7 @@ describe("an operator's own reassignment", () => {
     await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
     await simulation.clock.sleep(seconds(30))
     const { deps, events } = composed(simulation, 6, { scenario: multiBrokerRunbook, gone: [4] })
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     const steps = events.flatMap((event) =>
       event.type === 'step.settled' || event.type === 'step.nothing' ? [`${event.type} ${event.step}`] : [],
     )

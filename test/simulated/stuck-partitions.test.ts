@@ -5,7 +5,7 @@ import { createSimTopic } from '../../src/adapters/simulated/controller.ts'
 import { CLEANER_DIED_LOG, formatFailedFetcherLog } from '../../src/adapters/simulated/log-lines.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { createStallDetector } from '../../src/judgement/plans/stalled-replicas.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import { formatPartition } from '../../src/model/partitions.ts'
@@ -42,7 +42,7 @@ const diagnose = async (simulation: Simulation) =>
   diagnoseCluster(await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, never))
 const recover = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
   const { deps, events } = composeRun(simulation, { scenario, pace, ...given })
-  const result = await startRun(deps)
+  const result = await executeRun(deps)
   const acts = events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))
   return { result, acts: acts.filter((id) => id !== 'canary' && id !== 'elect-preferred') }
 }
@@ -244,7 +244,7 @@ it('brings back a replica that a killed kdr has removed', async () => {
   }
   const { result } = await recover(simulation, { write: { ...simulation.write, kafka: { ...kafka, reassign } } })
   expect([result.exit, getStuck(simulation).replicas]).toEqual(['failed', [2, 1]])
-  expect((await resumeRun(composeRun(simulation, { scenario, pace }).deps, result.run)).exit).toBe('ok')
+  expect((await executeRun(composeRun(simulation, { scenario, pace }).deps, result.run)).exit).toBe('ok')
   expect(getStuck(simulation)).toMatchObject({ replicas: [2, 1, 3], isr: expect.arrayContaining([3]) })
 })
 
@@ -266,7 +266,7 @@ describe('a replica that never begins to follow', () => {
       `ERROR [Broker id=3] Topic ID in memory: a does not match the topic ID for partition ${name} received: b.`,
     ])
     const [began, { deps }] = [simulation.clock.now(), composeRun(simulation, { scenario, pace })]
-    expect((await startRun({ ...deps, observe })).why).toMatch(/-0 on broker 3 .* has another topic id/)
+    expect((await executeRun({ ...deps, observe })).why).toMatch(/-0 on broker 3 .* has another topic id/)
     expect(simulation.clock.now() - began).toBeLessThan(seconds(60))
   })
 

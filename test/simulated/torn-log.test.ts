@@ -1,7 +1,7 @@
 // A ZooKeeper whose transaction log was cut off exits at every start: its own log says so, and the others have
 // everything.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
@@ -20,7 +20,7 @@ describe('a ZooKeeper with a torn transaction log', () => {
     getDisasters(simulation).ail('zk3', 'torn-log')
     getDisasters(simulation).cutPower(cut)
     const { deps, events } = composeRun(simulation, scenario)
-    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     const aside = events.find((event) => event.type === 'step.settled' && event.step === 'set-data-aside')
     expect(aside).toMatchObject({ target: { member: 'zk3', line: expect.stringContaining('load database') } })
     expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ verdict: 'healthy' })
@@ -30,12 +30,12 @@ describe('a ZooKeeper with a torn transaction log', () => {
   it('keeps its data without a grant, and while the others do not hold the quorum', async () => {
     const simulation = openSimulation()
     getDisasters(simulation).ail('zk3', 'torn-log')
-    const result = await startRun(
+    const result = await executeRun(
       composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated', 'restart') }).deps,
     )
     expect(result).toMatchObject({ exit: 'stopped' })
     getDisasters(simulation).ail('zk2', 'torn-log')
-    const lost = await startRun(composeRun(simulation, scenario).deps)
+    const lost = await executeRun(composeRun(simulation, scenario).deps)
     expect(lost).toMatchObject({
       why: expect.stringMatching(/zk\d cannot read its data .*load database.* its data may be needed/),
     })

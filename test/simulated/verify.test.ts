@@ -1,7 +1,7 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
 import { describe, expect, it } from 'vitest'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { computeOverallGrade, type VerifyGrade } from '../../src/judgement/findings.ts'
 import type { PlainWord } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
@@ -83,7 +83,7 @@ const verify = async (simulation: Simulation, { options, ports: read, write }: C
     connect: ports.connect === null ? [] : ['http://connect:8083'],
   })
   const { deps, events } = composeRun(simulation, { ports, observe, write: { ...simulation.write, ...write } })
-  const result = await startRun({
+  const result = await executeRun({
     ...deps,
     scenario: buildVerifyRunbook(null, ports.kafka),
     options: { ...OPTIONS, ...options },

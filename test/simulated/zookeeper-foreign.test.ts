@@ -2,7 +2,7 @@
 // one.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, makeGrantApprover, openSimulation } from './harness.ts'
@@ -33,7 +33,7 @@ describe('a ZooKeeper that runs on, empty', () => {
   it('is stopped and emptied before the copy takes its place, and no broker is started meanwhile', async () => {
     const { simulation, given } = await emptied()
     const before = touched(simulation).length
-    await startRun(composeRun(simulation, given).deps)
+    await executeRun(composeRun(simulation, given).deps)
     const acts = touched(simulation).slice(before)
     const names = ['zk1', 'zk2', 'zk3']
     expect(acts.slice(0, 11).map(({ what, target }) => `${what} ${target}`)).toEqual([
@@ -49,11 +49,11 @@ describe('a ZooKeeper that runs on, empty', () => {
     const before = touched(simulation)
     const preview = await rehearse(composeRun(simulation, given).deps)
     expect(preview, preview.why ?? '').toMatchObject({ exit: 'ok' })
-    const refused = await startRun(
+    const refused = await executeRun(
       composeRun(simulation, { ...given, approver: makeGrantApprover('simulated', 'restart', 'change') }).deps,
     )
     expect(refused).toMatchObject({ exit: 'approvalMissing' })
-    const without = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
+    const without = await executeRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
     expect(without).toMatchObject({ exit: 'refused', hint: expect.stringContaining('--snapshot') })
     expect(touched(simulation)).toEqual(before)
   })
@@ -70,7 +70,7 @@ describe('a ZooKeeper that runs on, empty', () => {
       deadline: 6000,
     })
     const before = touched(simulation)
-    const result = await startRun(composeRun(simulation, { ...given, ports, observe }).deps)
+    const result = await executeRun(composeRun(simulation, { ...given, ports, observe }).deps)
     expect(result.exit).not.toBe('ok')
     expect(touched(simulation)).toEqual(before)
   })

@@ -2,7 +2,7 @@
 // their disks, and starts brokers that lack records only when another broker leads.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
@@ -44,7 +44,7 @@ describe('ZooKeeper restored from a copy', () => {
     await lose(simulation)
     await write(simulation, 'while nobody governs')
     const { deps, events } = composeRun(simulation, given)
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(acts(simulation)).toEqual([
       'stop kafka1',
@@ -72,7 +72,7 @@ describe('ZooKeeper restored from a copy', () => {
     await simulation.write.platform.start({ name: 'kafka1', uid: null }, never)
     await lose(simulation)
     const before = acts(simulation).length
-    const result = await startRun(composeRun(simulation, { ...given, snapshot: later }).deps)
+    const result = await executeRun(composeRun(simulation, { ...given, snapshot: later }).deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(
       acts(simulation)
@@ -96,7 +96,7 @@ describe('ZooKeeper restored from a copy', () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
     expect(
-      await startRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated') }).deps),
+      await executeRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated') }).deps),
     ).toMatchObject({ exit: 'approvalMissing' })
     expect(acts(simulation)).toEqual([])
   })
@@ -107,7 +107,7 @@ describe('ZooKeeper restored from a copy', () => {
     await simulation.clock.sleep(LONG)
     await write(simulation, 'under other leaders')
     await lose(simulation)
-    const result = await startRun(composeRun(simulation, given).deps)
+    const result = await executeRun(composeRun(simulation, given).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('leaders were elected after the snapshot'),
@@ -120,7 +120,7 @@ describe('ZooKeeper restored from a copy', () => {
     await simulation.write.probe.createTopic('__kdr_canary_later', [[1, 2, 3]], {}, never)
     await simulation.clock.sleep(LONG)
     await lose(simulation)
-    const result = await startRun(composeRun(simulation, given).deps)
+    const result = await executeRun(composeRun(simulation, given).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('does not have this partition') })
     expect(acts(simulation)).toEqual([])
   })
@@ -132,9 +132,9 @@ describe('ZooKeeper restored from a copy', () => {
     simulation.files.set('/simulated/alien', other.files.get(alien.paths[0] ?? '') ?? '')
     await lose(simulation)
     const snapshot = { ...alien, paths: ['/simulated/alien'] }
-    const result = await startRun(composeRun(simulation, { ...given, snapshot }).deps)
+    const result = await executeRun(composeRun(simulation, { ...given, snapshot }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('the snapshot is from cluster') })
-    const changed = await startRun(
+    const changed = await executeRun(
       composeRun(simulation, { ...given, snapshot: { ...given.snapshot, sha256: '00' } }).deps,
     )
     expect(changed.why).toContain('has changed since this run began')
@@ -144,7 +144,7 @@ describe('ZooKeeper restored from a copy', () => {
   it('is not used where a member has its data', async () => {
     const { simulation, given } = await prepared()
     await simulation.faults.inject('wipe-zookeeper-majority', {}, never)
-    expect(await startRun(composeRun(simulation, given).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(simulation, given).deps)).toMatchObject({ outcome: 'recovered' })
     expect(acts(simulation).filter((what) => what.startsWith('place'))).toEqual([])
   })
 })

@@ -2,7 +2,7 @@
 // every stopped node would be back at once, and no pod shows the disks of nodes that do not run.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
@@ -83,7 +83,7 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     await lose(simulation)
     await write(simulation, 'while nobody governs')
     const { deps, events } = composeRun(simulation, given)
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(doneBy(simulation)).toEqual(RESTORED)
     const files = events.flatMap((event) => (event.type === 'evidence.kept' ? [event.file] : []))
@@ -99,7 +99,7 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     await simulation.write.platform.workloads?.scale(await setOf(simulation, 'zookeeper-0'), 1, never)
     await simulation.clock.sleep(LONG)
     const before = doneBy(simulation).length
-    const result = await startRun(composeRun(simulation, given).deps)
+    const result = await executeRun(composeRun(simulation, given).deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(doneBy(simulation).slice(before)).toEqual(
       expect.arrayContaining(['scale zookeeper', 'look zookeeper-0', 'place zookeeper-0']),
@@ -114,7 +114,7 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     'starts brokers in the ISR of the copy first, as far as a single range of ordinals permits: broker %i was not in it',
     async (broker, starts) => {
       const { simulation, given } = await behind(broker)
-      const result = await startRun(composeRun(simulation, given).deps)
+      const result = await executeRun(composeRun(simulation, given).deps)
       expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
       expect(startsOf(simulation)).toEqual(starts)
       expect(await setOf(simulation, 'kafka-0')).toMatchObject({ first: 0, replicas: 3 })
@@ -136,7 +136,7 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     const { simulation, given } = await prepared()
     await lose(simulation)
     const approver = makeGrantApprover('simulated', 'restart', 'change')
-    expect(await startRun(composeRun(simulation, { ...given, approver }).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, { ...given, approver }).deps)).toMatchObject({
       exit: 'approvalMissing',
     })
     expect(doneBy(simulation)).toEqual([])
@@ -148,7 +148,7 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     await simulation.clock.sleep(LONG)
     await write(simulation, 'under other leaders')
     await lose(simulation)
-    const result = await startRun(composeRun(simulation, given).deps)
+    const result = await executeRun(composeRun(simulation, given).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('leaders were elected after the snapshot'),

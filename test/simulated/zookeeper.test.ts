@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
-import { startRun } from '../../src/engine/runner.ts'
+import { executeRun } from '../../src/engine/runner.ts'
 import { checkClusterHealth } from '../../src/judgement/health.ts'
 import { checkQuorumHealth } from '../../src/judgement/quorum/status.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -76,7 +76,7 @@ describe.each(CASES)('a lost quorum in a %s cluster after %s', (mode, fault, sta
   it('does nothing without a grant: exit 4', async () => {
     const simulation = await broken(mode, fault)
     expect(
-      await startRun(composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated') }).deps),
+      await executeRun(composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated') }).deps),
     ).toMatchObject({ exit: 'approvalMissing' })
     expect(doneBy(simulation)).toEqual([])
   })
@@ -86,7 +86,7 @@ describe('ZooKeeper', () => {
   it('copies the survivor before anything is started, and starts one empty disk at a time', async () => {
     const simulation = await broken('zookeeper', 'wipe-zookeeper-majority')
     const { deps, events } = composeRun(simulation, scenario)
-    expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     const kept = events.findIndex(
       (event) => event.type === 'evidence.kept' && event.file.includes('zk1') && event.file.endsWith('.tar.gz'),
     )
@@ -105,14 +105,14 @@ describe('ZooKeeper', () => {
       seed,
       faults: { slowStart: { by: 8000, probability: 0.4 } },
     })
-    await startRun(composeRun(simulation, scenario).deps)
+    await executeRun(composeRun(simulation, scenario).deps)
     expect(listViolations(simulation)).toEqual([])
   })
 
   it('is handed over where every disk is empty: nothing is started', async () => {
     const simulation = await broken('zookeeper', 'lose-zookeeper')
     expect(diagnoseCluster(await survey(simulation))).toMatchObject({ verdict: 'zookeeper' })
-    const result = await startRun(composeRun(simulation, scenario).deps)
+    const result = await executeRun(composeRun(simulation, scenario).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('every ZooKeeper node is gone'),
@@ -129,7 +129,7 @@ describe('ZooKeeper', () => {
     expect(simulation.world.emptied()).toBe(true)
     const before = doneBy(simulation).length
     expect(diagnoseCluster(await survey(simulation))).toMatchObject({ verdict: 'zookeeper', next: [] })
-    const result = await startRun(composeRun(simulation, scenario).deps)
+    const result = await executeRun(composeRun(simulation, scenario).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('no cluster.id') })
     expect(doneBy(simulation)).toHaveLength(before)
   })
@@ -150,7 +150,7 @@ describe('ZooKeeper', () => {
     for (const name of ['zk1', 'zk2', 'zk3']) await simulation.write.platform.start({ name, uid: null }, never)
     await simulation.clock.sleep(20_000)
     const before = doneBy(simulation).length
-    const result = await startRun(composeRun(simulation, scenario).deps)
+    const result = await executeRun(composeRun(simulation, scenario).deps)
     expect(result).toMatchObject({ outcome: 'failed', rtoSeconds: null })
     expect(doneBy(simulation)).toHaveLength(before)
     const words = await simulation.ports.coordination?.fourLetterWord('ruok', simulation.zookeeperServers, never)
@@ -191,7 +191,7 @@ describe('ZooKeeper', () => {
       simulation,
       named(simulation, () => true),
     )
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('another-cluster') })
     expect(doneBy(simulation)).toEqual([])
   })
@@ -203,7 +203,7 @@ describe('ZooKeeper', () => {
       simulation,
       named(simulation, () => touched(simulation).length === 3),
     )
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('another-cluster') })
     expect(touched(simulation)).toEqual(['start zk1', 'start zk2', 'start zk3'])
   })
@@ -216,7 +216,7 @@ describe('ZooKeeper', () => {
     await simulation.clock.sleep(30_000)
     await simulation.faults.inject('wipe-zookeeper-majority', {}, never)
     const { deps, events } = composeRun(simulation, scenario)
-    const result = await startRun(deps)
+    const result = await executeRun(deps)
     expect(result).toMatchObject({ outcome: 'unverified', rpoRecords: null, why: expect.stringContaining('orders-5') })
     const told = events.flatMap((event) =>
       event.type === 'step.settled' && event.step === 'compare-epochs' ? [event.detail] : [],
@@ -230,23 +230,23 @@ describe('ZooKeeper', () => {
     const slow = await broken('zookeeper', 'stop-zookeeper', {
       faults: { hang: [{ call: 'platform.members', times: 1 }] },
     })
-    expect(await startRun(composeRun(slow, given).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(slow, given).deps)).toMatchObject({ outcome: 'recovered' })
     const blind = await broken('zookeeper', 'stop-zookeeper', {
       faults: { hang: [{ call: 'platform.members', probability: 1 }] },
     })
-    expect(await startRun(composeRun(blind, given).deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+    expect(await executeRun(composeRun(blind, given).deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
     expect(doneBy(blind)).toEqual([])
   })
 
   it('with one member down is repaired, and nothing else is touched', async () => {
     const simulation = await broken('zookeeper', 'kill-zookeeper')
-    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
     expect(touched(simulation)).toEqual(['start zk3'])
   })
 
   it('that is whole has nothing to recover', async () => {
     const simulation = openSimulation()
-    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({
+    expect(await executeRun(composeRun(simulation, scenario).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('nothing to recover'),
     })
@@ -255,7 +255,7 @@ describe('ZooKeeper', () => {
   it('and a broker that did not come back: restarted alone, after the others registered by themselves', async () => {
     const simulation = await broken('zookeeper', 'stop-zookeeper')
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
-    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
     expect(touched(simulation)).toEqual(['start zk1', 'start zk2', 'start zk3', 'start kafka2'])
     expect(listViolations(simulation)).toEqual([])
   })
@@ -264,7 +264,7 @@ describe('ZooKeeper', () => {
     'whose platform revives it after %s is waited for, not started',
     async (fault) => {
       const simulation = await broken('zookeeper', fault, { revives: 'always' })
-      const result = await startRun(composeRun(simulation, scenario).deps)
+      const result = await executeRun(composeRun(simulation, scenario).deps)
       expect(['recovered', 'refused']).toContain(result.outcome)
       expect(touched(simulation)).toEqual([])
     },
@@ -274,7 +274,7 @@ describe('ZooKeeper', () => {
 describe('controllers', () => {
   it('one of which is down: it alone is started', async () => {
     const simulation = await broken('kraft', 'kill-controller')
-    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
     expect(touched(simulation)).toEqual(['start ctl3'])
   })
 
@@ -282,7 +282,7 @@ describe('controllers', () => {
     const simulation = await broken('kraft', 'wipe-controller')
     await simulation.clock.sleep(20_000)
     expect(diagnoseCluster(await survey(simulation))).toMatchObject({ verdict: 'at-risk' })
-    const result = await startRun(composeRun(simulation, scenario).deps)
+    const result = await executeRun(composeRun(simulation, scenario).deps)
     expect(result).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining(
@@ -292,7 +292,7 @@ describe('controllers', () => {
     })
     expect(doneBy(simulation)).toEqual([])
     getDisasters(simulation).format('ctl3')
-    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(composeRun(simulation, scenario).deps)).toMatchObject({ outcome: 'recovered' })
     expect(touched(simulation)).toEqual(['start ctl3'])
     expect(listViolations(simulation)).toEqual([])
   })

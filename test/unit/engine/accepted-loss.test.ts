@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { formatPartitionRanges, parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { ApprovalGrants } from '../../../src/engine/interaction.ts'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import { act, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../../src/engine/step.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
 import { hours, minutes } from '../../../src/units.ts'
@@ -55,7 +55,7 @@ describe('partitions of a loss', () => {
     const at = prepareLampRun(room, inTime(givingUp(room, every), proof()), {
       approver: createGrantApprover(grants, 'simulated'),
     })
-    return { result: await startRun(at.deps), thrown: room.switched.length }
+    return { result: await executeRun(at.deps), thrown: room.switched.length }
   }
 
   it.each([
@@ -88,7 +88,7 @@ describe('partitions of a loss', () => {
   it('still want the figure typed', async () => {
     const room = createRoom('hall')
     const at = prepareLampRun(room, inTime(givingUp(room, true), proof()))
-    await startRun(at.deps)
+    await executeRun(at.deps)
     expect(at.asked).toMatchObject([
       {
         ask: 'type',
@@ -109,7 +109,7 @@ describe('a target in time', () => {
       proof(window, unknown('nobody counted them', 'toy')),
     ]
     const at = prepareLampRun(room, inTime(...parts))
-    const result = await startRun(at.deps)
+    const result = await executeRun(at.deps)
     return { result, finished: at.events.at(-1), started: at.events[0] }
   }
 
@@ -148,9 +148,9 @@ describe('a target in time', () => {
     const first = prepareLampRun(room, scenario)
     // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted, step.settled.
     first.simulation.crashAfterLine(6)
-    await expect(startRun(first.deps)).rejects.toThrow('killed')
+    await expect(executeRun(first.deps)).rejects.toThrow('killed')
     const again = prepareLampRun(room, scenario, { simulation: first.simulation.reboot() })
-    expect(await resumeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({
+    expect(await executeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({
       exit: 'ok',
       rpoSeconds: 2100,
       lossAccepted: ['all'],

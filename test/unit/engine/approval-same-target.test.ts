@@ -1,7 +1,7 @@
 // A run acts only on the target that it began with. Quick surveys keep the last known target while the platform is
 // silent.
 import { expect, it } from 'vitest'
-import { startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import type { SurveyTaker } from '../../../src/survey/observe.ts'
 import {
   createRoom,
@@ -22,7 +22,7 @@ const unseenAfterGate = async (options: SwitchOnOptions) => {
     first ??= now.target
     return asked.length === 0 ? now : { ...now, target: base === null ? { ...first, identity: '' } : first }
   }
-  const { why } = await startRun({ ...deps, observe })
+  const { why } = await executeRun({ ...deps, observe })
   return { why, thrown: room.switched }
 }
 

@@ -1,7 +1,7 @@
 // A resumed run keeps the time of its first proof, unless the cluster broke again. The report tells the same time.
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../../src/engine/journal.ts'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import type { Step } from '../../../src/engine/step.ts'
 import { isLineType } from '../../../src/report/journal-summary.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
@@ -38,12 +38,12 @@ const untilTomorrow = async (hall = 'off') => {
   ]
   const scenario = { ...makeLampRunbook(...parts), objectives: { rto: 8000, rpoRecords: 0 } }
   let at = prepareLampRun(room, scenario, declining('candle', 'porch'))
-  const { run, why } = await startRun(at.deps)
+  const { run, why } = await executeRun(at.deps)
   expect(why).toContain('declined: Switch porch on')
   await at.simulation.clock.sleep(DAY)
   const resume = (direction: LampRunOptions = {}) => {
     at = prepareLampRun(room, scenario, { ...direction, simulation: at.simulation.reboot() })
-    return resumeRun(at.deps, run)
+    return executeRun(at.deps, run)
   }
   const report = () => {
     const reading = readJournal(at.simulation.store.find(run))

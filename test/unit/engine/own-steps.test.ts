@@ -4,7 +4,7 @@ import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import { decide, forEach, phase } from '../../../src/engine/step.ts'
 import type { OwnStep, OwnStepAnswer, OwnStepFacts } from '../../../src/model/own-steps.ts'
 import { shortfall } from '../../../src/model/verdict.ts'
@@ -93,11 +93,11 @@ const createHouse = (steps: readonly OwnStep[]) => {
   const id = () => simulation.store.list()[0] ?? ''
   return {
     ...{ room, log: room.switched, facts, results, stopped, prepare },
-    start: (options?: OwnRunOptions) => startRun(prepare(options).deps),
-    resume: (options?: OwnRunOptions) => resumeRun(prepare(options).deps, id()),
+    start: (options?: OwnRunOptions) => executeRun(prepare(options).deps),
+    resume: (options?: OwnRunOptions) => executeRun(prepare(options).deps, id()),
     crashIn: async (step: string) => {
       results[step] = 'crash'
-      await expect(startRun(prepare().deps)).rejects.toThrow('killed')
+      await expect(executeRun(prepare().deps)).rejects.toThrow('killed')
       results[step] = undefined
       simulation = simulation.reboot()
     },
@@ -272,7 +272,7 @@ describe('steps after the run', () => {
     const house = createHouse([...steps, makeStep('undo', 'after run', { when: 'always', effect: 'change' })])
     const { deps, interrupt } = house.prepare()
     house.room.hooks.before = () => interrupt.abort()
-    expect(await startRun(deps)).toMatchObject({
+    expect(await executeRun(deps)).toMatchObject({
       exit: 'stopped',
       why: expect.stringMatching(/NOT DONE: Do dns; Do undo$/),
     })
@@ -282,7 +282,7 @@ describe('steps after the run', () => {
   it('are named on a line of their own, with steps that the run did not reach', async () => {
     const house = createHouse([...steps.slice(0, 2), makeStep('undo', 'after light')])
     const { deps, events } = house.prepare({ answer: () => false })
-    await startRun(deps)
+    await executeRun(deps)
     const finished = events.find((event) => event.type === 'run.finished')
     expect(finished && formatRunEnding(finished, null)).toContain('NOT DONE: Do undo; Do dns')
   })

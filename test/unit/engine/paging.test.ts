@@ -1,6 +1,6 @@
 // People are called while a run goes on, and nothing waits for their phones.
 import { describe, expect, it } from 'vitest'
-import { loadRunState, resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun, loadRunState } from '../../../src/engine/runner.ts'
 import { TransientError } from '../../../src/errors.ts'
 import type { PageMessage } from '../../../src/model/escalation.ts'
 import type { Notifier } from '../../../src/ports/services.ts'
@@ -74,7 +74,7 @@ it('calls each level at its share of the time, and all of them at the end', asyn
   const { notifier, sent } = phones(accepted)
   const at: LampRun = prepareLampRun(room, slow(room))
   warmsSlowly(room, () => at)
-  const { run } = await startRun({ ...at.deps, notifier })
+  const { run } = await executeRun({ ...at.deps, notifier })
   expect(called(sent)).toEqual([
     'level 50: time',
     'level 80: time',
@@ -104,12 +104,12 @@ it.each([
   const quiet = createRoom('hall')
   const alone: LampRun = prepareLampRun(quiet, slow(quiet))
   warmsSlowly(quiet, () => alone)
-  const without = await startRun(alone.deps)
+  const without = await executeRun(alone.deps)
 
   const room = createRoom('hall')
   const at: LampRun = prepareLampRun(room, slow(room))
   warmsSlowly(room, () => at)
-  const result = await startRun({ ...at.deps, notifier: phones(answer).notifier })
+  const result = await executeRun({ ...at.deps, notifier: phones(answer).notifier })
   expect(result).toMatchObject({ outcome: 'recovered', rtoSeconds: without.rtoSeconds })
   const ended = readRunJournal(at, result.run).filter(({ type }) => type === 'page.ended')
   expect(ended).toHaveLength(6)
@@ -126,7 +126,7 @@ it('calls the first level where a question waits, and nobody where it is answere
     const at: LampRun = prepareLampRun(room, slow(room, 600_000), {
       answer: () => at.simulation.clock.sleep(patience).then(() => true),
     })
-    await startRun({ ...at.deps, notifier })
+    await executeRun({ ...at.deps, notifier })
     expect(called(sent)).toEqual(expected)
   }
 })
@@ -137,7 +137,7 @@ it('calls the first level where the outcome is unknown', async () => {
     room.visible = false
   }
   const { notifier, sent } = phones(accepted)
-  await startRun({ ...prepareLampRun(room, slow(room, 600_000)).deps, notifier })
+  await executeRun({ ...prepareLampRun(room, slow(room, 600_000)).deps, notifier })
   expect(called(sent)).toEqual(['level 50: unknown'])
 })
 
@@ -146,7 +146,7 @@ it('sends nothing in a drill, and shows what it would send', async () => {
   const { notifier, sent } = phones(accepted)
   const at: LampRun = prepareLampRun(room, slow(room))
   warmsSlowly(room, () => at)
-  const { run } = await startRun({ ...at.deps, notifier, mode: 'drill' })
+  const { run } = await executeRun({ ...at.deps, notifier, mode: 'drill' })
   expect(sent).toEqual([])
   const notes = readRunJournal(at, run).flatMap((line) => (line.type === 'note' ? [line.text] : []))
   expect(notes[0]).toBe('not sent in a drill: to level 50, phone: Lights out on simulated has used 50 % of its 8 s')
@@ -158,12 +158,12 @@ it('tells those whom an earlier process called that the run has ended', async ()
   warmsSlowly(room, () => first)
   // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted, rto.used, page.begun, page.ended.
   first.simulation.crashAfterLine(8)
-  await expect(startRun({ ...first.deps, notifier: phones(accepted).notifier })).rejects.toThrow('killed')
+  await expect(executeRun({ ...first.deps, notifier: phones(accepted).notifier })).rejects.toThrow('killed')
   const again = prepareLampRun(room, slow(room), { simulation: first.simulation.reboot() })
   const [run = ''] = again.simulation.store.list()
   room.lamps.set('hall', 'on')
   const { notifier, sent } = phones(accepted)
-  await resumeRun({ ...again.deps, notifier }, run)
+  await executeRun({ ...again.deps, notifier }, run)
   expect(called(sent)).toContain('level 50: over')
   expect(resolved(sent)).toContain(`kdr-${run}-1`)
 })
@@ -207,7 +207,7 @@ describe('an incident', () => {
   ])('stays open if the run ends as %s, and the people learn that', async (outcome, staged) => {
     const at = staged(createRoom('hall'))
     const { notifier, sent } = phones(accepted, true)
-    const result = await startRun({ ...at.deps, notifier })
+    const result = await executeRun({ ...at.deps, notifier })
     expect(result.outcome).toBe(outcome)
     expect(called(sent)).toEqual(['level 50: waiting', 'level 50: unresolved'])
     expect(resolved(sent)).toEqual([])
@@ -222,7 +222,10 @@ describe('an incident', () => {
     const at = asking(room, () => true)
     const scenario = makeLampRunbook(switchOn(room, 'hall'), { ...verifyLight('hall'), examined: () => null })
     const { notifier, sent } = phones(accepted, true)
-    expect(await startRun({ ...at.deps, scenario, notifier })).toMatchObject({ outcome: 'unverified', exit: 'failed' })
+    expect(await executeRun({ ...at.deps, scenario, notifier })).toMatchObject({
+      outcome: 'unverified',
+      exit: 'failed',
+    })
     expect(resolved(sent)).toEqual([])
   })
 
@@ -230,9 +233,9 @@ describe('an incident', () => {
     const room = createRoom('hall')
     const { notifier, sent } = phones(accepted, true)
     const first = asking(room, interrupted)
-    const { run } = await startRun({ ...first.deps, notifier })
+    const { run } = await executeRun({ ...first.deps, notifier })
     const again = asking(room, () => true, { simulation: first.simulation })
-    await resumeRun({ ...again.deps, notifier }, run)
+    await executeRun({ ...again.deps, notifier }, run)
     expect(opened(sent)).toEqual([1, 2, 3].map((number) => `kdr-${run}-${number}`))
     expect(sent.slice(3).map(({ page }) => page.resolves)).toEqual(opened(sent).map((key) => [key]))
   })
@@ -249,7 +252,7 @@ describe('an incident', () => {
   it('goes to the first level that kdr can call', async () => {
     const { notifier, sent } = phones(accepted)
     const levels = notifier.levels.map((level) => (level.at === 50 ? { ...level, channels: [] } : level))
-    await startRun({ ...asking(createRoom('hall'), () => true).deps, notifier: { ...notifier, levels } })
+    await executeRun({ ...asking(createRoom('hall'), () => true).deps, notifier: { ...notifier, levels } })
     expect(called(sent)).toEqual(['level 80: waiting', 'level 80: over'])
   })
 })
@@ -266,7 +269,7 @@ describe('a message that the service does not take', () => {
       const error = alert === null ? undefined : errors[times.push(at.simulation.clock.now()) - 1]
       if (error !== undefined) throw error
     }, true)
-    const { run } = await startRun({ ...at.deps, notifier })
+    const { run } = await executeRun({ ...at.deps, notifier })
     const ended = readRunJournal(at, run).flatMap((line) => (line.type === 'page.ended' ? [line.why] : []))
     return { seconds: times.map((time) => (time - (times[0] ?? 0)) / 1000), ended, sent }
   }

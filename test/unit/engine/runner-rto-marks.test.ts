@@ -1,6 +1,6 @@
 // How much of the time target is used is told by itself: while a step waits, once for each mark, through resumes.
 import { expect, it } from 'vitest'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import {
   createRoom,
   type LampRoom,
@@ -38,7 +38,7 @@ it('says 50, 80 and 100 % while a step waits, and the run goes on to exit 9', as
   room = createRoom('hall')
   const at: LampRun = prepareLampRun(room, slow(8000))
   warmingFor(9000, () => at)
-  const result = await startRun(at.deps)
+  const result = await executeRun(at.deps)
   expect(result).toMatchObject({ outcome: 'recovered', exit: 'breached' })
   expect(at.events.filter(({ type }) => type === 'rto.used')).toMatchObject([
     { percent: 50, elapsedSeconds: 4, rtoTargetSeconds: 8 },
@@ -61,7 +61,7 @@ it('goes on after an earlier proof until the last one', async () => {
   room.lamps.set('hall', 'on')
   const at: LampRun = prepareLampRun(room, twiceProven())
   warmingFor(9000, () => at)
-  const result = await startRun(at.deps)
+  const result = await executeRun(at.deps)
   expect(result).toMatchObject({ outcome: 'recovered', exit: 'breached' })
   expect(marksIn(at, result.run)).toEqual([50, 80, 100])
 })
@@ -70,7 +70,7 @@ it('gives no RTO to a run that fails between two proofs', async () => {
   room = createRoom('hall', 'porch')
   room.lamps.set('hall', 'on')
   room.hooks.instead = () => {}
-  expect(await startRun(prepareLampRun(room, twiceProven()).deps)).toMatchObject({
+  expect(await executeRun(prepareLampRun(room, twiceProven()).deps)).toMatchObject({
     outcome: 'failed',
     rtoSeconds: null,
   })
@@ -79,7 +79,7 @@ it('gives no RTO to a run that fails between two proofs', async () => {
 it('says nothing where the recovery was proven before', async () => {
   room = createRoom('hall')
   const at: LampRun = prepareLampRun(room, slow(8000))
-  const { run } = await startRun(at.deps)
+  const { run } = await executeRun(at.deps)
   await at.simulation.clock.sleep(20_000)
   expect(marksIn(at, run)).toEqual([])
 })
@@ -90,13 +90,13 @@ it('says in a resumed run what was not said before, and nothing twice', async ()
   warmingFor(60_000, () => first)
   // Lines: run.started, gate.asked, gate.answered, step.intent, step.acted, rto.used.
   first.simulation.crashAfterLine(7)
-  await expect(startRun(first.deps)).rejects.toThrow('killed')
+  await expect(executeRun(first.deps)).rejects.toThrow('killed')
   const again = prepareLampRun(room, slow(8000), { simulation: first.simulation.reboot() })
   const [run = ''] = again.simulation.store.list()
   expect(marksIn(again, run)).toEqual([50])
   await again.simulation.clock.sleep(3000)
   room.lamps.set('hall', 'on')
-  expect(await resumeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
+  expect(await executeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
   expect(marksIn(again, run)).toEqual([50, 80])
 })
 
@@ -107,12 +107,12 @@ it('keeps the time of the last proof through two resumes, though earlier ones ar
   const scenario = { ...makeLampRunbook(...parts), objectives: { rto: 8000, rpoRecords: 0 } }
   const notTheStairs = ({ text }: { text: readonly string[] }) => !text.join().includes('stairs')
   let at: LampRun = prepareLampRun(room, scenario, { answer: notTheStairs })
-  const { run } = await startRun(at.deps)
+  const { run } = await executeRun(at.deps)
   at = prepareLampRun(room, scenario, { simulation: at.simulation.reboot(), answer: notTheStairs })
   await at.simulation.clock.sleep(86_400_000)
-  expect(await resumeRun(at.deps, run)).toMatchObject({ outcome: 'stopped' })
+  expect(await executeRun(at.deps, run)).toMatchObject({ outcome: 'stopped' })
   at = prepareLampRun(room, scenario, { simulation: at.simulation.reboot() })
-  const result = await resumeRun(at.deps, run)
+  const result = await executeRun(at.deps, run)
   expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
   expect(result.rtoSeconds).toBeLessThan(8)
 })
@@ -125,7 +125,7 @@ const untilTomorrow = async (choices: NonNullable<Parameters<typeof prepareLampR
     objectives: { rto: 8000, rpoRecords: 0 },
   }
   const first: LampRun = prepareLampRun(room, scenario, { answer: ({ text }) => !text.join().includes('porch') })
-  const { run, outcome } = await startRun(first.deps)
+  const { run, outcome } = await executeRun(first.deps)
   expect(outcome).toBe('stopped')
   const again = prepareLampRun(room, scenario, { simulation: first.simulation.reboot(), choices })
   await again.simulation.clock.sleep(86_400_000)
@@ -134,7 +134,7 @@ const untilTomorrow = async (choices: NonNullable<Parameters<typeof prepareLampR
 
 it('counts until the first proof, though the run goes on a day later', async () => {
   const { again, run } = await untilTomorrow()
-  const result = await resumeRun(again.deps, run)
+  const result = await executeRun(again.deps, run)
   expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
   expect(result.rtoSeconds).toBeLessThan(8)
   expect(marksIn(again, run)).toEqual([])
@@ -144,7 +144,7 @@ it('counts until the next proof where the first one no longer holds', async () =
   const { again, run } = await untilTomorrow([{ choice: 'retry' }])
   room.lamps.set('hall', 'off')
   void again.simulation.clock.sleep(7000).then(() => room.lamps.set('hall', 'on'))
-  const result = await resumeRun(again.deps, run)
+  const result = await executeRun(again.deps, run)
   expect(result).toMatchObject({ outcome: 'recovered', exit: 'breached' })
   expect(result.rtoSeconds).toBeGreaterThan(86_400)
   expect(marksIn(again, run)).toEqual([50, 80, 100])

@@ -1,7 +1,7 @@
 // The engine's promises, one by one, on lamps: no effect without a durable intent and a yes.
 import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, forEach, type Guard, phase } from '../../../src/engine/step.ts'
 import { KdrError } from '../../../src/errors.ts'
 import {
@@ -35,7 +35,7 @@ describe('a run', () => {
     room.hooks.before = () => {
       durable = listEntryTypes(readRunJournal(at, at.simulation.store.list()[0] ?? ''))
     }
-    const result = await startRun(at.deps)
+    const result = await executeRun(at.deps)
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(result.rtoSeconds).not.toBeNull()
     expect(durable.at(-1)).toBe('step.intent')
@@ -77,14 +77,14 @@ describe('a run', () => {
         return { ...folder, open }
       },
     }
-    const result = await startRun({ ...at.deps, store })
+    const result = await executeRun({ ...at.deps, store })
     expect(result).toMatchObject({ outcome: 'failed', exit: 'failed' })
     expect(room.switched).toEqual([])
   })
 
   it('changes nothing when declined: exit 3', async () => {
     const room = createRoom('hall')
-    const result = await startRun(
+    const result = await executeRun(
       prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), { answer: () => false }).deps,
     )
     expect(result).toMatchObject({ outcome: 'declined', exit: 'declined' })
@@ -96,7 +96,7 @@ describe('a run', () => {
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs')), {
       answer: (gate) => gate.text[0]?.includes('hall') === true,
     })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'stopped', exit: 'stopped' })
+    expect(await executeRun(at.deps)).toMatchObject({ outcome: 'stopped', exit: 'stopped' })
     expect(room.switched).toEqual(['hall'])
   })
 
@@ -108,7 +108,7 @@ describe('a run', () => {
         return true
       },
     })
-    expect(await startRun(at.deps)).toMatchObject({
+    expect(await executeRun(at.deps)).toMatchObject({
       outcome: 'refused',
       exit: 'refused',
       why: expect.stringContaining('the fuse is blown'),
@@ -119,7 +119,7 @@ describe('a run', () => {
   it('wants the target typed before stop and delete, and names every flag', async () => {
     const room = createRoom('hall')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { effect: 'stop' }), verifyLight('hall')))
-    await startRun(at.deps)
+    await executeRun(at.deps)
     expect(at.asked[0]).toMatchObject({
       ask: 'type',
       challenge: 'hall',
@@ -136,7 +136,7 @@ describe('a run', () => {
         approver: createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated'),
       },
     )
-    const result = await startRun(at.deps)
+    const result = await executeRun(at.deps)
     expect(result).toMatchObject({
       outcome: 'refused',
       exit: 'approvalMissing',
@@ -150,7 +150,7 @@ describe('a run', () => {
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), {
       approver: createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated'),
     })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect(await executeRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
     expect(readRunJournal(at, at.simulation.store.list()[0] ?? '')).toContainEqual(
       expect.objectContaining({ type: 'gate.answered', by: 'grant', answer: '--allow restart' }),
     )
@@ -161,7 +161,7 @@ describe('a run', () => {
     room.hooks.instead = () => {
       room.visible = false
     }
-    const result = await startRun(
+    const result = await executeRun(
       prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'))).deps,
     )
     expect(result).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
@@ -172,7 +172,7 @@ describe('a run', () => {
     room.visible = false
     const { deps } = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')))
     const findLoginFailure = () => new KdrError('the token server is away', { code: 'no-token', hint: 'Check it.' })
-    expect(await startRun({ ...deps, ports: { ...deps.ports, findLoginFailure } })).toMatchObject({
+    expect(await executeRun({ ...deps, ports: { ...deps.ports, findLoginFailure } })).toMatchObject({
       exit: 'unknown',
       why: expect.stringContaining('hall was not seen; kdr cannot log in: the token server is away'),
     })
@@ -181,7 +181,7 @@ describe('a run', () => {
   it('fails at the deadline and says that it may still be running', async () => {
     const room = createRoom('hall')
     room.hooks.instead = () => room.lamps.set('hall', 'warming')
-    const result = await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'))).deps)
+    const result = await executeRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'))).deps)
     expect(result).toMatchObject({
       outcome: 'failed',
       exit: 'failed',
@@ -196,7 +196,7 @@ describe('a run', () => {
       tries += 1
       if (tries === 2) room.lamps.set(lamp, 'on')
     }
-    const result = await startRun(
+    const result = await executeRun(
       prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), {
         choices: [{ choice: 'retry' }],
       }).deps,
@@ -213,7 +213,7 @@ describe('a run', () => {
       room.lamps.set('hall', 'on')
       return { choice: 'look' as const }
     }
-    expect(await startRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
+    expect(await executeRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
       outcome: 'recovered',
     })
     expect(room.switched).toEqual(['hall'])
@@ -228,7 +228,7 @@ describe('a run', () => {
     } as ReturnType<typeof verifyLight>
     const at = prepareLampRun(room, makeLampRunbook(first, switchOn(room, 'hall')))
     const choose = () => Promise.reject(new Error('kdr has asked'))
-    expect(await startRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
+    expect(await executeRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
       outcome: 'refused',
       exit: 'refused',
       why: 'no lamp is off',
@@ -241,7 +241,7 @@ describe('a run', () => {
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), {
       choices: [{ choice: 'skip', reason: 'daylight' }],
     })
-    expect(await startRun(at.deps)).toMatchObject({
+    expect(await executeRun(at.deps)).toMatchObject({
       outcome: 'unverified',
       exit: 'failed',
       why: expect.stringContaining('daylight'),
@@ -254,7 +254,7 @@ describe('a run', () => {
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), optional, verifyLight('hall')), {
       answer: ({ text }) => text[0]?.includes('hall') === true,
     })
-    expect(await startRun(at.deps)).toMatchObject({
+    expect(await executeRun(at.deps)).toMatchObject({
       outcome: 'recovered',
       exit: 'ok',
       why: expect.stringContaining('left out: switch stairs on'),
@@ -268,9 +268,9 @@ describe('a run', () => {
     const second = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), { simulation: at.simulation.beside() })
     let refused: unknown
     room.hooks.before = async () => {
-      refused = await startRun(second.deps).catch((error: unknown) => error)
+      refused = await executeRun(second.deps).catch((error: unknown) => error)
     }
-    await startRun(at.deps)
+    await executeRun(at.deps)
     expect(refused).toMatchObject({ code: 'locked', exit: 'locked' })
   })
 
@@ -282,11 +282,11 @@ describe('a run', () => {
         return true
       },
     })
-    expect(await startRun(early.deps)).toMatchObject({ outcome: 'stopped', exit: 'interrupted' })
+    expect(await executeRun(early.deps)).toMatchObject({ outcome: 'stopped', exit: 'interrupted' })
     expect(room.switched).toEqual([])
     const late = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs')))
     room.hooks.before = () => late.interrupt.abort()
-    expect(await startRun(late.deps)).toMatchObject({
+    expect(await executeRun(late.deps)).toMatchObject({
       outcome: 'stopped',
       exit: 'stopped',
       hint: expect.stringContaining('kdr runs resume'),
@@ -306,7 +306,7 @@ describe('a run', () => {
         }),
       ),
     )
-    const result = await startRun(at.deps)
+    const result = await executeRun(at.deps)
     expect(JSON.stringify([at.events, readRunJournal(at, result.run)])).not.toContain('hunter2')
   })
 
@@ -331,7 +331,7 @@ describe('a run', () => {
         { id: 'fuse', when: 'at noon', parts: [switchOn(room, 'fuse')] },
       ],
     })
-    await startRun(prepareLampRun(room, makeLampRunbook(branch, verifyLight('a'))).deps)
+    await executeRun(prepareLampRun(room, makeLampRunbook(branch, verifyLight('a'))).deps)
     expect(room.switched).toEqual(['a', 'b'])
   })
 })
@@ -344,7 +344,7 @@ describe('a run whose ports misbehave', () => {
       throw new Error('the switch did not answer')
     }
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')))
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect(await executeRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
     expect(room.switched).toEqual(['hall'])
   })
 
@@ -355,10 +355,10 @@ describe('a run whose ports misbehave', () => {
     const tick = (at: ReturnType<typeof prepareLampRun>) => void at.simulation.clock.sleep(60_000)
     const hungAct = prepareLampRun(room, makeLampRunbook({ ...step, act: () => never } as typeof step))
     tick(hungAct)
-    expect(await startRun(hungAct.deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+    expect(await executeRun(hungAct.deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
     const hungLook = prepareLampRun(room, makeLampRunbook({ ...step, resolve: () => never } as unknown as typeof step))
     tick(hungLook)
-    expect(await startRun(hungLook.deps)).toMatchObject({ outcome: 'failed', exit: 'failed' })
+    expect(await executeRun(hungLook.deps)).toMatchObject({ outcome: 'failed', exit: 'failed' })
   })
 
   it('tells how it ended where the journal can no longer be written', async () => {
@@ -378,7 +378,7 @@ describe('a run whose ports misbehave', () => {
       }
       return { ...folder, open }
     }
-    expect(await startRun({ ...at.deps, store: { ...at.deps.store, create: failing } })).toMatchObject({
+    expect(await executeRun({ ...at.deps, store: { ...at.deps.store, create: failing } })).toMatchObject({
       outcome: 'unknown',
       exit: 'unknown',
     })
@@ -398,7 +398,7 @@ describe('a run whose ports misbehave', () => {
       ...at.deps,
       approver: { ask: async () => ({ approved: await answer(), by: 'operator' as const, answer: 'y' }) },
     }
-    const result = await startRun(slow)
+    const result = await executeRun(slow)
     expect(result).toMatchObject({ outcome: 'failed' })
     expect(listEntryTypes(readRunJournal(at, result.run)).at(-1)).toBe('gate.asked')
     expect(room.switched).toEqual([])
@@ -410,7 +410,7 @@ describe('a run whose ports misbehave', () => {
       ...verifyLight('hall'),
       loss: () => ({ known: false as const, why: 'it was dark', by: 'toy' }),
     } as ReturnType<typeof verifyLight>
-    expect(await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof)).deps)).toMatchObject({
+    expect(await executeRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof)).deps)).toMatchObject({
       outcome: 'unverified',
       exit: 'breached',
       rpoRecords: null,
@@ -423,9 +423,9 @@ describe('a run whose ports misbehave', () => {
     const scenario = makeLampRunbook(switchOn(room, 'hunter2-hall'), verifyLight('hunter2-hall'))
     const at = prepareLampRun(room, scenario)
     at.simulation.crashAfterLine(5)
-    await expect(startRun(at.deps)).rejects.toThrow('killed')
+    await expect(executeRun(at.deps)).rejects.toThrow('killed')
     const again = prepareLampRun(room, scenario, { simulation: at.simulation.reboot() })
-    expect(await resumeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({ outcome: 'recovered' })
   })
 
   it('gives a guard that could not see time to see', async () => {
@@ -436,7 +436,7 @@ describe('a run whose ports misbehave', () => {
       check: () => (++looks > 3 ? null : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }),
     }
     expect(
-      await startRun(
+      await executeRun(
         prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall'))).deps,
       ),
     ).toMatchObject({
@@ -455,7 +455,7 @@ describe('a run whose ports misbehave', () => {
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall')), {
       approver,
     })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect(await executeRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
     expect(at.events.filter(({ type }) => type === 'note')).toMatchObject([
       { text: 'quorum-majority refuses: fog; trying again for up to 30 s' },
     ])
@@ -477,7 +477,7 @@ describe('a run whose ports misbehave', () => {
       },
     }
     const runbook = makeLampRunbook(switchOn(room, 'hall', { guards: [blind], ...own }), verifyLight('hall'))
-    expect(await startRun(prepareLampRun(room, runbook).deps)).toMatchObject({ outcome })
+    expect(await executeRun(prepareLampRun(room, runbook).deps)).toMatchObject({ outcome })
   })
 
   it('refuses at once, and throws no switch, where a guard saw enough', async () => {
@@ -489,7 +489,7 @@ describe('a run whose ports misbehave', () => {
     }
     const approver = createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [sure] })), { approver })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'refused', exit: 'refused' })
+    expect(await executeRun(at.deps)).toMatchObject({ outcome: 'refused', exit: 'refused' })
     expect([looks, room.switched]).toEqual([1, []])
   })
 })
@@ -500,10 +500,10 @@ describe('a resumed run', () => {
     room.hooks.instead = () => {}
     const scenario = makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'))
     const at = prepareLampRun(room, scenario, { choices: [{ choice: 'skip', reason: 'daylight' }] })
-    const { run } = await startRun(at.deps)
+    const { run } = await executeRun(at.deps)
     delete room.hooks.instead
     const again = prepareLampRun(room, scenario, { simulation: at.simulation.reboot() })
-    expect(await resumeRun(again.deps, run)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect(await executeRun(again.deps, run)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
   })
 
   it('is refused once it has ended, though a target was missed', async () => {
@@ -512,9 +512,9 @@ describe('a resumed run', () => {
       typeof verifyLight
     >
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof))
-    const result = await startRun(at.deps)
+    const result = await executeRun(at.deps)
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'breached', rpoRecords: 3, hint: null })
-    await expect(resumeRun(at.deps, result.run)).rejects.toMatchObject({ code: 'run-finished' })
+    await expect(executeRun(at.deps, result.run)).rejects.toMatchObject({ code: 'run-finished' })
   })
 
   const crashed = async (state: string, after = 'step.intent') => {
@@ -523,7 +523,7 @@ describe('a resumed run', () => {
     const at = prepareLampRun(room, scenario)
     // Lines: run.started, cluster.sampled, gate.asked, gate.answered, step.intent, step.acted.
     at.simulation.crashAfterLine(after === 'step.intent' ? 5 : 6)
-    await expect(startRun(at.deps)).rejects.toThrow('killed')
+    await expect(executeRun(at.deps)).rejects.toThrow('killed')
     room.lamps.set('hall', state)
     const again = prepareLampRun(room, scenario, { simulation: at.simulation.reboot() })
     return { here: room, again, run: again.simulation.store.list()[0] ?? '' }
@@ -531,14 +531,14 @@ describe('a resumed run', () => {
 
   it('settles an intent that the live system shows done', async () => {
     const { here: room, again, run } = await crashed('on', 'step.acted')
-    expect(await resumeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall'])
     expect(again.asked).toEqual([])
   })
 
   it('offers again what was not begun, through its gate', async () => {
     const { here: room, again, run } = await crashed('off')
-    expect(await resumeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall'])
     expect(again.asked).toHaveLength(1)
   })
@@ -546,14 +546,14 @@ describe('a resumed run', () => {
   it('waits for what is under way', async () => {
     const { here: room, again, run } = await crashed('warming', 'step.acted')
     void again.simulation.clock.sleep(500).then(() => room.lamps.set('hall', 'on'))
-    expect(await resumeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(again.deps, run)).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall'])
   })
 
   it('is unknown, exit 7, when the live system cannot be asked', async () => {
     const { here: room, again, run } = await crashed('off')
     room.visible = false
-    expect(await resumeRun(again.deps, run)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+    expect(await executeRun(again.deps, run)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
     expect(room.switched).toEqual([])
   })
 
@@ -566,7 +566,7 @@ describe('a resumed run', () => {
         identity: async () => ({ platform: 'simulated' as const, cluster: 'other', identity: 'elsewhere' }),
       },
     }
-    await expect(resumeRun({ ...again.deps, ports: moved }, run)).rejects.toMatchObject({
+    await expect(executeRun({ ...again.deps, ports: moved }, run)).rejects.toMatchObject({
       code: 'target-changed',
       exit: 'refused',
     })
@@ -580,7 +580,7 @@ describe('a resumed run', () => {
         }),
       }
     }
-    await expect(resumeRun({ ...again.deps, store: { ...again.deps.store, find } }, run)).rejects.toMatchObject({
+    await expect(executeRun({ ...again.deps, store: { ...again.deps.store, find } }, run)).rejects.toMatchObject({
       code: 'journal-corrupt',
       exit: 'corrupt',
     })

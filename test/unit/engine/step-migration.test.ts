@@ -1,7 +1,7 @@
 // A run goes on with the steps of another kdr than the one that began it: by their ids, and never by what cannot be
 // read.
 import { describe, expect, it } from 'vitest'
-import { resumeRun, startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import { known } from '../../../src/model/known.ts'
 import {
@@ -51,7 +51,7 @@ const switchAs = (room: LampRoom, read: () => string, lamp = 'hall'): Step => {
 const lives = async (room: LampRoom, first: readonly RunbookPart[], line: number, second: readonly RunbookPart[]) => {
   const at = prepareLampRun(room, makeLampRunbook(...first))
   at.simulation.crashAfterLine(line + 1)
-  await expect(startRun(at.deps)).rejects.toThrow('killed')
+  await expect(executeRun(at.deps)).rejects.toThrow('killed')
   return goOn(room, at.simulation.reboot(), second)
 }
 
@@ -62,7 +62,7 @@ const goOn = async (
 ) => {
   const again = prepareLampRun(room, makeLampRunbook(...parts), { simulation })
   const run = again.simulation.store.list()[0] ?? ''
-  const result = await resumeRun(again.deps, run)
+  const result = await executeRun(again.deps, run)
   const notes = readRunJournal(again, run).flatMap((line) => (line.type === 'note' ? [line.text] : []))
   return { result, again, notes }
 }
@@ -109,7 +109,7 @@ describe('steps that changed between two lives of a run', () => {
     const first = [switchOn(room, 'hall'), verifyLight('hall')]
     const at = prepareLampRun(room, makeLampRunbook(...first))
     at.simulation.crashAfterLine(7)
-    await expect(startRun(at.deps)).rejects.toThrow('killed')
+    await expect(executeRun(at.deps)).rejects.toThrow('killed')
     room.lamps.set('hall', 'off')
     const { result, again } = await goOn(room, at.simulation.reboot(), [
       switchOn(room, 'hall', { effect: 'stop' }),
@@ -202,7 +202,7 @@ describe('a decision of another kdr', () => {
     const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
     const at = prepareLampRun(room, makeLampRunbook(which<unknown>({}).step, switchOn(room, 'hall')))
     at.simulation.crashAfterLine(8)
-    await expect(startRun(at.deps)).rejects.toThrow('killed')
+    await expect(executeRun(at.deps)).rejects.toThrow('killed')
     const second = at.simulation.reboot()
     // run.resumed, a sample, two notes, and the decision that was taken again.
     second.crashAfterLine(5)

@@ -1,7 +1,7 @@
 // Deadlines of steps where surveys are slow, the cluster is large, or the operator gives more time.
 import { expect, it } from 'vitest'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
-import { startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import type { Step } from '../../../src/engine/step.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../../src/judgement/findings.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
@@ -22,7 +22,7 @@ const surveyedSlowly = (pause: Millis) => {
     return found
   }
   const { deps, simulation } = prepareLampRun(room, makeLampRunbook({ ...step, resolve } as Step, verifyLight('hall')))
-  return startRun({
+  return executeRun({
     ...deps,
     observe: (...asked) => simulation.clock.sleep(minutes(2)).then(() => deps.observe(...asked)),
   })
@@ -65,7 +65,7 @@ it.each(SIZES)('waits 130 s for canary records in $name: $waits', async ({ parti
     clock.monotonic() < end ? { records: [], next } : kafka.fetch(at, next, ...rest)
   const { deps, events } = composeRun(simulation, given)
   const scenario = { ...deps.scenario, steps: () => [sendCanaryRecords(PROOF)] }
-  await startRun({
+  await executeRun({
     ...deps,
     scenario,
     observe: sized(deps.observe, partitions),
@@ -83,6 +83,6 @@ it.each(SIZES)('waits 6 min for the verification in $name: $waits', async ({ par
     ...deps.scenario,
     steps: () => [sendCanaryRecords(PROOF), { ...verifyRecovery(PROOF), done } as Step],
   }
-  await startRun({ ...deps, scenario, observe: sized(deps.observe, partitions) })
+  await executeRun({ ...deps, scenario, observe: sized(deps.observe, partitions) })
   expect(events.some((event) => event.type === 'step.settled' && event.step === 'verify-recovery')).toBe(waits)
 })

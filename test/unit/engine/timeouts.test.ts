@@ -1,6 +1,6 @@
 // How long the engine waits: as long as what it waits for gets nearer, and no longer than that.
 import { describe, expect, it } from 'vitest'
-import { startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import type { StepProgress } from '../../../src/engine/step.ts'
 import { waitUntilDone } from '../../../src/engine/wait.ts'
 import type { Survey } from '../../../src/model/survey.ts'
@@ -77,7 +77,7 @@ describe('an act with a deadline of 10 s', () => {
       }
       room.lamps.set('hall', 'on')
     }
-    return startRun(prepareLampRun(room, makeLampRunbook({ ...step, act } as typeof step, verifyLight('hall'))).deps)
+    return executeRun(prepareLampRun(room, makeLampRunbook({ ...step, act } as typeof step, verifyLight('hall'))).deps)
   }
 
   it('may take 40 s while it tells that it gets nearer, and not without', async () => {
@@ -116,7 +116,7 @@ describe('an act with a deadline of 10 s', () => {
       makeLampRunbook({ ...step, minTimeout: () => seconds(60) } as typeof step, verifyLight('hall')),
     )
     const lighting = at.simulation.clock.sleep(seconds(50)).then(() => room.lamps.set('hall', 'on'))
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered' })
+    expect(await executeRun(at.deps)).toMatchObject({ outcome: 'recovered' })
     await lighting
   })
 })

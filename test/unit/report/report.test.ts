@@ -6,7 +6,7 @@ import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { createFileRunStore } from '../../../src/adapters/system/run-store.ts'
 import { readJournal } from '../../../src/engine/journal.ts'
-import { startRun } from '../../../src/engine/runner.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
 import { renderMarkdownReport } from '../../../src/report/page.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import type { IncidentReport } from '../../../src/report/report-data.ts'
@@ -151,7 +151,7 @@ it('draws the partitions of a drill from what the engine journalled', async () =
   const simulation = openSimulation()
   await simulation.faults.inject('kill-broker', {}, new AbortController().signal)
   const store = createFileRunStore(home)
-  const { run } = await startRun(composeRun(simulation, { store }).deps)
+  const { run } = await executeRun(composeRun(simulation, { store }).deps)
   const { lines, torn, broken } = readJournal(store.find(run))
   const end = lines.at(-1)
   const report = buildIncidentReport({
@@ -177,7 +177,7 @@ it('draws the lag of consumer groups that a restore has looked at', async () => 
   const store = createMemoryStore()
   const name = await backUpSimulation(await openSourceCluster(), store)
   const { deps, events } = composeRestore(openSimulation({ topics: [] }), store, { name })
-  const { run } = await startRun(deps)
+  const { run } = await executeRun(deps)
   const { lines, torn, broken } = readJournal(deps.store.find(run))
   const report = buildIncidentReport({
     lines,

@@ -9,7 +9,7 @@ import { backUpShard } from '../../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../../src/backup/shards/seal.ts'
 import { findBackupAwaitingShard } from '../../../../src/backup/shards/shard-files.ts'
 import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
-import { startRun } from '../../../../src/engine/runner.ts'
+import { executeRun } from '../../../../src/engine/runner.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { openSimulation } from '../../../simulated/harness.ts'
 import {
@@ -82,7 +82,7 @@ it('has what one kdr would have stored, and restores the same', async () => {
 
   const other = openSimulation({ topics: [], groups: [] })
   const { deps } = composeRestore(other, store, { name })
-  expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+  expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
   expect(await dumpAllPartitions(other)).toEqual(await dumpAllPartitions(simulation))
 })
 

@@ -9,6 +9,7 @@ import { makeShellEntrypoint, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-removed-test'
 const NODE = `${PROJECT}-kafka-1`
+const SETTINGS = { cluster: 'x', project: PROJECT, host: null, context: null, files: [], env: process.env }
 const sandbox = createDockerSandbox()
 afterAll(() => sandbox.clear())
 
@@ -56,14 +57,7 @@ it('names the variable without which compose cannot read its file', async () => 
   const original = readFileSync(file, 'utf8')
   onTestFinished(() => writeFileSync(file, original))
   writeFileSync(file, original.replace(/"image":"[^"]*"/, '"image":"$$UNSET_IMAGE"'))
-  const platform = openDocker({
-    cluster: 'x',
-    project: PROJECT,
-    host: null,
-    context: null,
-    files: [],
-    env: process.env,
-  })
+  const platform = openDocker(SETTINGS)
   const [node] = await platform.members(newDeadline()).finally(platform.close)
   expect(node?.workload).toMatchObject({ known: false, hint: expect.stringContaining('set UNSET_IMAGE as') })
 })
@@ -95,4 +89,6 @@ it('lists two clusters of a project, and looks only at the one that --bootstrap 
   const text = flattenOutput(await diagnose('--bootstrap', 'west:9092'))
   expect(text).toContain(`${PROJECT}-west-1`)
   expect(text).not.toContain(`${PROJECT}-east-1`)
+  const platform = openDocker({ ...SETTINGS, bootstrap: ['west:9092'] })
+  expect((await platform.identity(newDeadline()).finally(platform.close)).identity).toContain('(cluster of west)')
 })

@@ -13,7 +13,7 @@ import { findBrokerReference, listBrokerAddresses, type ProjectService } from '.
 
 type ServiceGroup = readonly ProjectService[]
 
-const isBroker = ({ env }: ProjectService): boolean => detectNodeRoles(env).includes('broker')
+export const isBrokerService = ({ env }: ProjectService): boolean => detectNodeRoles(env).includes('broker')
 
 const findVoters = (node: ProjectService, nodes: ServiceGroup): ServiceGroup => {
   const hosts = listQuorumHosts(node.env, node.args)
@@ -29,18 +29,20 @@ const groupByQuorum = (nodes: ServiceGroup): readonly ServiceGroup[] => {
   let groups: readonly ServiceGroup[] = nodes.map((node) => [node])
   for (const node of nodes) {
     const voters = findVoters(node, nodes)
-    if (voters.length === 0 && isBroker(node)) return []
+    if (voters.length === 0 && isBrokerService(node)) return []
     const joined = groups.filter((group) => [node, ...voters].some((each) => group.includes(each)))
     groups = [...groups.filter((group) => !joined.includes(group)), joined.flat()]
   }
-  return groups.filter((group) => group.some(isBroker))
+  return groups.filter((group) => group.some(isBrokerService))
 }
 
+const getPort = (address: string): string => address.slice(address.lastIndexOf(':'))
+
 const normalizeAddress = (address: string): string =>
-  isLoopbackAddress(address) ? address.slice(address.lastIndexOf(':')) : address.toLowerCase()
+  isLoopbackAddress(address) ? getPort(address) : address.toLowerCase()
 
 const formatChoice = (cluster: ServiceGroup): string => {
-  const brokers = cluster.filter(isBroker)
+  const brokers = cluster.filter(isBrokerService)
   const addresses = brokers.map(
     ({ env, service }) => listNodeAddresses(env, ['broker'], service)[0] ?? `${service}:9092`,
   )
@@ -55,10 +57,13 @@ export const findForeignServices = (services: ServiceGroup, bootstrap: readonly 
   const nodes = services.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
   const clusters = groupByQuorum(nodes)
   if (clusters.length < 2) return new Set()
-  const wanted = bootstrap.map(normalizeAddress)
-  const [own, ...more] = clusters.filter((cluster) =>
-    listBrokerAddresses(cluster).some((address) => wanted.includes(normalizeAddress(address))),
-  )
+  const matchBy = (toKey: (address: string) => string) =>
+    clusters.filter((cluster) =>
+      listBrokerAddresses(cluster).some((each) => bootstrap.map(toKey).includes(toKey(each))),
+    )
+  // The engine's host has names that no compose file knows.
+  const exact = matchBy(normalizeAddress)
+  const [own, ...more] = exact.length > 0 ? exact : matchBy(getPort)
   if (own === undefined || more.length > 0)
     throw usageError(
       `the compose project ${nodes[0]?.project} has ${clusters.length} Kafka clusters`,

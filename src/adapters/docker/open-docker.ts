@@ -1,7 +1,7 @@
 // The platform port over one compose project of a Docker engine, with the docker commands that an operator would type.
 
 import { compact } from '../../collections.ts'
-import { KdrError, usageError } from '../../errors.ts'
+import { KdrError, onCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
@@ -21,7 +21,7 @@ import {
   listServices,
   releaseDockerApplication,
 } from './applications.ts'
-import { findForeignServices } from './clusters.ts'
+import { findForeignServices, isBrokerService } from './clusters.ts'
 import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
 import {
   COMPOSE_PROJECT_LABEL,
@@ -186,8 +186,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   let last: LastContainerList = { all: [], absent: [] }
   const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => compact([name, service, hostname]))
 
-  const readSnapshot = async (signal: AbortSignal): Promise<ComposeSnapshot> => {
-    const [engineInfo, containers] = await Promise.all([engine.info(signal), inventory.inspectAll(signal)])
+  const readSnapshot = async (signal: AbortSignal, list = inventory.inspectAll): Promise<ComposeSnapshot> => {
+    const [engineInfo, containers] = await Promise.all([engine.info(signal), list(signal)])
     const services = await compose.readServices(containers, signal)
     if (containers.length === 0 && !services.known) {
       const message =
@@ -204,6 +204,16 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     const snapshot = { engine, engineInfo, ...own, foreign, listeners, readDisk, exits }
     last = { all: own.containers, absent: findAbsentServices(own.services, own.containers), snapshot }
     return snapshot
+  }
+
+  /** Each cluster of a project has its own lock and its own runs. */
+  const describeProject = async (signal: AbortSignal): Promise<string> => {
+    if (!settings.bootstrap?.length) return project
+    const snapshot =
+      last.snapshot ?? (await readSnapshot(signal, inventory.update).catch(onCode(null, 'no-such-project')))
+    if (!snapshot?.foreign?.size) return project
+    const brokers = listServices(snapshot, project).filter(isBrokerService)
+    return `${project} (cluster of ${brokers.map(({ service }) => service).sort()[0]})`
   }
 
   const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose }
@@ -259,7 +269,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     identity: async (signal) => ({
       platform: 'docker',
       cluster,
-      identity: `compose project ${project} on engine ${(await engine.info(signal)).id}`,
+      identity: `compose project ${await describeProject(signal)} on engine ${(await engine.info(signal)).id}`,
     }),
     members: async (signal) => listDockerNodes(await readSnapshot(signal), signal),
     logs: async (nodeName, options, signal) => {

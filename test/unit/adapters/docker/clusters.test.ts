@@ -45,7 +45,8 @@ describe('two clusters in a compose project', () => {
 
   it('stay apart, with the services that use only one of them', () => {
     expect(findForeignServices(BOTH, ['a2:9092'])).toEqual(new Set(['b', 'registry']))
-    expect(findForeignServices(BOTH, ['127.0.0.1:19092'])).toEqual(new Set(['z1', 'z2', 'a1', 'a2']))
+    for (const address of ['127.0.0.1:19092', 'engine.example:19092'])
+      expect(findForeignServices(BOTH, [address])).toEqual(new Set(['z1', 'z2', 'a1', 'a2']))
   })
 
   it('are not made up of brokers that name different servers of one ensemble, or a wrong one', () => {

@@ -84,10 +84,6 @@ export interface ApprovalGrants {
   readonly unfenced?: string | undefined
 }
 
-/**
- * Takes a survey through the read ports. `base` has the aspects that are not read again. `topics`: those whose contents
- * are read; otherwise all.
- */
 export interface RehearsalDeps<Options> {
   /** The operator reads the end of this rehearsal: after a refusal, the diagnosis gives the advice. */
   readonly isDryRun?: boolean

@@ -242,4 +242,8 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
   }
 }
 
+/**
+ * Takes a survey through the read ports. `base` has the aspects that are not read again. `topics`: those whose contents
+ * are read; otherwise all.
+ */
 export type SurveyTaker = ReturnType<typeof createSurveyTaker>

@@ -149,7 +149,8 @@ export const openRunSession = async (
     renderer.close()
     const end = finished ?? { type: 'run.finished' as const, at: '', run: result.run, ...toRunOutcome(result) }
     if (junit !== null && file !== undefined) writeJunit(file, terminal.redact(junit.text()))
-    if (terminal.format === 'json') terminal.json(report.json(toRunResultJson(result, started)))
+    const assumed = 'assumeFailure' in invocation.options && { assumedFailure: true }
+    if (terminal.format === 'json') terminal.json(report.json({ ...toRunResultJson(result, started), ...assumed }))
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)

@@ -67,16 +67,27 @@ const guessOutputFormat = (argv: readonly string[], environment: NodeJS.ProcessE
   return isOutputFormat(requested) ? requested : 'text'
 }
 
+/** Flags as other tools spell them. */
+const toOwnSpelling = (word: string): string =>
+  word === '--json' ? '--output=json' : word.replace(/^--bootstrap-server(?==|$)/, '--bootstrap')
+
+const adviseOnUsage = (message: string): string => {
+  if (message.includes("argument 'scenario'")) return `${SCENARIO_IDS_TEXT}: ${kdr('diagnose')} says which one fits`
+  if (message.includes("command 'restore'")) return kdr('backup', 'restore', '--help')
+  return /option '(-y|--yes)'/.test(message)
+    ? 'name the effects that you allow, as in --non-interactive --allow restart,change; --dry-run lists them'
+    : 'kdr --help, or --help after the command'
+}
+
 /** Commander's error as a KdrError: its message, its suggestion, exit 2. */
 const fromCommanderError = ({ message }: CommanderError): KdrError => {
-  const hint = message.includes("argument 'scenario'")
-    ? `${SCENARIO_IDS_TEXT}: ${kdr('diagnose')} says which one fits`
-    : 'kdr --help, or --help after the command'
+  const hint = adviseOnUsage(message)
   return usageError(message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' '), hint)
 }
 
 /** Runs the command line and exits with its code; never returns while a handle is open. */
-export const start = async (argv: readonly string[], host: NodeJS.Process = process): Promise<void> => {
+export const start = async (typed: readonly string[], host: NodeJS.Process = process): Promise<void> => {
+  const argv = typed.map(toOwnSpelling)
   let exitCode = 0
   /** Open once a command runs or an error is printed. */
   let terminal = null as Terminal | null

@@ -139,6 +139,13 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/failback.ts'),
   ],
   [
+    'protect',
+    'back up every 10 s until it is stopped; also merges, verifies, prunes and serves metrics',
+    () => import('./commands/protect/protect.ts'),
+  ],
+  ['backup', 'create, verify, restore and prune backups', null, BACKUP],
+  ['schemas', 'export the schemas of the Schema Registry', null, SCHEMAS],
+  [
     'show <scenario>',
     "print the steps of a recovery, with this cluster's commands",
     () => import('./commands/show.ts'),
@@ -176,13 +183,6 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/escalate.ts'),
   ],
   [
-    'protect',
-    'back up every 10 s until it is stopped; also merges, verifies, prunes and serves metrics',
-    () => import('./commands/protect/protect.ts'),
-  ],
-  ['backup', 'create, verify, restore and prune backups', null, BACKUP],
-  ['schemas', 'export the schemas of the Schema Registry', null, SCHEMAS],
-  [
     'doctor',
     'check what a recovery needs (permissions, disk, tools) and say how to get it',
     () => import('./commands/doctor/doctor.ts'),
@@ -211,6 +211,23 @@ const COMMANDS: readonly CommandRow[] = [
     () => import('./commands/help.ts'),
   ],
 ]
+
+/** The headings of `kdr --help`. The commands that are not named here are for the preparation. */
+const HELP_GROUPS = {
+  'In an incident:': [
+    'diagnose',
+    'recover',
+    'failover',
+    'failback',
+    'verify',
+    'assess',
+    'runs',
+    'contacts',
+    'escalate',
+  ],
+  'Backups:': ['protect', 'backup', 'schemas'],
+  'Help:': ['completion', 'help'],
+}
 
 const GLOBAL_FLAGS: FlagTable = {
   '--cluster <name>': 'name of a cluster in the configuration, or of a lab',
@@ -249,5 +266,9 @@ export const buildCommandTree = (version: string, dispatch: CommandDispatcher): 
       '\nIn an incident: run kdr diagnose, then the command that it names.\n' +
         'More: kdr help <command>, kdr help guards, kdr help words, kdr help exit-codes',
     )
-  return addSubcommands(program, COMMANDS, dispatch)
+  for (const command of addSubcommands(program, COMMANDS, dispatch).commands)
+    command.helpGroup(
+      Object.entries(HELP_GROUPS).find(([, names]) => names.includes(command.name()))?.[0] ?? 'Preparation:',
+    )
+  return program
 }

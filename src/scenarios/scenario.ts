@@ -114,8 +114,7 @@ export const NO_SCENARIO_SOURCES: ScenarioSources = {
 export interface Scenario {
   /** The name that people type: `kdr recover <id>`. */
   readonly id: string
-  /** A second name. */
-  readonly alias?: string
+  readonly aliases?: readonly string[]
   readonly title: string
   /** The title of a run on a cluster without ZooKeeper. */
   readonly kraftTitle?: string

@@ -42,7 +42,7 @@ export const runCommand = async (
   const simulation = world.beside()
   const run = words[0] === 'runs' ? (words[2] ?? '') : null
   const id = run === null ? words[1] : loadRunState(simulation.store.find(run)).scenario
-  const scenario = SCENARIOS.find((each) => each.id === id || each.alias === id)
+  const scenario = SCENARIOS.find((each) => [each.id, ...(each.aliases ?? [])].some((name) => name === id))
   if (scenario === undefined) throw new Error(`kdr ${words.join(' ')} is no command`)
   const [broker] = readFlag(words, '--broker')
   const { deps } = composeRun(simulation, {

@@ -62,7 +62,7 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
 /** The faults of the scenario that the line names, else all. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
   if (words.includes('failover')) return toCompletionWords(PAIR_DRILL_FAULTS)
-  const scenario = ALL_SCENARIOS.find(({ id, alias = id }) => words.includes(id) || words.includes(alias))
+  const scenario = ALL_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((name) => words.includes(name)))
   return toCompletionWords(
     scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults),
   )
@@ -88,8 +88,8 @@ const createNameSource = (invocation: Invocation): CompletionNameSource => {
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
     effects: () => toCompletionWords(EFFECTS.slice(3)),
     scenarios: (words) => [
-      ...ALL_SCENARIOS.flatMap(({ id, alias, title }) =>
-        compact([id, alias]).map((word) => ({ word, description: title })),
+      ...ALL_SCENARIOS.flatMap(({ id, aliases = [], title }) =>
+        [id, ...aliases].map((word) => ({ word, description: title })),
       ),
       ...toCompletionWords(
         compact([

@@ -46,7 +46,7 @@ const LISTING_OPTIONS = {
 export const listRunbookOutlines = async (): Promise<readonly RunbookOutline[]> => [
   ...(await Promise.all(
     ALL_SCENARIOS.map(async (scenario) => ({
-      names: [scenario.id, scenario.alias ?? scenario.id],
+      names: [scenario.id, ...(scenario.aliases ?? [])],
       parts: (await loadRunbook(scenario)).steps(LISTING_OPTIONS),
     })),
   )),

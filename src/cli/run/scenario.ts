@@ -23,7 +23,7 @@ import type { World } from '../wiring/world-type.ts'
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
 export const resolveScenario = (id: string | undefined): Scenario => {
   const ids = ALL_SCENARIOS.map((scenario) => scenario.id)
-  const scenario = ALL_SCENARIOS.find((each) => id !== undefined && [each.id, each.alias].includes(id))
+  const scenario = ALL_SCENARIOS.find((each) => id !== undefined && [each.id, ...(each.aliases ?? [])].includes(id))
   if (scenario !== undefined) return scenario
   throw usageError(
     `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,

@@ -298,7 +298,7 @@ const BROKER_SYMPTOMS = [
 
 export const zookeeperScenario: Scenario = {
   id: 'zookeeper',
-  alias: 'quorum',
+  aliases: ['quorum', 'controllers'],
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',
   kraftTitle: 'KRaft controller quorum failure',
   verdict: 'zookeeper',

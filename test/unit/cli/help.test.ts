@@ -103,3 +103,16 @@ it('the help command of a group shows the flags of a subcommand', async () => {
 it('the help of verify says what its parts are', async () => {
   expect((await kdr(['verify', '--help'])).out).toMatch(/^ {2}part +what to check \(default: everything\)/m)
 })
+
+it.each([
+  ['--help', 0, /^In an incident:\n {2}diagnose.*^Backups:\n {2}protect.*^Preparation:.*^ {2}doctor/ms],
+  ['help guards --json', 0, /"schema": ?"kdr\/guards\/1"/],
+  ['recover controllers --help', 0, /--snapshot/],
+  ['diagnose --bootstrap-server', 2, /'--bootstrap <addresses>' argument missing/],
+  ['restore latest', 2, /kdr backup restore --help/],
+  ['recover single-broker -y', 2, /--allow/],
+])('kdr %s answers as users of other tools expect', async (line, exit, answer) => {
+  const { code, out, err } = await kdr(line.split(' '))
+  expect(code).toBe(exit)
+  expect(out + err).toMatch(answer)
+})

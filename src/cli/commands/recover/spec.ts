@@ -66,17 +66,17 @@ const listOwnFlags = ({ flags }: Scenario): FlagTable =>
   )
 
 const formatScenarioRows = (scenario: Scenario): readonly string[] => {
-  const { id, alias, title } = scenario
+  const { id, aliases = [], title } = scenario
   const flags = Object.keys(listOwnFlags(scenario)).map((syntax) => syntax.replace(/ .*/, ''))
   return compact([
     `  ${id.padEnd(17)}${title}`,
     flags.length > 0 && `${' '.repeat(21)}${flags.join(', ')}`,
-    alias && `  ${alias.padEnd(17)}the same as ${id}`,
+    ...aliases.map((alias) => `  ${alias.padEnd(17)}the same as ${id}`),
   ])
 }
 
 const describeScenario = (word: string): CommandVariant | undefined => {
-  const scenario = ALL_SCENARIOS.find(({ id, alias }) => word === id || word === alias)
+  const scenario = ALL_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(word))
   if (scenario === undefined) return undefined
   const { title, subject, usages } = scenario
   return {

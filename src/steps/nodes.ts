@@ -136,7 +136,7 @@ export const planOperatedStart = (now: Survey, name: string): OperatedStart | nu
 }
 
 export const describeClaimReplacement = (claim: string): string =>
-  `kdr replaces volume claim ${claim}, whose volume is lost`
+  `kdr replaces volume claim ${claim}, whose volume is lost. If its disk comes back, Kubernetes may erase it`
 
 const describeOperatedStart = (operated: OperatedStart | null = null): readonly string[] =>
   compact([...(operated?.lostClaims ?? []).map(describeClaimReplacement), operated?.unpause])

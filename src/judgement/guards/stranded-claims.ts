@@ -10,6 +10,7 @@ import { findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/
 import { hasQuorum, isBrokerUp, listHostedPartitions } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../findings.ts'
 import { listBrokersOnNodes } from '../survey-views.ts'
+import { hasQuorumGuard } from './start-stop.ts'
 
 const checkStrandedClaims = (now: Survey, { member }: { readonly member: string }): GuardRefusal | null => {
   const node = findNodeByName(now, member)
@@ -24,7 +25,9 @@ const checkStrandedClaims = (now: Survey, { member }: { readonly member: string 
       [member],
       instead,
     )
-  if (!node.roles.includes('broker')) return null
+  // A quorum that has forgotten the metadata has a leader, too.
+  const forgetful = hasQuorumGuard().check(now, undefined)
+  if (forgetful !== null || !node.roles.includes('broker')) return forgetful
   const [broker] = listBrokersOnNodes(now, [member])
   if (broker === undefined || !now.partitions.known)
     return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which partitions are on ${subject}`, [member])

@@ -97,6 +97,8 @@ clusters:
   #       selectors:
   #         broker: app=kafka
   #         zookeeper: app=zookeeper
+  #         # Only if the namespace has several clusters.
+  #         release: orders
   #     # docker:
   #     #   # The compose project: docker compose ls prints its name.
   #     #   project: kafka

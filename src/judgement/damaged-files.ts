@@ -9,7 +9,13 @@ import {
   type LogDirEntries,
   type LogDirFiles,
 } from '../model/damaged-files/formats.ts'
-import { FILE_DAMAGES, type FileDamage, listFileDamages, type MoveCondition } from '../model/damaged-files/table.ts'
+import {
+  adviseByHand,
+  FILE_DAMAGES,
+  type FileDamage,
+  listFileDamages,
+  type MoveCondition,
+} from '../model/damaged-files/table.ts'
 import { METADATA_LOG_DIR } from '../model/disks.ts'
 import { isKnownAs, listKnownValues, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, findCommonSetting, type LogSignal } from '../model/node.ts'
@@ -110,9 +116,6 @@ const MANUAL_MOVES: Readonly<Record<MoveCondition, string>> = {
   'no-election': `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
   quorum: `if the other controllers have a quorum, move ${METADATA_LOG_DIR} out of its directory`,
 }
-
-export const adviseByHand = ({ byHand }: { readonly byHand?: FileDamage['byHand'] }) =>
-  typeof byHand === 'function' ? byHand() : byHand
 
 /** For disks that kdr cannot reach. */
 export const describeManualRepair = ({ condition, byHand }: FileDamage): string =>

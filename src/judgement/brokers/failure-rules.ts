@@ -1,11 +1,12 @@
 // What a broker failure is, and the rules that classify one by the broker's disks and by its log.
+
+import { adviseByHand } from '../../model/damaged-files/table.ts'
 import { ENOUGH_FREE_BYTES, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownFalse, mapKnown } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
-import { adviseByHand } from '../damaged-files.ts'
 import { evidenceFor } from '../findings.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'

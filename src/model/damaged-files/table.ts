@@ -466,3 +466,6 @@ export const listFileDamages = (kraft: boolean): readonly FileDamage[] =>
 
 /** For the survey, which knows no mode. */
 export const hasDamageSignature = (line: string): boolean => FILE_DAMAGES.some(({ signature }) => signature.test(line))
+
+export const adviseByHand = ({ byHand }: { readonly byHand?: FileDamage['byHand'] }) =>
+  typeof byHand === 'function' ? byHand() : byHand

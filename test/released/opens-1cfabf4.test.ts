@@ -39,7 +39,7 @@ const fillStore = (store: MemoryStore, folder: string): MemoryStore => {
 
 it('restores exactly the records and offsets that kdr protect has saved', async () => {
   const store = fillStore(createMemoryStore(), at('store'))
-  const target = openSimulation({ mode: 'kraft', topics: [] })
+  const target = openSimulation({ mode: 'kraft', topics: [], begins: Date.parse('2026-12-27T09:00:00Z') })
   const name = await resolveBackupName(store, 'latest', signal)
   const result = await executeRun(composeRestore(target, store, { name }).deps)
   expect(result.exit, result.why).toBe('ok')

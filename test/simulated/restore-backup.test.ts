@@ -266,7 +266,7 @@ describe('restore of a backup', () => {
     await second.write.restore.deleteRecords(gone, signal)
     const left = await dumpAllPartitions(second)
     const again = composeRestore(second, store, { name })
-    expect(await executeRun(again.deps)).toMatchObject({ exit: 'backupIncomplete', rpoRecords: 99 })
+    expect(await executeRun(again.deps)).toMatchObject({ exit: 'backupIncomplete', rpoRecords: 99 + 30 })
     expect(await dumpAllPartitions(second)).toEqual(left)
     const report = findRestoreReport(again.events)
     expect(report).toMatchObject({ status: 'incomplete', records: 350 - 129, offsets: 'preserved', groups: 1 })

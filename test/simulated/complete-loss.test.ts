@@ -109,8 +109,9 @@ describe.each(MODES)('complete loss in %s', (mode) => {
       for (const _ of [1, 2, 3]) await simulation.faults.inject('wipe-broker', {}, never)
       if (quorum === 'is stopped') getDisasters(simulation).cutPower()
       await simulation.clock.sleep(30_000)
-      const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never))
-      if (quorum === 'runs') expect(next.slice(0, 2)).toEqual(['recover', 'complete-loss'])
+      const diagnosis = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never))
+      if (quorum === 'runs')
+        expect(diagnosis).toMatchObject({ next: [], instead: expect.stringContaining('move their data aside') })
       expect(await executeRun(composeRebuild(loss).deps)).toMatchObject({
         exit: 'refused',
         why: expect.stringMatching(

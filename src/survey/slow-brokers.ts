@@ -41,12 +41,15 @@ export const withWaitForSlowBrokers = (observe: SurveyTaker, slow: SlowAccess, t
     const silent = listSilentEndpoints(now)
     const fresh = silent.filter((endpoint) => !waitedFor.includes(endpoint))
     waitedFor = silent
-    // The second survey may take as long as the first.
-    const left = timeout - 2 * (clock.monotonic() - began)
-    if (fresh.length === 0 || left <= 0) return now
+    const took = clock.monotonic() - began
+    if (fresh.length === 0 || took >= timeout) return now
+    // Without an answer, a second survey takes as long as the first.
+    const hasTimeToRepeat = 3 * took < timeout
+    const left = timeout - (hasTimeToRepeat ? 2 : 1) * took
     const answered = await readKnown({ clock, surveySignal: signal }, left, 'ApiVersions', (limit) =>
       waitForAnswers(slow, fresh, limit),
     )
+    if (!isKnownTrue(answered) && !hasTimeToRepeat) return now
     const later = await (isKnownTrue(answered) ? slow.observe : observe)(aspects, base, signal, ...rest)
     waitedFor = listSilentEndpoints(later)
     return later

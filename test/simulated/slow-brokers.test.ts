@@ -14,7 +14,7 @@ import { signal } from './restore-setup.ts'
 const TIMEOUT_MS = seconds(8)
 
 /** Broker 2 answers no ping for so long. */
-const openPaused = (pause: Millis) => {
+const openPaused = (pause: Millis, firstTimeout = seconds(2)) => {
   const { ports, endpoints, clock } = openSimulation({ mode: 'kraft' })
   const resumesAt = clock.monotonic() + pause
   const connect = (requestTimeout: Millis) => {
@@ -32,7 +32,7 @@ const openPaused = (pause: Millis) => {
       observe: createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: TIMEOUT_MS }),
     }
   }
-  const observe = withWaitForSlowBrokers(connect(seconds(2)).observe, connect(seconds(6)), TIMEOUT_MS)
+  const observe = withWaitForSlowBrokers(connect(firstTimeout).observe, connect(seconds(6)), TIMEOUT_MS)
   return async () => {
     const began = clock.monotonic()
     return { now: await observe(DIAGNOSIS_ASPECTS, null, signal), took: clock.monotonic() - began }
@@ -41,6 +41,10 @@ const openPaused = (pause: Millis) => {
 
 it.each([3, 5, 7])('a pause of %i s leaves the cluster healthy', async (length) => {
   expect(diagnoseCluster((await openPaused(seconds(length))()).now).verdict).toBe('healthy')
+})
+
+it('gives the broker the rest of the time after a slow first survey, too', async () => {
+  expect(diagnoseCluster((await openPaused(seconds(7), seconds(4.2))()).now).verdict).toBe('healthy')
 })
 
 it('waits once for a broker that stays silent, and advises a longer timeout', async () => {

@@ -3,7 +3,7 @@
 // refusal. It has no write ports, so nothing here can act.
 import { EXIT_CODES } from '../errors.ts'
 import { kdr } from '../model/kdr-command.ts'
-import type { Survey } from '../model/survey.ts'
+import { nameNextCommand, type Survey } from '../model/survey.ts'
 import { buildVerdict } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -164,9 +164,10 @@ const showSummary = ({ deps, memory, changes, unlikely, endsAt, isOver, show }: 
     deps.diagnose(memory.last).verdict !== 'healthy'
   )
     return
+  const [, name = id] = nameNextCommand(['recover', id], memory.last)
   const text =
     `nothing is broken. Add --assume-failure to see the plan for this failure. ` +
-    `To read its steps: ${kdr('show', id)}. To practise on a disposable cluster: ${kdr('drill', id)}`
+    `To read its steps: ${kdr('show', name)}. To practise on a disposable cluster: ${kdr('drill', name)}`
   show({ type: 'note', text })
 }
 

@@ -140,7 +140,7 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
     try {
       const keyring = await loadDecryptionKeys(chosen)
       const { selected, all } = await chooseRebuildBackup(store, criteria, keyring, signal)
-      printCandidates(invocation, all, selected, criteria)
+      printCandidates(invocation, lost ? all : compact([selected]), selected, criteria)
       const deleted = await lookForDeletedBackups(store, signal)
       if (deleted !== null) printWrapped(invocation.terminal, `note: ${describeDeletedBackups(deleted)}`)
       if (selected === null) return NO_BACKUP

@@ -36,7 +36,8 @@ const namesRepair = (hint: string | null): boolean => hint !== null && hint !== 
 
 /** For a run or a dry run that has changed nothing. `hint` is that of the step that refused. */
 export const adviseAfterRefusal = async (deps: AdviceDeps, hint: string | null): Promise<string | null> => {
-  if (!canAskDiagnosis(deps)) return hint
+  // A rebuild has also read the unused volumes, the deployment and the backup, which this survey lacks.
+  if (!canAskDiagnosis(deps) || (deps.scenario.restoresData === true && namesRepair(hint))) return hint
   // Like `kdr diagnose`, it builds on no earlier survey.
   const now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal).catch(() => null)
   if (now === null) return hint ?? kdr('diagnose')

@@ -118,9 +118,7 @@ describe.each(MODES)('complete loss in %s', (mode) => {
           /every broker disk is lost, but the metadata .* is still on (zk1, zk2, zk3|ctl1, ctl2, ctl3)$/,
         ),
         hint: expect.stringMatching(
-          quorum === 'is stopped'
-            ? /^kdr recover (zookeeper|quorum) /
-            : /^stop (zk1, zk2, zk3|ctl1, ctl2, ctl3), move their data aside, .* run kdr recover complete-loss again$/,
+          /^stop (zk1, zk2, zk3|ctl1, ctl2, ctl3), move their data aside, .* run kdr recover complete-loss again$/,
         ),
       })
       getDisasters(simulation).loseEverything()

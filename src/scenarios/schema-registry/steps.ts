@@ -39,7 +39,7 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
     title: 'Write the records of the manifest into the topic',
     guards: [registryDependencyGuard()],
     expect: (now) => withSchemasRestored(now, from),
-    load: (world) => loadManifestRecords(world, from),
+    load: (world) => loadManifestRecords(world, from, loss),
   })
   const listExpected = () => subtractSchemas(from.value().expected, replay.clashes.valueOrNull()?.withheld ?? [])
   const { thresholds, stability } = options

@@ -2,6 +2,7 @@
 
 import { onCode } from '../../errors.ts'
 import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { joinSchemaRecords } from '../../model/schemas/merge.ts'
 import { readSchemaRecords, TOPIC_DENIED_CODE } from '../../survey/read-schemas.ts'
@@ -38,10 +39,12 @@ export const moveSchemas = (move: PairMove, read: SourceSettingsReader) => {
       return saved && (await readSchemaRecords(world, topic, signal).catch(onCode(null, TOPIC_DENIED_CODE))) && saved
     },
   })
+  // The copy has compared the texts. The source may no longer answer, as when a move is cancelled.
   const check = checkRestoredSchemas(
-    async (world, signal) => {
-      const hasRegistry = listTopicsOf(await surveyPair(world)).has(topic)
-      return (await load(world, signal)) ?? (hasRegistry ? { topic, records: [] } : null)
+    async (world) => {
+      const now = await surveyPair(world)
+      const hasRegistry = listTopicsOf(now).has(topic) || listMovedTopics(now).includes(move.source.schemasTopic)
+      return hasRegistry || getRegistryView(now) !== null ? { topic, records: [] } : null
     },
     () => null,
   )

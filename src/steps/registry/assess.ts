@@ -11,6 +11,7 @@ import {
   decide,
   type RunbookPart,
   type StepResolution,
+  UndecidedError,
 } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listLostUses } from '../../judgement/schema-ids.ts'
@@ -91,14 +92,15 @@ export const reloadSchemaManifest = async (world: ReadWorld, file: SchemaManifes
   return manifest
 }
 
-/** Without a manifest there are no records, but kdr still reserves the ids in use. */
-export const loadManifestRecords = async (world: ReadWorld, { manifest }: RegistryDecision) => {
-  const view = getRegistryView(await world.survey(['members', 'registry']))
-  if (view === null) throw new Error('the registry could not be read')
-  return {
-    topic: view.topic,
-    records: manifest === null ? [] : listManifestRecords(await reloadSchemaManifest(world, manifest)),
-  }
+/** Without a manifest there are no records, but kdr still reserves the ids in use. Throws `UndecidedError`. */
+export const loadManifestRecords = async (
+  world: ReadWorld,
+  { manifest }: RegistryDecision,
+  loss: Decision<SchemaLoss>,
+) => {
+  const topic = loss.value().topic ?? getRegistryView(await world.survey())?.topic
+  if (topic === undefined) throw new UndecidedError('check-registry')
+  return { topic, records: manifest === null ? [] : listManifestRecords(await reloadSchemaManifest(world, manifest)) }
 }
 
 /** The survey as it will be when the topic has the schemas of the manifest, and the instances have read them. */
@@ -258,6 +260,8 @@ export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<S
 
 export interface SchemaLoss {
   readonly how: 'none' | 'replay' | 'import'
+  /** null in the journal of an older kdr. */
+  readonly topic: string | null
   readonly lost: number
   readonly because: string
 }
@@ -277,7 +281,9 @@ const resolveSchemaLoss = async (
   if (!view.stored.known) return { unknown: `the schemas in ${view.topic} could not be read: ${view.stored.why}` }
   const { keys, modes, isDenied } = view.stored.value
   const missing = subtractSchemas(expected, keys)
-  const toLoss = (how: SchemaLoss['how'], because: string) => ({ target: { how, lost: missing.length, because } })
+  const toLoss = (how: SchemaLoss['how'], because: string) => ({
+    target: { how, topic: view.topic, lost: missing.length, because },
+  })
   const complete = `${view.topic} has all ${expected.length} expected schemas`
   const isImporting = modes[GLOBAL_SUBJECT] === 'IMPORT' || isLeftInImportMode(view)
   const mayAppend = !isDenied && (await mayUseTopic(world, view.topic))
@@ -312,6 +318,7 @@ export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss
     why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
     aspects: ['members', 'registry', 'schemas'],
     budget: { expected: seconds(3), deadline: minutes(3) },
+    migrate: (journalled) => ({ topic: null, ...journalled }),
     resolve: (world) => resolveSchemaLoss(world, incident),
     summary: ({ because }) => because,
   })

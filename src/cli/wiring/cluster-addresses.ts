@@ -80,7 +80,7 @@ export const cacheFirstNodeList = (
 }
 
 /** Whether any of these addresses serves this client. Waits for no other one then, and closes the client. */
-export const acceptsLogin = (
+export const acceptsLogin = async (
   kafka: Pick<KafkaReader, 'ping' | 'close'>,
   addresses: readonly string[],
   signal: AbortSignal,
@@ -91,10 +91,8 @@ export const acceptsLogin = (
     if (ping?.answer !== 'ready' || ping.loginRefused) throw new Error(ping?.detail)
     return true
   }
-  return Promise.any(addresses.map(requireAnswer))
-    .catch(() => false)
-    .finally(() => {
-      decided.abort()
-      return kafka.close()
-    })
+  const hasAnswered = await Promise.any(addresses.map(requireAnswer)).catch(() => false)
+  decided.abort()
+  await kafka.close()
+  return hasAnswered
 }

@@ -61,7 +61,9 @@ describe.each(RUNBOOK_CASES)('$id', ({ id, open }) => {
     let last = await live(incident, undefined, isLast)
     let writes = 0
     while (last.result === null) {
-      if (mayClientsReturn(last.lines) && (await incident.runClients())) writes += 1
+      // A group that reads before it has its offsets rightly makes a restore incomplete.
+      const withConsumer = !killed.has('load-data') || killed.has('commit-groups')
+      if (mayClientsReturn(last.lines) && (await incident.runClients(withConsumer))) writes += 1
       last = await live(incident, last.run, isLast)
     }
     expect(writes).toBeGreaterThan(0)

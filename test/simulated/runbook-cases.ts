@@ -19,7 +19,7 @@ export interface Incident {
   /** For a new process of kdr. It is killed right after the first event for which `isLast` holds. */
   boot(isLast?: (event: RunEvent) => boolean): Promise<RunDeps<unknown>>
   /** A producer writes and a consumer commits, if the cluster lets them. false: it did not. */
-  runClients(): Promise<boolean>
+  runClients(withConsumer?: boolean): Promise<boolean>
 }
 
 const toKillable = <Options>(deps: RunDeps<Options>, kill: () => void, isLast?: (event: RunEvent) => boolean) =>
@@ -34,9 +34,10 @@ const toKillable = <Options>(deps: RunDeps<Options>, kill: () => void, isLast?: 
     },
   }) as RunDeps<unknown>
 
-const writeAndCommit = async ({ write, ports }: Simulation): Promise<boolean> => {
+const writeAndCommit = async ({ write, ports }: Simulation, withConsumer = true): Promise<boolean> => {
   const at = { topic: 'orders', partition: 0 }
   await write.kafka.append(at, [{ key: Buffer.from('late'), value: Buffer.from('late') }], signal)
+  if (!withConsumer) return true
   const [end] = await ports.kafka.offsets({ kind: 'high-watermark' }, [at], signal)
   if (end?.offset.known !== true) return false
   await write.restore.commitOffsets(
@@ -59,7 +60,7 @@ const onOneCluster = <Options>(
       simulation = simulation.reboot()
       return toKillable((await compose(simulation)).deps, simulation.kill, isLast)
     },
-    runClients: () => writeAndCommit(simulation.beside()).catch(() => false),
+    runClients: (withConsumer) => writeAndCommit(simulation.beside(), withConsumer).catch(() => false),
   }
 }
 

@@ -84,10 +84,11 @@ export const describeBucketContract = (name: string, service: BucketService): vo
       async function* overtaken() {
         // More parts than may be in transfer, so the upload has begun.
         yield* makeRecycledSource(65 * MIB, MIB)
-        await open().put('a', toSource('first'), signal)
+        // In parts, too: Azurite takes uncommitted blocks for a blob when it gets a single request.
+        await open().put('a', toSource('first', Buffer.alloc(16 * MIB)), signal)
       }
       expect(await captureErrorCode(open().put('a', overtaken(), signal))).toBe('object-exists')
-      expect(String(await readObject(store, 'a'))).toBe('first')
+      expect(String(await readObject(store, 'a', { start: 0, end: 5 }))).toBe('first')
     })
 
     it('finds its own object and its own lock after a lost answer', async () => {

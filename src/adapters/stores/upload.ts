@@ -154,9 +154,6 @@ export const uploadObject = async (
     // A part that arrives after the end of its upload would stay and cost money.
     await memory.drain()
     await upload?.then(({ abandon }) => abandon(AbortSignal.timeout(CLEANUP_TIMEOUT_MS))).catch(() => {})
-    // Azure may refuse a part because another writer has stored the object meanwhile.
-    if (upload !== null && hasCode(error, 'store-failed'))
-      await requireAbsent(target).catch(onCode(null, 'store-failed', 'store-unreachable'))
     throw error
   }
 }

@@ -77,7 +77,7 @@ describe('the interactive flow at a terminal', () => {
   it('y goes on; Ctrl-C in the wait says how to resume: exit 6; resumed, it recovers', async () => {
     const { code, screen } = await typing(recover, [
       [QUESTION, 'y\r'],
-      [/Start the failed broker.*: kafka2 /, '\u0003'],
+      [/waiting for kafka2 to register|kafka2 (runs|is recovering)/, '\u0003'],
     ])
     expectExit({ code, screen }, 6)
     expect(screen).toContain('kdr runs resume')

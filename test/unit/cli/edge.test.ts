@@ -287,7 +287,10 @@ it.each(ALL_SCENARIOS)('prints the offline page of $id without a cluster', async
 
 describe('flags of one scenario', () => {
   it.each([
-    ['recover single-broker --backup latest', '--backup applies to complete-loss, topic, offsets only'],
+    [
+      'recover single-broker --backup latest',
+      '--backup applies to schema-registry, complete-loss, topic, offsets only',
+    ],
     ['recover multi-broker --gone 3,kafka-1', '--gone kafka-1 is not a broker id'],
     ['recover complete-loss --broker 1', '--broker applies to single-broker, disk-full only'],
     ['recover complete-loss --gone ,', 'Write broker ids'],

@@ -110,7 +110,7 @@ describe('list', () => {
     expect(code).toBe(0)
     expect(out).not.toContain(UNFINISHED)
     expect(err.replace(/\s+/g, ' ')).toContain(
-      `not finished: ${files.join(', ')}; these backups are still running or were interrupted; kdr backup prune deletes those older than a day`,
+      `not finished: ${files.join(', ')}; these backups are still running or were interrupted; kdr backup prune --store ${folder} deletes those older than a day`,
     )
     expect((await json('list', '--store', folder)).document).toMatchObject({
       backups: [{ name: FULL }, { name: INCREMENTAL }],
@@ -123,7 +123,7 @@ describe('list', () => {
     const { out, err } = await kdr(['backup', 'list', '--store', folder])
     expect(out).not.toContain(INCREMENTAL)
     expect(err.replace(/\s+/g, ' ')).toContain(
-      `their backup manifests are missing: ${INCREMENTAL}.tar.gz; the archives are complete: kdr backup verify NAME --relist writes each manifest again`,
+      `their backup manifests are missing: ${INCREMENTAL}.tar.gz; the archives are complete: kdr backup verify NAME --relist --store ${folder} writes each manifest again`,
     )
     expect((await json('list', '--store', folder)).document).toMatchObject({
       unfinished: [{ name: `${INCREMENTAL}.tar.gz`, state: 'whole' }],

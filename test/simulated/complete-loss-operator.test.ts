@@ -82,8 +82,9 @@ it.each([
 )
 
 it.each([
-  [[], { outcome: 'refused', hint: expect.stringContaining('scale it') }],
-  [['OWNER'], { outcome: 'recovered' }],
+  // The run has recorded the accepted loss, so it can be resumed.
+  [[], { outcome: 'stopped', hint: expect.stringContaining('scale it'), hasActed: false }],
+  [['OWNER'], { outcome: 'recovered', hasActed: true }],
 ] as const)('with a Connect that only the operator scales, and forced guards %j', async (force, expected) => {
   const setup = await openLostCluster(CLUSTER)
   const reader = setup.simulation.ports.platform.rebuild as RebuildReader
@@ -95,6 +96,7 @@ it.each([
     { ...connect, role: 'application', owner, isUnscalable: true },
   ]
   const { deps } = composeRebuild(setup, { applications: [] })
+  const before = listEffects(setup).length
   const { outcome, hint, why } = await executeRun({ ...deps, force })
-  expect({ outcome, hint }, why).toMatchObject(expected)
+  expect({ outcome, hint, hasActed: listEffects(setup).length > before }, why).toMatchObject(expected)
 })

@@ -340,6 +340,7 @@ export const openKubernetes = (settings: KubernetesSettings): PlatformReader & P
   const listener = openListenerSource(
     client,
     settings.connection ?? { bootstrap: [], tls: null, sasl: null },
+    (signal): Promise<unknown> => reader.members(signal),
     settings.listeners,
   )
   const rebuild = openKubeRebuild({ client, selectors: parseRoleSelectors(settings.selectors) }, inspector)

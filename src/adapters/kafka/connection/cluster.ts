@@ -244,7 +244,7 @@ export class ClusterClient {
       for (const { brokers } of responses) for (const endpoint of brokers) this.#advertised.add(endpoint)
       return responses.map(({ value }) => value)
     }
-    if (declared) await listener?.refresh(signal)
+    if (declared || this.endpoints().length === 0) await listener?.refresh(signal)
     if (listener?.current() !== declared) return this.#mapMetadata(topics, map, signal)
     throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal), declared?.problem)
   }

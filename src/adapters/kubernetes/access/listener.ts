@@ -70,12 +70,14 @@ const choosePort = (node: ClusterNode, roster: readonly ExpectedPod[], choice: L
 export const openListenerSource = (
   client: KubeClient,
   request: ListenerRequest,
+  listNodes: (signal: AbortSignal) => Promise<unknown>,
   choice = createListenerChoice(),
 ): KubeListenerSource => {
   const closed = new AbortController()
   let listener: KubeListener | null = null
   let roster: readonly ExpectedPod[] | null = null
   let nodeAddresses: readonly string[] = []
+  let hasListed = false
   let reading = { done: Promise.resolve(), until: 0 }
   const read = async (listed: readonly ExpectedPod[]): Promise<void> => {
     const signal = AbortSignal.any([closed.signal, AbortSignal.timeout(READ_TIMEOUT_MS)])
@@ -98,11 +100,25 @@ export const openListenerSource = (
     return raceAbort(reading.done, signal)
   }
   const isIncomplete = (): boolean => listener?.port == null || listener.problem !== null
+  // The first listing may have failed, and kdr protect runs for months.
+  let isListing = false
+  const listNodesAgain = (): void => {
+    isListing = true
+    void listNodes(AbortSignal.any([closed.signal, AbortSignal.timeout(READ_TIMEOUT_MS)]))
+      .catch(() => null)
+      .finally(() => {
+        isListing = false
+      })
+  }
   return {
     current: () => listener,
-    refresh,
+    refresh: (signal) => {
+      if (!hasListed && !isListing) listNodesAgain()
+      return refresh(signal)
+    },
     listAddresses: () => {
-      if (listener === null || request.bootstrap.length > 0) return []
+      if (request.bootstrap.length > 0) return []
+      if (listener === null) return nodeAddresses
       return nodeAddresses.length === 0 || listener.isExternal
         ? [...nodeAddresses, ...listener.services]
         : nodeAddresses
@@ -123,6 +139,7 @@ export const openListenerSource = (
         return listener === null && node.roles.includes('broker') ? choosePort(node, listed.roster, choice) : node
       })
       nodeAddresses = members.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses.slice(0, 1) : []))
+      hasListed = true
       return members
     },
     close: () => closed.abort(),

@@ -317,6 +317,31 @@ it('asks for nothing more where neither runs the brokers', async () => {
   expect(requested.join()).not.toMatch(/secrets|kafkas|configmaps/)
 })
 
+it('finds the brokers although the first listing has failed', async () => {
+  objects = { pods: [{ metadata: { name: 'late', labels: { app: 'kafka' } }, spec: { containers: [{ name: 'k' }] } }] }
+  const kubeconfig = join(folder, 'config')
+  const { members, listener } = openKubernetes({
+    cluster: 'a',
+    namespace: 'kafka',
+    kubeconfig,
+    context: null,
+    env: {},
+    selectors: {},
+  })
+  await expect(members(AbortSignal.abort())).rejects.toThrow()
+  const dial = () => new PassThrough().destroy(new Error('down'))
+  const kafka = openKafka({
+    bootstrap: [],
+    clientId: 'kdr',
+    tls: null,
+    sasl: null,
+    requestTimeout: 5000,
+    dial,
+    listener,
+  })
+  await vi.waitFor(() => expect(kafka.metadata(soon())).rejects.toThrow('late:9092'), { timeout: 5000 })
+})
+
 it('gives a tool its login as a file and the rest as its input, and deletes the file', () => {
   const temporary = mkdtempSync(join(folder, 'tmp-'))
   const script = `tool() { cat "$2"; echo "$3"; cat; }; ${buildLoginScript('tool', '--command-config', true)}`

@@ -7,7 +7,7 @@ import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { forEach, inspect, type RunbookPart, type Step } from '../../src/engine/step.ts'
+import { forEach, inspect, perform, type RunbookPart, type Step } from '../../src/engine/step.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { computeAchievedObjectives } from '../../src/judgement/run-statistics.ts'
 import type { PageMessage } from '../../src/model/escalation.ts'
@@ -60,6 +60,20 @@ const lacking = () => [shortfall('records-lost', 'no backup has them', { records
 const withTinyRto: Cause = ({ scenario }) => ({
   scenario: { ...scenario, objectives: { ...scenario.objectives, rto: 1 } },
 })
+/** The first changes of some runbooks are optional: a No to those does not end the run. */
+const decline: Cause = (deps) => {
+  const change = perform<null>({
+    ...{ id: 'added', title: 'Added', why: '', effect: 'change', guards: [], budget: { expected: 1, deadline: 1000 } },
+    resolve: async () => ({ target: null }),
+    preview: () => 'change something',
+    act: fail,
+    summary: fail,
+  })
+  return {
+    ...insert(1, change)(deps),
+    approver: { ask: async () => ({ approved: false, by: 'operator', answer: 'n' }) },
+  }
+}
 const NO_GRANTS = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, '')
 
 /** `word`: what own steps and pagers get. `headline`: of the screen. `summary`: of the report. */
@@ -79,14 +93,7 @@ const ENDINGS: readonly Ending[] = [
     insert(LAST, makeStep({ loss: unread, lossWindow: unread })),
   ],
   ['own step fails', 6, 'recovered', /^RECOVERED/, /step of your own is not done/, () => ({})],
-  [
-    'declined',
-    3,
-    'declined',
-    /^DECLINED/,
-    /^Declined/,
-    () => ({ approver: { ask: async () => ({ approved: false, by: 'operator', answer: 'n' }) } }),
-  ],
+  ['declined', 3, 'declined', /^DECLINED/, /^Declined/, decline],
   ['no grant', 4, 'refused', /^APPROVAL MISSING/, /^Refused/, () => ({ approver: NO_GRANTS })],
   ['refused', 5, 'refused', /^REFUSED/, /^Refused/, insert(0, makeStep({ resolve: async () => ({ blocked: 'no' }) }))],
   [

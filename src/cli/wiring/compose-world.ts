@@ -211,7 +211,7 @@ export const composeWorld = async (
     options,
     globals: { timeout: timeoutFlag },
   }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal' | 'options'>,
-  getSurveyTimeout = () => getDefaultSurveyTimeout(chosen.settings.platform.kind),
+  getSurveyTimeout = (usual: Millis) => usual,
 ): Promise<World> => {
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
   const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
@@ -227,7 +227,10 @@ export const composeWorld = async (
     commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
   })
   const clock = systemClock
-  const [began, surveyTimeout] = [clock.monotonic(), timeoutFlag ?? getSurveyTimeout()]
+  const [began, surveyTimeout] = [
+    clock.monotonic(),
+    timeoutFlag ?? getSurveyTimeout(getDefaultSurveyTimeout(settings.platform.kind)),
+  ]
   const lookupTime = surveyTimeout * ADDRESS_LOOKUP_TIME.most
   const lookUpAddresses = () =>
     resolveClusterAddresses({ ...chosen, deployment }, first, lookupTime, interruption.signal)

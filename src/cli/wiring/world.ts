@@ -65,7 +65,7 @@ export const openLocalFileReader = async () => (await import('../../adapters/sys
 export const openWorld = async (
   invocation: Invocation,
   access: 'read' | 'write',
-  getSurveyTimeout?: () => Millis,
+  getSurveyTimeout?: (usual: Millis) => Millis,
 ): Promise<World> => {
   const chosen = await resolveChosenCluster(invocation, access)
   return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, getSurveyTimeout)
@@ -76,7 +76,7 @@ export const withWorld = async <T>(
   invocation: Invocation,
   access: 'read' | 'write',
   use: (world: World) => Promise<T>,
-  getSurveyTimeout?: () => Millis,
+  getSurveyTimeout?: (usual: Millis) => Millis,
 ): Promise<T> => {
   const world = await openWorld(invocation, access, getSurveyTimeout)
   return use(world).finally(() => world.close())

@@ -116,13 +116,15 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
 
 /**
  * kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is
- * slow on a busy machine.
+ * slow on a busy machine. A platform that is reached through tunnels keeps its longer time.
  */
 const RESPONSE_BUDGET_MS: Millis = seconds(9)
 const MAX_SURVEY_TIMEOUT_MS: Millis = seconds(8)
 const MIN_SURVEY_TIMEOUT_MS: Millis = seconds(5)
-const computeSurveyTimeout = (): Millis =>
-  Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
+const computeSurveyTimeout = (usual: Millis): Millis =>
+  usual > MAX_SURVEY_TIMEOUT_MS
+    ? usual
+    : Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
 const WATCH_INTERVAL_MS: Millis = seconds(5)
 
 /** `slow`: the store has not sent its runs in time either. */

@@ -63,13 +63,15 @@ const CI = [
       'real/(manual|installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),
   },
+  // Its many containers would starve the Kubernetes lane.
+  { name: 'runbook', minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
 ]
 
 /** Two lanes beside each other: one real recovery on every platform, and every image and manifest. */
 const CI_LANES = [
   [
     { name: 'pages', minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
-    { name: 'docker', minutes: 5, workers: 1, ...DOCKER, files: take('docker/recovery', 'deployments/runbook') },
+    { name: 'docker', minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
     { name: 'hosts', minutes: 6, workers: 1, ...HOSTS, files: take('hosts/*') },
     {
       name: 'contract',

@@ -63,16 +63,16 @@ const CI = [
       'real/(manual|installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),
   },
-  // Its many containers would starve the Kubernetes lane.
+  // Beside the Kubernetes lane, these two would starve it and time out themselves.
+  { name: 'hosts', minutes: 6, workers: 1, ...HOSTS, files: take('hosts/*') },
   { name: 'runbook', minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
 ]
 
-/** Two lanes beside each other: one real recovery on every platform, and every image and manifest. */
+/** Two lanes beside each other: a real recovery on Docker and Kubernetes, and every image and manifest. */
 const CI_LANES = [
   [
     { name: 'pages', minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
     { name: 'docker', minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
-    { name: 'hosts', minutes: 6, workers: 1, ...HOSTS, files: take('hosts/*') },
     {
       name: 'contract',
       minutes: 2,

@@ -23,7 +23,8 @@ const heldBy = async (work: () => Promise<unknown>): Promise<number> => {
   collect()
   const held = process.memoryUsage().heapUsed - before
   expect(result).toBeTruthy()
-  return held
+  // The heap shrinks when the collector frees something of an earlier test; that must not lower the limit.
+  return Math.max(0, held)
 }
 
 it('a manifest of 1 TB takes as little heap as one of 0.1 TB', { timeout: 300_000 }, async () => {

@@ -244,6 +244,6 @@ describe('over TLS', () => {
     const at = await serving((_, response) => response.end('[]'))
     expect(
       (await failure(get(at.replace('http:', 'https:'), { auth: { username: 'kdr', password: 'secret' } }))).code,
-    ).toMatch(/^it-(failed|unreachable)$/)
+    ).toMatch(/^service-(failed|unreachable)$/)
   })
 })

@@ -3,6 +3,7 @@
 import { execFile } from 'node:child_process'
 import { appendFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { promisify } from 'node:util'
+import { Kafka, logLevel } from 'kafkajs'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { DAMAGE_TIMEOUT_MS, listMovedFiles } from '../lab/damaged-files.suite.ts'
@@ -37,10 +38,9 @@ describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
   const getLab = useLab(() => openProcessTestLab('tiered', '4', ['--empty']))
   const inFolder = (topic: string, file = '') => getLab().nodePath('kafka3', 'data', `${topic}-0`, file)
   const findEpochs = (topic: string) => inFolder(topic, 'leader-epoch-checkpoint')
-  const runKcat = async (script: string, topic: string) => {
-    const [broker] = (await getLab().clients.kafka.metadata(newDeadline())).brokers
-    return (await run('sh', ['-c', script, 'sh', '-b', `${broker?.endpoint}`, '-t', topic])).stdout
-  }
+  const findBroker = async () => `${(await getLab().clients.kafka.metadata(newDeadline())).brokers[0]?.endpoint}`
+  const runKcat = async (script: string, topic: string) =>
+    (await run('sh', ['-c', script, 'sh', '-b', await findBroker(), '-t', topic])).stdout
   const countRecords = async (topic: string) =>
     Number(await runKcat(`timeout 180 kcat -C "$@" -o beginning -e -q -f '%o\\n' | wc -l`, topic))
   const fill = async (topic: string) => {
@@ -55,7 +55,10 @@ describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
     await waitForFullIsr(getLab())
   }
   const createWithTwoEpochs = async (topic: string, replicas: readonly number[]) => {
-    await getLab().clients.kafka.createTopic(topic, [replicas], TIERED, newDeadline())
+    const admin = new Kafka({ brokers: [await findBroker()], logLevel: logLevel.NOTHING }).admin()
+    const configEntries = Object.entries(TIERED).map(([name, value]) => ({ name, value }))
+    const topics = [{ topic, replicaAssignment: [{ partition: 0, replicas: [...replicas] }], configEntries }]
+    await admin.createTopics({ topics, waitForLeaders: false }).finally(() => admin.disconnect())
     await fill(topic)
     await restart(3)
     await fill(topic)

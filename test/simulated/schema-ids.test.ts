@@ -219,7 +219,9 @@ describe('with backups', () => {
     const target = openSimulation({ registries: 2, seed: 9 })
     await produce(target, 'mails', 1)
     const { deps } = composeRestore(target, store, { name: await backUp(source, store), ...options })
-    expect(summarize(await executeRun(deps))).toMatchObject(expected)
+    // An unattended run plans twice.
+    const approver = { ...deps.approver, missingFlags: () => [] }
+    expect(summarize(await executeRun({ ...deps, approver }))).toMatchObject(expected)
     expect(await readSchema(target, 13)).toBe(name === 'everything' ? toAvro('payments') : undefined)
     expect(await readSchema(target, 1)).toBe(toAvro('mails'))
   })

@@ -78,7 +78,8 @@ export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptio
 }
 
 /**
- * Tracks which topics a survey must read for a restore: those of its plan, or before that, those of the opened backup.
+ * Tracks which topics a survey must read for a restore: those of the opened backup, or else those of its plan.
+ * The plan must not narrow them: after the rehearsal, the run plans again and needs the topics that were left out.
  * null as long as neither is known. An archive of the old script may have more topics than its manifest lists.
  */
 export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext['open']) => {
@@ -93,7 +94,7 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
       return chain
     },
     topics: (plan: RestorePlan | null): readonly string[] | null =>
-      plan === null ? topicNames : [...indexTopicPlans(plan).keys()],
+      topicNames ?? (plan && [...indexTopicPlans(plan).keys()]),
   }
 }
 

@@ -1,4 +1,5 @@
 // The result of a drill: the fault, the diagnosis, the outcome of the recovery, and the losses in the ledger.
+
 import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
 import { compact } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
@@ -7,6 +8,7 @@ import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../model/evidence.ts'
 import { listKnownValues } from '../model/known.ts'
 import { type Diagnosis, findBrokerById, type Survey, type Verdict } from '../model/survey.ts'
+import { nameOutcome } from '../model/verdict.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import type { Fault } from '../ports/faults.ts'
 import { formatInstant, type Instant, parseInstant } from '../units.ts'
@@ -122,7 +124,8 @@ export const buildDrillReport = <Options>(
     !right &&
       `diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ` +
         `${broken.join(', ')}: ${got.because}`,
-    run.outcome !== expectedOutcome && `the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`,
+    nameOutcome(run) !== expectedOutcome &&
+      `the outcome is ${nameOutcome(run)} instead of ${expectedOutcome}: ${run.why}`,
     ...listLossProblems(score, accepted),
     ...findings,
     records === null && 'no record was acknowledged: the ledger proves nothing',

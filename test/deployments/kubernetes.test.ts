@@ -12,10 +12,14 @@ testDeployment(buildChartRow('bitnami-combined', { controllers: 3, brokers: 0 })
 testDeployment(buildChartRow('bitnami-dedicated', { controllers: 3, brokers: 3 }))
 testDeployment(RUNBOOK)
 
-it('two releases in a namespace are two clusters', { timeout: minutes(15) }, async ({ onTestFinished }) => {
+it('names the login, and tells two releases apart', { timeout: minutes(15) }, async ({ onTestFinished }) => {
   const size = { controllers: 1, brokers: 0 }
   const running = await buildChartRow('', size).start()
   onTestFinished(running.remove)
+  const { out, err } = await runKdr(running, ['diagnose', '--namespace', running.namespace])
+  const next = /^next: +kdr (diagnose .*--kafka-user .*)$/im.exec(`${out}\n${err}`)?.[1]
+  expect(next, out + err).toBeDefined()
+  expect(expectExit(await runKdr(running, `${next}`.split(' ')), 0).out).toMatch(/^Verdict: +healthy$/m)
   running.create(renderChart({ ...size, release: 'billing', namespace: running.namespace }))
   await running.waitForBrokers(['billing-controller-0'])
   const diagnose = (...flags: readonly string[]) => runKdr(running, ['diagnose', ...running.flags, ...flags])

@@ -3,6 +3,7 @@
 import { compact, unique } from '../../../collections.ts'
 import { usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { kdr } from '../../../model/kdr-command.ts'
 import type { DeclaredListener } from '../../../ports/platform.ts'
 import type { KubeClient } from '../client.ts'
 import { nullIfNotFound } from '../objects.ts'
@@ -21,11 +22,16 @@ export const readSecretData = async (
   return secret && Object.fromEntries(Object.entries(secret.data ?? {}).map(decode))
 }
 
-/** `subject`: what needs the login. */
+const adviseUser = (names: readonly string[]): string =>
+  names.length === 1
+    ? kdr('diagnose', '--kafka-user', ...names)
+    : `add --kafka-user NAME, or set kafka.user; ${formatUsers(names)}`
+
+/** `subject`: what needs the login. kdr reads no user's password unasked, even if there is only one. */
 export const noKafkaUserError = (subject: string, candidates: readonly string[], otherwise: string) =>
   usageError(
     `${subject} needs a login, and no user is named`,
-    candidates.length === 0 ? otherwise : `add --kafka-user NAME, or set kafka.user; ${formatUsers(candidates)}`,
+    candidates.length === 0 ? otherwise : adviseUser(candidates),
     'no-kafka-user',
   )
 

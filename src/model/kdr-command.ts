@@ -3,6 +3,7 @@
 // cluster. The command line sets the selection. It changes only how advice is spelt, never what is advised.
 import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { shellQuote } from './escaping.ts'
+import { isUnknownBecause, type Known } from './known.ts'
 
 /**
  * `cluster`: all flags that name a cluster. `name`: only `--cluster`. `argument`: neither, if the command has an
@@ -155,6 +156,10 @@ export const adviseLongerTimeout = (): string => {
   const longer = [seconds(30), minutes(2)].find((each) => each > (selection?.timeout ?? 0))
   return longer === undefined ? kdr('doctor') : kdr('diagnose', '--timeout', formatTimeout(longer))
 }
+
+/** For a value that a step needs and kdr could not read. */
+export const adviseOnUnknown = (unread: Known<unknown> & { readonly known: false }): string =>
+  unread.hint ?? (isUnknownBecause(unread, 'timeout') ? adviseLongerTimeout() : kdr('doctor'))
 
 /** For a text that speaks of a command and does not advise it. */
 export const nameCommand = (path: CommandPath): string => `kdr ${path}`

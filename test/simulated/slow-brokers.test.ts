@@ -1,6 +1,7 @@
 // A broker that stands still for a few seconds is not dead.
 import { expect, it } from 'vitest'
-import { unknown } from '../../src/model/known.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { unknown, unknownBecause } from '../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -8,7 +9,7 @@ import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { projectNode } from '../../src/survey/projection.ts'
 import { withWaitForSlowBrokers } from '../../src/survey/slow-brokers.ts'
 import { type Millis, seconds } from '../../src/units.ts'
-import { openSimulation } from './harness.ts'
+import { composeRun, openSimulation } from './harness.ts'
 import { signal } from './restore-setup.ts'
 
 const TIMEOUT_MS = seconds(8)
@@ -59,4 +60,11 @@ it('waits once for a broker that stays silent, and advises a longer timeout', as
       instead: 'kdr diagnose --timeout 30s',
     },
   )
+})
+
+it('advises a longer timeout after a run that could not read the platform in time', async () => {
+  const { deps } = composeRun(openSimulation())
+  const members = unknownBecause('timeout', 'no answer', 'test')
+  const observe: typeof deps.observe = async (...asked) => ({ ...(await deps.observe(...asked)), members })
+  expect(await executeRun({ ...deps, observe })).toMatchObject({ exit: 'unknown', hint: 'kdr diagnose --timeout 30s' })
 })

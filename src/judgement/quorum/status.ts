@@ -5,7 +5,7 @@ import { adviseDoctor } from '../../engine/approval.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown } from '../../model/kdr-command.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, listStrandedVolumes, type NodeState } from '../../model/node.ts'
 import {
@@ -356,7 +356,7 @@ const explainNoBrokenNode = (now: Survey, quorum: QuorumStatus): StepResolution<
  */
 export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution<QuorumFailure> => {
   const status = getQuorumStatus(now)
-  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: kdr('doctor') }
+  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: adviseOnUnknown(status) }
   const quorum = status.value
   const view = valueOr(now.coordination, null)
   if (view?.kind === 'zookeeper' && isKnownTrue(view.migrating))

@@ -13,7 +13,7 @@ import {
   listDeadCleaners,
   listUncleanableReplicas,
 } from '../../judgement/plans/stalled-replicas.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown } from '../../model/kdr-command.ts'
 import { listSurveyedBrokerIds, type OpenTransaction, type Survey } from '../../model/survey.ts'
 import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
 import { plural } from '../../units.ts'
@@ -34,7 +34,7 @@ export const resolveStuckPartitions = (now: Survey): StepResolution<StuckPartiti
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
   for (const part of [now.members, now.brokers, now.partitions, now.lagging])
-    if (!part.known) return { unknown: `the cluster could not be read: ${part.why}`, hint: kdr('doctor') }
+    if (!part.known) return { unknown: `the cluster could not be read: ${part.why}`, hint: adviseOnUnknown(part) }
   const [hanging, lagging] = [listProvenHanging(now), explainLaggingReplicas(now)]
   const findings = [
     ...lagging.filter(({ isProven }) => isProven),
@@ -49,7 +49,10 @@ export const resolveStuckPartitions = (now: Survey): StepResolution<StuckPartiti
   if (because !== '')
     return { target: { brokers: listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)), because } }
   if (!now.transactions.known)
-    return { unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`, hint: kdr('doctor') }
+    return {
+      unknown: `kdr cannot tell whether a transaction hangs: ${now.transactions.why}`,
+      hint: adviseOnUnknown(now.transactions),
+    }
   const [unclear] = listHangingTransactions(now)
   if (unclear !== undefined) return describeUnclear(unclear)
   return {

@@ -8,7 +8,7 @@ import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/st
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { findUnreadWorkload } from '../../judgement/survey-views.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import {
@@ -58,10 +58,12 @@ export const resolveFailedBroker = (
   diagnosis: Diagnosis,
   { broker: requested, serving }: FailedBrokerCriteria,
 ): StepResolution<FailedBroker> => {
-  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: kdr('doctor') }
+  if (!now.members.known)
+    return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
+  if (!now.brokers.known)
+    return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const ids = now.brokers.value.map((broker) => broker.id)
   if (requested !== null && !ids.includes(requested))
     return { blocked: `there is no broker ${requested}: the brokers are ${ids.join(', ')}` }
@@ -117,7 +119,7 @@ export const explainIdlessNodes = (now: Survey): StepResolution<never> | null =>
  */
 export const findCoordinationProblem = (now: Survey): StepResolution<never> | null => {
   if (!now.coordination.known)
-    return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: kdr('doctor') }
+    return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: adviseOnUnknown(now.coordination) }
   const { value: view } = now.coordination
   if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
     return {

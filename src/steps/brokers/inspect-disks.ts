@@ -7,7 +7,7 @@ import { errorMessage, hasCode } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { checkDiskBeforeStart } from '../../judgement/guards/partitions.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown } from '../../model/kdr-command.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
 import {
   findBrokerNode,
@@ -172,7 +172,7 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
     resolve: async (world) => {
       const now = await (single === undefined ? surveyUntilDiagnosed(world) : world.survey())
       if (!now.members.known)
-        return { unknown: `the platform could not be read: ${now.members.why}`, hint: kdr('doctor') }
+        return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
       const { verdict } = world.diagnose(now)
       if (single === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
         return { nothing: `kdr starts no broker here while the diagnosis is ${nameVerdict(verdict, now)}` }

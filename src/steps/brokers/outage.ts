@@ -6,7 +6,7 @@ import type { Decision, StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
 import {
   type Diagnosis,
   listPartitionRows,
@@ -37,7 +37,8 @@ export interface BrokerOutage {
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
 const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<BrokersByFate> => {
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
+  if (!now.brokers.known)
+    return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const ids = now.brokers.value.map(({ id }) => id)
   const nonexistent = gone.filter((id) => !ids.includes(id))
   if (nonexistent.length > 0)
@@ -75,7 +76,8 @@ export const resolveBrokerOutage = (
   diagnosis: Diagnosis,
   gone: readonly number[],
 ): StepResolution<BrokerOutage> => {
-  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: kdr('doctor') }
+  if (!now.members.known)
+    return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
   const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)

@@ -15,7 +15,7 @@ import {
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { runningClientsGuard } from '../../judgement/guards/clients.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -108,7 +108,8 @@ const resolveOffsetPlan = async (
   const signal = world.clock.deadline(hours(1))
   const opened = await openStore()
   const groups = getAccessPart(await world.survey(), 'groups')
-  if (!groups.known) return { unknown: `consumer groups could not be read: ${groups.why}`, hint: kdr('doctor') }
+  if (!groups.known)
+    return { unknown: `consumer groups could not be read: ${groups.why}`, hint: adviseOnUnknown(groups) }
   const existing = groups.value.get(group)
   if (existing?.unreadable !== undefined)
     return { unknown: `the offsets of ${group} could not be read: ${existing.unreadable}`, hint: kdr('doctor') }

@@ -12,7 +12,7 @@ import {
   type ReplicaMove,
 } from '../../judgement/plans/reassignment.ts'
 import { createStallDetector, type ReplicaStall, reportStalls } from '../../judgement/plans/stalled-replicas.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown } from '../../model/kdr-command.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
 import { listIdlessStoppedNodes, listPartitionRows, type Survey } from '../../model/survey.ts'
@@ -274,9 +274,15 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
       if (!now.reassigning.known && isProjected(now))
         return { nothing: 'kdr reads the reassignments once a broker answers' }
       if (!now.reassigning.known)
-        return { unknown: `running reassignments could not be read: ${now.reassigning.why}`, hint: kdr('doctor') }
+        return {
+          unknown: `running reassignments could not be read: ${now.reassigning.why}`,
+          hint: adviseOnUnknown(now.reassigning),
+        }
       if (!now.partitions.known)
-        return { unknown: `the partitions could not be read: ${now.partitions.why}`, hint: kdr('doctor') }
+        return {
+          unknown: `the partitions could not be read: ${now.partitions.why}`,
+          hint: adviseOnUnknown(now.partitions),
+        }
       const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
       return partitions.length === 0
         ? { nothing: 'no reassignment waits for a lost broker' }

@@ -20,7 +20,7 @@ import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
 import { isKnownFalse, known, valueOr } from '../../model/known.ts'
 import {
   findBrokerById,
@@ -252,7 +252,8 @@ const listBrokersNotUp = (now: Survey): readonly number[] =>
   listSurveyedBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
 
 const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
+  if (!now.brokers.known)
+    return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   // A running broker whose status is unknown is not restarted: the verification checks it again.
   const down = listBrokersNotUp(now).filter(
     (id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running',

@@ -10,7 +10,7 @@ import {
   getQuorumStatus,
   type QuorumRecoveryCase,
 } from '../../judgement/quorum/status.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -55,7 +55,8 @@ export const listEmptyQuorumNodes = (quorum: FailedQuorum | null): readonly stri
 export const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<FailedQuorum> => {
   const judged = classifyQuorumFailure(now, hasSnapshot)
   if (!('target' in judged)) return judged
-  if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: kdr('doctor') }
+  if (!now.brokers.known)
+    return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const { kind, case: which, because, broken, foreign } = judged.target
   return {
     target: {

@@ -5,7 +5,7 @@ import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { unique } from '../../collections.ts'
 import { type Guard, inspect, type Step } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
 import { known, unknown } from '../../model/known.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
@@ -23,7 +23,7 @@ export const checkKeptVolumes = (): Step =>
     resolve: async (world) => {
       const { deployment } = await world.survey()
       if (!deployment.known)
-        return { unknown: `the volumes could not be read: ${deployment.why}`, hint: deployment.hint ?? kdr('doctor') }
+        return { unknown: `the volumes could not be read: ${deployment.why}`, hint: adviseOnUnknown(deployment) }
       const { keptVolumes } = deployment.value
       if (keptVolumes === undefined) return { blocked: 'no unused volume is left', hint: kdr('diagnose') }
       const { names, problem } = keptVolumes

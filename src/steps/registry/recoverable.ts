@@ -1,6 +1,6 @@
 import type { StepResolution } from '../../engine/step.ts'
 import { getRegistryView, OTHER_REGISTRY_ADVICE } from '../../judgement/schema-registry.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown } from '../../model/kdr-command.ts'
 import type { RegistryView } from '../../model/schema-registry.ts'
 import type { Diagnosis } from '../../model/survey.ts'
 import { isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
@@ -11,7 +11,10 @@ export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): S
       blocked: `recover Kafka first (${nameVerdict(diagnosis.verdict, now)}): ${diagnosis.because}`,
     }
   if (!now.registry.known)
-    return { unknown: `the schema registry could not be read: ${now.registry.why}`, hint: kdr('doctor') }
+    return {
+      unknown: `the schema registry could not be read: ${now.registry.why}`,
+      hint: adviseOnUnknown(now.registry),
+    }
   const view = getRegistryView(now)
   if (view === null)
     return {

@@ -13,7 +13,7 @@ import {
   listTopicResources,
   listUnmanagedTopics,
 } from '../../model/contents.ts'
-import { kdr } from '../../model/kdr-command.ts'
+import { adviseOnUnknown, kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -58,7 +58,7 @@ const resolveDeclared =
     if (world.platform.declarations === undefined) return { nothing }
     const judge = async (now: Survey): Promise<StepResolution<T>> => {
       if (now.declarations?.known === false)
-        return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: now.declarations.hint ?? kdr('doctor') }
+        return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: adviseOnUnknown(now.declarations) }
       const declared = getDeclaredTopics(now)
       return declared === null ? { nothing } : resolve(now, declared, world)
     }

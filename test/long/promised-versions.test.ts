@@ -1,0 +1,92 @@
+// The oldest releases that kdr promises, and the newest one. Each runs in a lab of the same mode, through KAFKA_HOME.
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { homedir } from 'node:os'
+import path from 'node:path'
+import { afterAll, describe, expect, it, vi } from 'vitest'
+import { ensureKafkaJars } from '../../src/lab/kafka-runtime.ts'
+import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
+import type { LabVersion } from '../../src/model/lab.ts'
+import { minutes } from '../../src/units.ts'
+import { expectNoRecordLost, expectRecovery, runDiagnose, useLab, waitForHealthyLab } from '../lab/test-lab.ts'
+import { createSandbox } from '../real/harness.ts'
+import { expectExit, grantRecovery } from '../real/kdr-run.ts'
+import { openProcessTestLab } from '../real/process-lab.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+
+const CACHE = path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr')
+
+/** The links have the version in their names that the lab asks for. */
+const linkJars = async (version: string, lab: LabVersion, home: string): Promise<void> => {
+  const task = { progress: () => {}, signal: newDeadline(minutes(10)) }
+  const jars = await ensureKafkaJars({ ...KAFKA_RELEASES[lab], version }, CACHE, null, task)
+  mkdirSync(path.join(home, 'libs'))
+  for (const name of readdirSync(jars))
+    symlinkSync(path.join(jars, name), path.join(home, 'libs', name.replace(version, KAFKA_RELEASES[lab].version)))
+}
+
+describe.each([
+  ['2.8.2', '3.5'],
+  ['3.3.2', '3.9'],
+  ['4.4.0', '4'],
+] as const)('Kafka %s', { timeout: minutes(10) }, (version, labVersion) => {
+  const { home, clear } = createSandbox()
+  afterAll(clear)
+  const getLab = useLab(async () => {
+    await linkJars(version, labVersion, home)
+    vi.stubEnv('KAFKA_HOME', home)
+    return openProcessTestLab('promised', labVersion)
+  })
+
+  it('is diagnosed as healthy', async () => {
+    expect(readFileSync(getLab().nodePath('kafka1', 'out.log'), 'utf8')).toContain(`Kafka version: ${version}`)
+    await waitForHealthyLab(getLab())
+  })
+
+  it('recovers a killed and a wiped broker without a lost record', async () => {
+    const lab = getLab()
+    for (const fault of ['kill-broker', 'wipe-broker'] as const) {
+      await lab.injectFault(fault, 3)
+      await waitUntil('kdr names the broker', async () => (await runDiagnose(lab)).verdict === 'single-broker', 60_000)
+      await expectRecovery(lab, 'single-broker')
+    }
+    await expectNoRecordLost(lab.ledger, 50)
+  })
+
+  it('restores a chain of backups, with the offsets of a group', async () => {
+    const { clients, sandbox, flags, name } = getLab()
+    const [broker] = (await clients.kafka.metadata(newDeadline())).brokers
+    const kcat = (args: string, input = '') =>
+      execFileSync('kcat', ['-q', '-b', `${broker?.endpoint}`, ...args.split(' ')], {
+        input,
+        encoding: 'utf8',
+        timeout: minutes(1),
+      })
+    const backup = async (...args: readonly string[]) =>
+      expectExit(await sandbox.kdr(['backup', ...args, ...flags, '--store', path.join(home, 'store')]), 0)
+    const readAsGroup = () => kcat('-e -X auto.offset.reset=earliest -G billing orders')
+    const readAll = () => kcat('-C -e -t orders -f %o,%T,%k,%s,%h;')
+    const topic = { name: 'orders', partitions: 1, replicationFactor: 3, configs: {} }
+    await clients.kafka.createTopics([topic], newDeadline())
+    kcat('-P -t orders -K : -H from=shop', 'a:first\n')
+    expect(readAsGroup()).toBe('first\n')
+    await backup('create')
+    kcat('-P -t orders -X transactional.id=shop', 'second\n')
+    await waitUntil('the commit is visible', () => readAll().includes('second'), 30_000)
+    await backup('create', '--incremental')
+    const saved = readAll()
+    kcat('-P -t orders', 'not saved\n')
+    await backup(
+      'restore',
+      'latest',
+      'all',
+      '--existing',
+      'recreate',
+      ...grantRecovery(name, 'delete', 'lose-data'),
+      '--accept-loss',
+      'all',
+    )
+    expect(readAll()).toBe(saved)
+    expect(readAsGroup()).toBe('second\n')
+  })
+})

@@ -10,7 +10,7 @@ export const EXIT_CODES = {
   declined: { code: 3, means: 'you said no; nothing changed' },
   approvalMissing: { code: 4, means: 'an approval is missing; the flags are named; nothing changed' },
   refused: { code: 5, means: 'a guard or the target refused; nothing changed' },
-  stopped: { code: 6, means: 'stopped half-way; kdr runs resume goes on (after kdr backup prune: run it again)' },
+  stopped: { code: 6, means: 'stopped half-way; kdr runs resume continues (after kdr backup prune: run it again)' },
   unknown: { code: 7, means: 'unknown: look before you try again' },
   locked: { code: 8, means: 'another run holds the lock' },
   breached: { code: 9, means: 'recovered, but later than the target, or records were lost or may have been' },

@@ -145,7 +145,7 @@ export const APPROVAL_FLAGS = {
 } as const
 
 export const UNFENCED_FLAG = {
-  '--unfenced <cluster>': 'in a failover, go on although kdr can neither fence this lost primary nor hold it down',
+  '--unfenced <cluster>': 'in a failover, continue although kdr can neither fence this lost primary nor hold it down',
 } as const
 
 export const DRY_RUN_FLAG = { '-n, --dry-run': 'show every step, question and refusal; change nothing' } as const

@@ -50,11 +50,11 @@ const trackRunEvent = (state: RunProgressState, event: RunEvent): void => {
 const formatForcedExit = (state: RunProgressState): readonly string[] =>
   compact([
     'kdr stopped at once.',
-    state.effect !== null && `Still going on without kdr: ${state.effect}.`,
+    state.effect !== null && `Still running without kdr: ${state.effect}.`,
     state.effect === null && state.title !== null && `The current step was: ${state.title}.`,
     ...(state.run === null
       ? []
-      : [`Show the run: ${kdr('runs', 'show', state.run)}`, `Go on:        ${state.resumeCommand}`]),
+      : [`Show the run: ${kdr('runs', 'show', state.run)}`, `Continue:     ${state.resumeCommand}`]),
   ])
 
 /** Exit code of a command that a signal ended. */

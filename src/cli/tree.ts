@@ -29,7 +29,7 @@ const RUNS: readonly CommandRow[] = [
   ],
   [
     'resume [run]',
-    'go on with a run after Ctrl-C or a crash (default: the latest unfinished run)',
+    'continue a run after Ctrl-C or a crash (default: the latest unfinished run)',
     () => import('./commands/runs/resume.ts'),
   ],
   [

@@ -175,7 +175,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   why: 'The reason for the step, for kdr show.',
   effect: 'The worst that the step can do. read and notify never ask; restart and change ask y/N; the rest, a name.',
   timeout: 'The time limit. Default: 1m, and 15m for a manual step.',
-  optional: 'true: the run goes on if the step fails or is declined. Default: true for notify, except after the run.',
+  optional: 'true: the run continues if the step fails or is declined. Default: true for notify, except after the run.',
   'steps.command': 'A program and its arguments; no shell. Facts of the run are in KDR_… variables and on its input.',
   'steps.env': 'More variables for the command: text, or a reference.',
   'steps.manual': 'An instruction that the operator ticks off. {{cluster}} and other facts are filled in.',

@@ -62,7 +62,7 @@ export const EXAMPLE_CONFIG = `# Your clusters, and how kdr reaches them. After 
 #     command: [./silence.sh, --for, 2h]     # no shell; the facts of the run are in KDR_… variables
 #     env: { ALERTS_TOKEN: { env: ALERTS_TOKEN } }
 #     timeout: 30s
-#     optional: true                         # the run goes on if the step fails
+#     optional: true                         # the run continues if the step fails
 #     labs: false                            # true: it also runs on labs
 #   - title: Tell the incident channel
 #     id: tell-channel                       # for --step; default: made of the title

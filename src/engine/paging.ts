@@ -142,7 +142,7 @@ class RunPager {
       const text =
         elapsedSeconds < rtoTargetSeconds
           ? `has used ${percent} % of its ${time}`
-          : `has missed its time target of ${time} and goes on`
+          : `has missed its time target of ${time} and continues`
       this.#trigger(({ at }) => at === percent, { cause: 'time', text: this.#sentence(text), percent })
     } else if (event.type === 'gate.asked')
       this.#startAnswerTimer(`waits for an answer: ${event.gate.text[0] ?? event.key}`)

@@ -103,7 +103,7 @@ export const GUARDS = {
   },
   'stranded-saved': {
     name: 'stranded-saved',
-    refuses: 'going on with a failback before the archive of the stranded records is verified',
+    refuses: 'continuing a failback before the archive of the stranded records is verified',
     force: null,
   },
   'replay-read': {

@@ -132,7 +132,7 @@ const PAIR_TABLE = {
   'kill-primary': [SEQUENCE, 'with a standby: every broker of the primary is killed'],
   'return-primary': [SEQUENCE, 'with a standby: the brokers of the primary start again, unasked'],
   'freeze-link': [SEQUENCE, 'with a standby: the mirror is paused, so nothing crosses'],
-  'thaw-link': [SEQUENCE, 'with a standby: the paused mirror goes on'],
+  'thaw-link': [SEQUENCE, 'with a standby: the paused mirror continues'],
   'kill-mirror': [SEQUENCE, 'with a standby: the mirror is killed'],
   'fail-mirror-task': [SEQUENCE, 'with a standby: the task that copies fails, and its process runs on'],
 } as const

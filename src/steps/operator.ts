@@ -199,7 +199,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
     },
     preview: ({ problem, sentence, command }) => ({
       sentence,
-      changes: [problem, 'running pods go on. The operator begins its work again, for every cluster that it manages'],
+      changes: [problem, 'pods keep running. The operator begins its work again, for every cluster that it manages'],
       commands: [command],
     }),
     act: async (world, { member }, signal) => {

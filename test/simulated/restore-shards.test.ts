@@ -289,7 +289,7 @@ it('stops the other kdr, which then wait for the next run', async () => {
   const helper = help(second, all, 2)
   await helper.loads
   await stopAll(second, store)
-  expect(helper.said.at(-1)).toContain('has stopped; waiting until it goes on')
+  expect(helper.said.at(-1)).toContain('has stopped; waiting until it continues')
   await leader
 })
 

@@ -262,7 +262,7 @@ const followKubeJob = async (
       if (silentMs <= UNREACHABLE_TIMEOUT_MS) return null
       const message =
         `the API server has not answered for ${formatDuration(silentMs)}: ${errorMessage(error)}; ` +
-        `Job ${name} goes on without kdr`
+        `Job ${name} continues without kdr`
       throw kubeOutcomeUnknownError(message, kubectl(`get job ${name}`), error)
     }
   }

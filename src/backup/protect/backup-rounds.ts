@@ -287,7 +287,8 @@ export class BackupRounds {
     const pause = this.#pause
     const lacking = pause && findUnrestored(pause, plan, now, ports.clock.now())
     if (pause === null || lacking === null) {
-      if (status.state === 'paused') status.log('info', 'the cluster has its data again, or a new backup: kdr goes on')
+      if (status.state === 'paused')
+        status.log('info', 'the cluster has its data again, or a new backup: kdr continues')
       status.state = 'active'
       return
     }
@@ -296,7 +297,7 @@ export class BackupRounds {
     status.state = 'paused'
     throw heldBackError(
       `paused, so that ${pause.backup.name} stays the latest backup: ${pause.loss}. ` +
-        `kdr goes on after a restore (${lacking}). ` +
+        `kdr continues after a restore (${lacking}). ` +
         `To protect the cluster as it is now: ${resumeCommand}`,
     )
   }

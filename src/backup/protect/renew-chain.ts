@@ -75,7 +75,7 @@ export class ChainRenewer {
     }
     const failure = this.#failure
     if (failure !== null && !hasElapsed(clock, failure.at, failure.backoff)) throw failure.error
-    this.#status.log('info', `beginning a new chain, while the old one goes on: ${why}`)
+    this.#status.log('info', `beginning a new chain, while the old one continues: ${why}`)
     this.isRunning = true
     try {
       await this.#writeFullBackup(last, formerClusterId, signal)

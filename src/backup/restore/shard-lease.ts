@@ -91,7 +91,7 @@ export class LoadWriteLease {
       throw new KdrError(`another kdr has taken shard ${shard}`, {
         code: SHARD_TAKEN_CODE,
         exit: 'locked',
-        hint: 'it goes on where this one stopped',
+        hint: 'it continues where this one stopped',
       })
     return this.mayWrite()
   }

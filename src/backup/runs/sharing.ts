@@ -105,7 +105,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
     if (conflict.kind !== 'stale-lock' || !isChanging) lost.abort(toLostError(conflict, begun.run))
     else if (staleRun !== conflict.lock.holder.run) {
       staleRun = conflict.lock.holder.run
-      begun.note(`${describeTeamLock(conflict.lock)}; this run goes on without the lock in ${team.where}`)
+      begun.note(`${describeTeamLock(conflict.lock)}; this run continues without the lock in ${team.where}`)
     }
   }
 

@@ -107,7 +107,7 @@ const formatCommandBlock = (commands: readonly string[]): readonly string[] =>
 /** Also on paper and outside of the rehearsed branches: the configuration alone says what the step does. */
 const listOwnStepDetails = (own: OwnStep): readonly string[] => [
   `Your step \`${own.id}\`: ${describeOwnAction(own)}`,
-  ...compact([...describeOwnConditions(own), own.optional && 'optional: the run goes on if it fails']).map(
+  ...compact([...describeOwnConditions(own), own.optional && 'optional: the run continues if it fails']).map(
     (line) => `- ${line}`,
   ),
   ...formatCommandBlock('commands' in own.action ? own.action.commands : []),

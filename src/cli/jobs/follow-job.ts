@@ -66,7 +66,7 @@ export const isJobGoneOrUnknown = (error: unknown): boolean => hasCode(error, 'o
 
 /** For any error that does not give the state of the Job: its workers may have run for hours. */
 const jobStateUnknownError = (job: string, followCommand: string, error: unknown): KdrError =>
-  new KdrError(`kdr can no longer follow Job ${job}: ${errorMessage(error)}; the Job goes on without kdr`, {
+  new KdrError(`kdr can no longer follow Job ${job}: ${errorMessage(error)}; the Job continues without kdr`, {
     code: 'outcome-unknown',
     exit: 'unknown',
     hint: followCommand,
@@ -239,7 +239,7 @@ export const detachOrDeleteJob = async (
   const { terminal, interruption } = invocation
   task.clearProgress()
   const print = (text: string): void => printWrapped(terminal, text)
-  print(`Job ${job} goes on in the cluster.`)
+  print(`Job ${job} continues in the cluster.`)
   terminal.err(`  follow it: ${followCommand}`, `  delete it: ${jobs.commands.remove(job)}`)
   if (!terminal.interactive || interruption.cause() !== 'SIGINT') return false
   const prompter = createPrompter({
@@ -253,7 +253,7 @@ export const detachOrDeleteJob = async (
     new AbortController().signal,
   )
   if (!answer.approved) {
-    print(`Job ${job} goes on.`)
+    print(`Job ${job} continues.`)
     return false
   }
   if (!(await tryRemoveJob(jobs, job, print))) return false

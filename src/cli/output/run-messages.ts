@@ -66,7 +66,7 @@ export const formatRtoUsage = ({
   rpoSeconds,
   rpoTargetSeconds,
 }: RunEventOfType<'rto.used'>): string => {
-  const usage = percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'
+  const usage = percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run continues'
   const clock = `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ${usage}`
   if (rpoSeconds === null || rpoSeconds === 0) return clock
   return `${clock}; loss: ${formatLostPeriod(rpoSeconds)}${formatRpoVerdict(rpoSeconds, rpoTargetSeconds, false)}`

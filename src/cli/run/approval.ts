@@ -221,7 +221,7 @@ const FAILURE_CHOICE_LABELS = {
 const OWN_STEP_CHOICE_LABELS = {
   ...FAILURE_CHOICE_LABELS,
   retry: 'retry: do the step again',
-  skip: 'skip the step, with a reason: the run goes on without it',
+  skip: 'skip the step, with a reason: the run continues without it',
 }
 
 const askFailureChoice = async (

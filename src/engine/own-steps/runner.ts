@@ -239,7 +239,7 @@ export class OwnStepRunner {
     const hint =
       kind === 'unknown'
         ? `check what it has done, then ${this.#formatResume(turn, 'done')} (or =retry, or =skip)`
-        : `${this.#formatResume(turn, 'retry')} (or =skip to go on without it, or =done)`
+        : `${this.#formatResume(turn, 'retry')} (or =skip to continue without it, or =done)`
     // An optional step holds up no recovery. Only after a crash is it worth a question.
     const asks = deps.failureHandler.by === 'operator' && !deps.interrupt.signal.aborted && (!optional || isAfterCrash)
     journal.record({ type: 'step.failed', ...at, title, why, hint: asks || optional ? null : hint, kind })
@@ -285,7 +285,7 @@ export class OwnStepRunner {
           error.message,
           error.outcome,
           error.exit,
-          `to go on without it: ${this.#formatResume(turn, 'skip')}`,
+          `to continue without it: ${this.#formatResume(turn, 'skip')}`,
           error.verdict,
         )
       if (!limit.aborted || turn.signal.aborted) throw error

@@ -223,7 +223,7 @@ const SESSION_LOSS_ADVICE = 'look for long garbage collections, a CPU limit, and
 /** The broker's process stays the same, so only a restart changes anything. */
 const classifyBySessionLosses: FailureRule = ({ broker: { flaps, registered } }) =>
   flaps?.kind === 'session'
-    ? buildFailure('flapping', 'yes', flaps.because, `if it goes on, ${SESSION_LOSS_ADVICE}`, registered.by)
+    ? buildFailure('flapping', 'yes', flaps.because, `if it continues, ${SESSION_LOSS_ADVICE}`, registered.by)
     : null
 
 const classifyByPause: FailureRule = ({ node, status }) =>

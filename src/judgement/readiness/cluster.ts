@@ -211,7 +211,7 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
     evaluate: buildTopicSettingCheck({
       isWrong: buildMinIsrTest((minIsr, replicas) => minIsr >= replicas),
       evidence: 'it needs every replica, so that writes stop when one broker restarts',
-      good: ' with three replicas or more: writes go on while one broker is down',
+      good: ' with three replicas or more: writes continue while one broker is down',
       key: 'min.insync.replicas',
       value: '2',
     }),

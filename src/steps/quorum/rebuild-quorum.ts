@@ -204,7 +204,7 @@ const nodesStoppedGuard: Guard<NodesTarget> = {
   check: (now, { members }) => {
     const left = listNotStopped(now, members)
     if (left.length === 0) return null
-    const because = `${joinTruncated(left)} may still run, and would go on with its old metadata log`
+    const because = `${joinTruncated(left)} may still run, and would continue with its old metadata log`
     return left.every((name) => observeNode(now, name) === null)
       ? buildUnknownRefusal(MAJORITY_GUARD, because, left)
       : buildRefusal(MAJORITY_GUARD, because, left, `start a new run, which stops it: ${kdr('recover', 'quorum')}`)
@@ -215,7 +215,7 @@ const toInstallTarget = ({ chosen, plan }: PreparedRebuild, backup: string | nul
   members: listNames(plan.nodes).toSorted(),
   source: describeChosenCopy(chosen),
   changes: [
-    `the quorum goes on at epoch ${plan.seal.epoch}, so no old controller can lead it`,
+    `the quorum continues at epoch ${plan.seal.epoch}, so no old controller can lead it`,
     ...describeSeal(plan.seal),
     ...(plan.risks.length === 0 ? ['the copy has every change that the old quorum committed'] : []),
   ],

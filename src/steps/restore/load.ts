@@ -165,11 +165,11 @@ const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal
   const { shards = 1 } = options
   if (options.pods !== undefined) {
     if (sharing?.loaders === undefined)
-      throw new KdrError('this run began with pods, and cannot go on here', { code: 'no-store', exit: 'usage' })
+      throw new KdrError('this run began with pods, and cannot continue here', { code: 'no-store', exit: 'usage' })
     await coordinateLoaderPods({ world, restore, sharing, source }, sharing.loaders, signal)
   } else if (shards === 1) await loadPlannedPartitions(world, source, plan.partitions, {}, signal)
   else if (sharing === undefined)
-    throw new KdrError('this run began with several kdr, and cannot go on here', { code: 'no-store', exit: 'usage' })
+    throw new KdrError('this run began with several kdr, and cannot continue here', { code: 'no-store', exit: 'usage' })
   else await coordinateShards({ world, restore, sharing, source }, shards, signal)
 }
 

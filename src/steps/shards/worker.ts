@@ -247,7 +247,7 @@ export const runRestoreWorker = async (
       if (!isLoadEndedError(error)) throw error
       if (options.run !== null)
         throw new KdrError(`run ${options.run} has been stopped`, { code: 'load-over', exit: 'locked', cause: error })
-      report(`run ${found.plan.run} has stopped; waiting until it goes on`)
+      report(`run ${found.plan.run} has stopped; waiting until it continues`)
     }
   }
 }

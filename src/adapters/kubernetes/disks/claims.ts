@@ -169,7 +169,7 @@ const readLastResizeEvent = async (client: KubeClient, name: string, signal: Abo
 const notGrownError = (name: string, why: string): KdrError =>
   new KdrError(`volume claim ${name} has not grown: ${why}`, {
     code: 'not-grown',
-    hint: `kubectl describe pvc ${shellQuote(name)} shows more. ${kdr('runs', 'resume')} goes on once it has grown`,
+    hint: `kubectl describe pvc ${shellQuote(name)} shows more. ${kdr('runs', 'resume')} continues once it has grown`,
   })
 
 const waitForGrowth = async (

@@ -167,7 +167,7 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   const isForLater = open !== null && (isRestoring(open) || (next.length === 0 && canEndDifferently(open)))
   const more = compact([
     hasLock && `It still has the lock${next.length === 0 ? `: a recovery needs --take-over ${id}` : ''}`,
-    isForLater && `To go on with it later: ${formatKdrCommand(resume)}`,
+    isForLater && `To continue it later: ${formatKdrCommand(resume)}`,
   ])
   return {
     ...unchanged,

@@ -269,7 +269,7 @@ describe('on a terminal', () => {
       rpoTargetSeconds: null,
     } as const
     expect(play([used, { ...used, percent: 100, elapsedSeconds: 600 }]).text()).toBe(
-      '  RTO 8 min of 10 min: 80 % used\n  RTO 10 min of 10 min: TARGET MISSED, the run goes on\n',
+      '  RTO 8 min of 10 min: 80 % used\n  RTO 10 min of 10 min: TARGET MISSED, the run continues\n',
     )
   })
 

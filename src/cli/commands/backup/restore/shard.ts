@@ -133,7 +133,7 @@ export const runRestoreShard = async (
   }
   interruption.onFirstSignal(() =>
     line.note(
-      'Stopping: the loaded records stay, and the same command goes on from there. Press Ctrl-C again to exit at once.',
+      'Stopping: the loaded records stay, and the same command continues from there. Press Ctrl-C again to exit at once.',
     ),
   )
   try {

@@ -15,7 +15,7 @@ export const EXIT_CODES = {
   locked: { code: 8, means: 'another run holds the lock' },
   breached: { code: 9, means: 'recovered, but later than the target, or records were lost or may have been' },
   backupIncomplete: { code: 20, means: 'a backup or a recovery is incomplete' },
-  corrupt: { code: 21, means: 'a backup or journal is damaged' },
+  corrupt: { code: 21, means: 'a backup or journal is corrupted' },
   wrongKey: { code: 22, means: 'wrong encryption key' },
   noSuchStore: { code: 23, means: 'no such backup or store' },
   lost: { code: 24, means: 'records were lost' },

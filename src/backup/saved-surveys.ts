@@ -189,7 +189,7 @@ export const decodeSavedSurvey = (bytes: Buffer, where: string): SavedSurvey => 
   try {
     text = decodeJsonText(isGzip ? gunzipSync(bytes, { maxOutputLength: computeMaxJsonBytes(bytes.length) }) : bytes)
   } catch (cause) {
-    throw new KdrError(`${where} is damaged`, {
+    throw new KdrError(`${where} is corrupted`, {
       code: 'bad-survey',
       exit: 'corrupt',
       hint: 'use an earlier survey: --against NAME',

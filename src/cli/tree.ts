@@ -58,7 +58,7 @@ const BACKUP: readonly CommandRow[] = [
   ],
   [
     'verify <backup>',
-    'read every byte of a backup and its chain, and name what is damaged',
+    'read every byte of a backup and its chain, and list what is corrupted',
     () => import('./commands/backup/verify/verify.ts'),
   ],
   [

@@ -125,13 +125,13 @@ const openStore = ({ setting, bytes, password }: StoreFile, invalid: StoreErrorF
       throw invalid(`${setting} has no certificate that kdr can read`, 'name a whole PEM, JKS or PKCS12 file', error)
     if (password.value === undefined)
       throw invalid(
-        `${setting} is a ${format} file that needs a password, or is damaged`,
+        `${setting} is a ${format} file that needs a password, or is corrupted`,
         `set ${password.setting}`,
         error,
       )
     throw invalid(
       `${password.setting} does not open the ${format} file of ${setting}`,
-      `correct ${password.setting}; if it is right, the file is damaged`,
+      `correct ${password.setting}; if it is right, the file is corrupted`,
       error,
     )
   }
@@ -182,7 +182,7 @@ const openKeys = ({ keys }: StoreContent, { key: store, keyPassword }: KeyStoreF
       'encrypt it with AES or triple DES',
     )
   if (keyPassword.value === undefined)
-    throw invalid(`the key of ${store.setting} needs a password, or is damaged`, `set ${keyPassword.setting}`, cause)
+    throw invalid(`the key of ${store.setting} needs a password, or is corrupted`, `set ${keyPassword.setting}`, cause)
   throw invalid(
     `${keyPassword.setting} does not open the key of ${store.setting}`,
     `check ${keyPassword.setting}`,

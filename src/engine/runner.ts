@@ -267,7 +267,7 @@ export const loadRunState = (folder: RunFolder) => {
   const contents = readJournal(folder)
   const past = contents.broken === null ? replayJournal(contents.lines) : null
   if (past !== null) return past
-  throw new KdrError(`the journal of ${folder.id} is damaged: ${contents.broken ?? 'it does not begin with a run'}`, {
+  throw new KdrError(`the journal of ${folder.id} is corrupted: ${contents.broken ?? 'it does not begin with a run'}`, {
     code: 'journal-corrupt',
     exit: 'corrupt',
     hint: `inspect ${folder.path}; start a new run with --take-over ${shellQuote(folder.id)}`,

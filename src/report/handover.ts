@@ -103,7 +103,7 @@ const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): read
   const done = lines.filter(isLineType('step.settled')).filter(isChangeLine)
   const failed = lines.findLast(isLineType('step.failed'))
   return compact([
-    unreadable !== null && `The journal is damaged: ${unreadable}`,
+    unreadable !== null && `The journal is corrupted: ${unreadable}`,
     cause,
     unreadable === null && !lines.filter(isLineType('step.intent')).some(isChangeLine) && 'kdr has changed nothing',
     ...done.slice(-2).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),

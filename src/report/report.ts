@@ -200,7 +200,7 @@ const computeLoss = (
 const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest): readonly string[] =>
   compact([
     broken !== null &&
-      `The journal is damaged: ${broken}. This page shows what comes before, and the last line of that may be wrong`,
+      `The journal is corrupted: ${broken}. This page shows what comes before, and the last line of that may be wrong`,
     broken === null && unreadable !== null && `kdr does not go by this journal: ${unreadable}`,
     torn && 'A crash cut off the last line of the journal. The change in that line did not happen',
     finished === null &&
@@ -215,7 +215,7 @@ const formatSummary = (
 ): string => {
   const isTimed = hasObjectives(kind)
   if (budget === null) return 'The beginning of the journal is missing.'
-  if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is damaged.'
+  if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is corrupted.'
   const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
   if (finished === null) return `Not finished after ${time}.`
   const outcome = formatRunOutcome(lines, finished)

@@ -188,7 +188,7 @@ it('reads each archive once, also after a restart, and begins a new chain after 
   expect(simulation.clock.now() - (restarted.status.verifiedAt ?? 0)).toBeGreaterThanOrEqual(seconds(10))
   const weekLater = startProtect(simulation, store, { schedule: completeProtectSchedule({ verify: seconds(1) }) })
   await weekLater.round()
-  await expect(weekLater.verify()).rejects.toThrow('is damaged')
+  await expect(weekLater.verify()).rejects.toThrow('is corrupted')
   expect(await weekLater.round()).toBeNull()
   await weekLater.verify()
   expect((await types()).at(-1)).toBe('full')

@@ -55,7 +55,7 @@ const findChainDefect = (
   for (const [at, link] of links.entries()) {
     const own = at === 0
     const why = broken.get(link.name)
-    if (why !== undefined) return damagedDefect(own ? why : `it continues ${link.name}, which is damaged: ${why}`)
+    if (why !== undefined) return damagedDefect(own ? why : `it continues ${link.name}, which is corrupted: ${why}`)
     const status = getBackupStatus(link)
     if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
     const lack = own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`

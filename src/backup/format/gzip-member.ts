@@ -31,7 +31,7 @@ const computeCrc = (pieces: readonly Buffer[]): number => pieces.reduce((before,
 
 const memberError = (fault: string): ArchiveDamageError => new ArchiveDamageError(`its gzip member ${fault}`)
 const misplacedMemberError = (): ArchiveDamageError =>
-  memberError('does not begin at the offset in the manifest, or its header is damaged')
+  memberError('does not begin at the offset in the manifest, or its header is corrupted')
 
 /** The trailer of a member whose content has this CRC-32 and this size. */
 const buildGzipTrailer = (sum: number, bytes: number): Buffer => {
@@ -137,7 +137,7 @@ const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] =>
       body.readUInt16LE(at + 3) !== (length ^ 0xffff) ||
       length !== Math.min(MAX_STORED_BLOCK_BYTES, expected - held)
     )
-      throw new ArchiveDamageError('a block of its gzip member is damaged')
+      throw new ArchiveDamageError('a block of its gzip member is corrupted')
     if (at + 5 + length > body.length) throw memberError('is cut off')
     blocks.push(body.subarray(at + 5, at + 5 + length))
     at += 5 + length

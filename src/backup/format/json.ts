@@ -10,7 +10,7 @@ import { ArchiveDamageError } from './errors.ts'
 type InvalidFileErrorFactory = (why: string, hint?: string) => KdrError
 
 /** For a file that people may edit. */
-const CHECKSUM_HINT = 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"'
+const CHECKSUM_HINT = 'use an intact copy; if you edited the file on purpose, delete its field "checksum"'
 
 /** Throws `toError` with the reason. */
 export const parseStrictJson = (text: string, toError: (why: string) => Error): unknown => {

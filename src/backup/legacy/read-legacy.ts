@@ -39,7 +39,7 @@ async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buff
     for await (const chunk of gunzip) yield chunk as Buffer
   } catch (error) {
     throw errorCode(error)?.startsWith('Z_') === true
-      ? new ArchiveDamageError('it is cut off or damaged: its gzip stream ends in an error')
+      ? new ArchiveDamageError('it is cut off or corrupted: its gzip stream ends in an error')
       : error
   }
 }
@@ -123,7 +123,7 @@ const parseTarHeader = (
   } catch {
     // The header has a size above 2^53.
   }
-  throw new ArchiveDamageError('it is not a tar, or one of its headers is damaged')
+  throw new ArchiveDamageError('it is not a tar, or one of its headers is corrupted')
 }
 
 /**

@@ -81,7 +81,7 @@ export class ChainVerifier {
     this.#status.verifiedAt = null
     const result = { schema: RESULT_SCHEMA, name, level: 'file', outcome: 'corrupt', links: [name], problems } as const
     await recordVerification(store, { backup: name, at: clock.now(), outcome: 'corrupt' }, result, signal)
-    throw new KdrError(`${name} is damaged: ${formatArchiveProblem(problem)}`, {
+    throw new KdrError(`${name} is corrupted: ${formatArchiveProblem(problem)}`, {
       code: 'archive-corrupt',
       exit: 'corrupt',
     })

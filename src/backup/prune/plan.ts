@@ -61,7 +61,7 @@ const planUnlistedArchive = (
         `${kdr('backup', 'verify', name, '--relist')} writes it again, then the rules apply`,
     )
   if (parts.some(({ archived }) => archived !== undefined)) return keep('it has no backup manifest and is archived')
-  if (kind === 'unclear') return keep('it has no backup manifest and is cut off or damaged')
+  if (kind === 'unclear') return keep('it has no backup manifest and is cut off or corrupted')
   if (child !== undefined) return keep('it has no backup manifest and is not complete')
   if (sharded.some((plan) => plan.name === name && !isShardedBackupAbandoned(plan, now)))
     return keep(

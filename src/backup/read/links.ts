@@ -64,7 +64,7 @@ export const linkBackups = ({ backups, damaged }: BackupListing): ChainLinks => 
     const parent = chooseBest(named?.filter((one) => isParentOf(one, child)))
     if (parent !== undefined) parents.set(child.name, parent)
     const name = parent?.name ?? wanted
-    if (unusable.has(name)) return `its chain needs ${name}, which is damaged`
+    if (unusable.has(name)) return `its chain needs ${name}, which is corrupted`
     if (named === undefined) return `its chain needs ${name}, which is not in the store`
     return parent === undefined ? `${name} is not the backup that its chain needs` : broken.get(name)
   }

@@ -134,7 +134,7 @@ export const encodeJournalCopy = async (
 }
 
 const damagedCopyError = (why: string): KdrError =>
-  new KdrError(`the copy of the journal is damaged: ${why}`, { code: 'journal-corrupt', exit: 'corrupt' })
+  new KdrError(`the copy of the journal is corrupted: ${why}`, { code: 'journal-corrupt', exit: 'corrupt' })
 
 /** Throws `journal-corrupt`. */
 export const parseCopyHeader = (content: Buffer): JournalCopyHeader => {

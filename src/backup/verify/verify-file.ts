@@ -80,7 +80,7 @@ interface GzipMemberCheck {
 const checkProvisionalManifest = async (member: Buffer, manifest: ArchiveManifest): Promise<readonly string[]> => {
   const length = member.length < 4 ? 0 : member.readUInt32LE(member.length - 4)
   if (length < TAR_BLOCK_BYTES || length > MAX_PROVISIONAL_BYTES)
-    throw new ArchiveDamageError('its gzip member is damaged')
+    throw new ArchiveDamageError('its gzip member is corrupted')
   const tar = await readGzipMember(member, length)
   const bytes = readTarEntrySize(tar, MANIFEST_ENTRY_PATH) ?? 0
   const head = buildTarHeader(MANIFEST_ENTRY_PATH, bytes, 0).length

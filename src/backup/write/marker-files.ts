@@ -49,7 +49,7 @@ export const unreadableShardFileError = (
   new KdrError(`${file} in ${location} cannot be read: ${why}`, {
     code: 'shard-unreadable',
     exit: 'corrupt',
-    hint: 'put back an undamaged copy of this file, or begin again without it',
+    hint: 'put back an intact copy of this file, or begin again without it',
     cause,
   })
 

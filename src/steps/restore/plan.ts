@@ -61,7 +61,7 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
     ...(options.pods === undefined
       ? {
           title: 'Read the whole backup',
-          why: 'kdr refuses a chain with a missing backup or a damaged byte before it creates anything.',
+          why: 'kdr refuses a chain with a missing backup or a corrupted byte before it creates anything.',
         }
       : {
           title: 'Read the lists of the backup',

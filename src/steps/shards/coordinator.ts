@@ -326,7 +326,7 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
   perform<{ readonly workers: number }, void>({
     id: 'start-pods',
     title: 'Start the pods that load the records',
-    why: 'Pods first read the whole backup. If it is damaged, or pods cannot start, kdr has changed nothing yet.',
+    why: 'Pods first read the whole backup. If it is corrupted, or pods cannot start, kdr has changed nothing yet.',
     effect: 'probe',
     aspects: ['partitions', 'contents'],
     guards: [],

@@ -84,8 +84,8 @@ const [right, wrong] = [{ env: 'STORE' }, { env: 'WRONG' }]
 it.each<readonly [TlsSection, RegExp]>([
   [{ ca: store }, /^tls.ca is a PKCS12 file that needs a password.*; set tls.truststorePassword$/],
   [{ truststore: store, truststorePassword: wrong }, /^tls.truststorePassword does not open the PKCS12 file/],
-  [{ keystore: 'cut.p12', keystorePassword: right }, /the file is damaged$/],
-  [{ truststore: 'cut.jks' }, /^tls.truststore is a JKS file that .* is damaged/],
+  [{ keystore: 'cut.p12', keystorePassword: right }, /the file is corrupted$/],
+  [{ truststore: 'cut.jks' }, /^tls.truststore is a JKS file that .* is corrupted/],
   [{ truststore: 'old.jceks' }, /JCEKS.*keytool -importkeystore/],
   [{ ca: 'kdr.key' }, /^tls.ca has no certificate/],
   [{ ca: 'root.pem', truststore: store }, /^tls has both ca and truststore/],

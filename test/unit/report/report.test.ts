@@ -88,8 +88,8 @@ it('shows a damaged journal up to the damage, and ends with exit 21', async () =
   writeFileSync(file, readFileSync(file, 'utf8').replace('changed', 'altered'))
   const { code, out } = await kdr(['runs', 'report', 'damaged'])
   expect(code).toBe(21)
-  expect(out).toContain('**Note:** The journal is damaged: line 4 does not match the line before it')
-  expect(out).toContain('Not known how it ended: the journal is damaged.')
+  expect(out).toContain('**Note:** The journal is corrupted: line 4 does not match the line before it')
+  expect(out).toContain('Not known how it ended: the journal is corrupted.')
   expect(out).toMatch(/\| before \|/)
 })
 

@@ -42,7 +42,7 @@ const UNLISTED_NOTES: readonly (readonly [UnlistedArchive['kind'], (files: strin
       `not finished: ${files}; these backups are still running or were interrupted; ` +
       `${kdr('backup', 'prune')} deletes those older than a day`,
   ],
-  ['unclear', (files) => `not usable, because they have no backup manifest and are cut off or damaged: ${files}`],
+  ['unclear', (files) => `not usable, because they have no backup manifest and are cut off or corrupted: ${files}`],
 ]
 
 const formatObjectNames = (objects: readonly StoredObject[]): string => joinTruncatedBy(objects, ({ name }) => name, 3)
@@ -97,7 +97,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns))
     const note = (text: string): void => printWrapped(terminal, `note: ${text}`)
     if (deleted !== null) note(describeDeletedBackups(deleted))
-    for (const [name, why] of broken) note(`${name} is damaged: ${why}`)
+    for (const [name, why] of broken) note(`${name} is corrupted: ${why}`)
     for (const [name, why] of unchained) if (!broken.has(name)) note(`kdr cannot restore ${name}: ${why}`)
     for (const [kind, describe] of UNLISTED_NOTES) {
       const archives = own.filter((archive) => archive.kind === kind)

@@ -56,7 +56,7 @@ const MAX_CANDIDATE_ROWS = 8
 const DEFECT_LABELS: Readonly<Record<BackupDefect['kind'], string>> = {
   incomplete: 'INCOMPLETE',
   partial: 'PARTIAL',
-  damaged: 'DAMAGED',
+  damaged: 'CORRUPT',
   'wrong-key': 'WRONG KEY',
   'old-script': 'OLD SCRIPT',
 }

@@ -167,7 +167,7 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
   else printTimeline(terminal, summary.lines)
   if (torn)
     terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
-  if (broken !== null) terminal.out(style.red(`The journal is damaged from here on: ${broken}.`))
+  if (broken !== null) terminal.out(style.red(`The journal is corrupted from here on: ${broken}.`))
   if (summary.shared?.copy?.diverged === true)
     printWrapped(
       terminal,

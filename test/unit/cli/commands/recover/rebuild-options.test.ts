@@ -141,7 +141,7 @@ it('names the next best backup and its command if the newest is cut off', async 
     exit: 'corrupt',
     hint: `kdr recover complete-loss --backup ${folder}/${OLDER} --cluster prod`,
   })
-  expect(said.join('\n')).toContain('DAMAGED')
+  expect(said.join('\n')).toContain('CORRUPT')
 })
 
 it('does not stop a run because of a bad backup or store while data may still exist', async () => {

@@ -23,7 +23,7 @@ const RUNS: readonly CommandRow[] = [
   ],
   [
     'handover [run]',
-    'one screen for the next shift: what happened, what stands now, what comes next ' +
+    'one screen for the next shift: what happened, the current state, what comes next ' +
       '(default: the open run, else the latest recovery)',
     () => import('./commands/runs/handover.ts'),
   ],
@@ -104,7 +104,7 @@ const CONFIG: readonly CommandRow[] = [
   ],
   [
     'steps [scenario]',
-    'list the ids of phases and steps, and where the steps of your own stand among them',
+    'list the ids of phases and steps, and your own steps among them',
     () => import('./commands/config/steps.ts'),
   ],
   ['schema', 'print the JSON Schema of the file, for editors', () => import('./commands/config/schema.ts')],
@@ -263,7 +263,7 @@ export const buildCommandTree = (version: string, dispatch: CommandDispatcher): 
     })
     .addHelpText(
       'after',
-      '\nIn an incident: run kdr diagnose, then the command that it names.\n' +
+      '\nIn an incident: run kdr diagnose, then the command that it prints.\n' +
         'More: kdr help <command>, kdr help guards, kdr help words, kdr help exit-codes',
     )
   for (const command of addSubcommands(program, COMMANDS, dispatch).commands)

@@ -141,7 +141,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   'keep.days': 'Keep the backups of this many days.',
   full: 'Keep the newest N backup chains of every topic.',
   protect: 'The settings of kdr protect.',
-  'protect.every': 'How often it closes a backup. Default: 10s.',
+  'protect.every': 'How often it makes a backup. Default: 10s.',
   maxAge: 'An older restorable moment is unhealthy. Default: 30s, or three times every.',
   survey: 'How often it saves a survey. Default: 1m.',
   verify: 'After this time it reads an archive again. Default: 7d.',

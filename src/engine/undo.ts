@@ -51,7 +51,7 @@ export const undoTemporaryChanges = async (context: RunContext): Promise<void> =
   for (const step of context.undoSteps.values()) {
     const why = await runUndoStep(context, step).catch(errorMessage)
     if (why === null) continue
-    const text = `NOT DONE: ${step.title}: ${why}. ${kdr('diagnose')} names the command that does it`
+    const text = `NOT DONE: ${step.title}: ${why}. ${kdr('diagnose')} prints the command that does it`
     context.journal.tryRecord({ type: 'note', text })
   }
 }

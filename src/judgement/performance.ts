@@ -89,7 +89,7 @@ const describeLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): str
   const has = `${group} is ${behind === null ? 'an unknown number of records' : plural(behind, 'record')} behind`
   if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no running consumer' : ''}`
   if (caughtUpIn !== null) return `${has}, caught up in about ${formatDuration(caughtUpIn)}`
-  return trend === 'still' ? `${has}, and stands still` : has
+  return trend === 'still' ? `${has}, and makes no progress` : has
 }
 
 const NO_OFFSETS_OUTCOME = skipCheck('no consumer group has committed an offset')

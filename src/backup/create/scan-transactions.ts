@@ -88,7 +88,7 @@ export class PartitionTransactionScan implements TopicPartition {
 
   async #fetch({ backup, budget, signal }: TransactionScanContext): Promise<void> {
     const fail = (why: string): KdrError => new KdrError(why, { code: 'not-scanned' })
-    if (budget.bytes <= 0) throw fail(`more than ${formatBytes(MAX_SCAN_BYTES)} lie behind open transactions`)
+    if (budget.bytes <= 0) throw fail(`more than ${formatBytes(MAX_SCAN_BYTES)} are behind open transactions`)
     const from = this.#position
     const options = { maxBytes: SCAN_FETCH_BYTES, rack: null, uncommitted: true }
     const fetch = await backup.fetchRaw(this, from, options, signal)

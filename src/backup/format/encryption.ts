@@ -78,7 +78,7 @@ export const createArchiveEncrypter = async (to: {
 
 const wrongKeyError = (
   message = 'none of the configured keys opens this backup',
-  hint = `${kdr('backup', 'show', 'NAME')} names the right keys; set one with backup: { encryption: { identity: … } } or passphrase`,
+  hint = `${kdr('backup', 'show', 'NAME')} lists the right keys; set one with backup: { encryption: { identity: … } } or passphrase`,
 ): KdrError => new KdrError(message, { code: 'wrong-key', exit: 'wrongKey', hint })
 
 /** The same text for the same recipients; '' without encryption. */

@@ -88,7 +88,7 @@ export const selectForgottenChains = (overdue: readonly OverdueChain[], names: r
     if (found !== undefined) return found
     throw usageError(
       `--forget-chain ${name}: no chain that stays beyond the retention rule has this backup`,
-      'without this flag, the plan names these chains',
+      'without this flag, the plan lists these chains',
     )
   })
 

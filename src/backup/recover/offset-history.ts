@@ -227,7 +227,7 @@ const readNamedSnapshot = async (
 
 const describeGuess = (group: string): string =>
   `kdr has guessed the moment of the reset: if ${group} has run since then, these offsets are from after it. ` +
-  'Check their time; --to-time names an earlier one'
+  'Check their time; --to-time selects an earlier one'
 
 /**
  * Without a time, the newest backup may already have the reset offsets. So kdr takes the newest snapshot in which the

@@ -436,7 +436,7 @@ const listSpaceNeeds = (
 const describeShortenedPartitions = (count: number): string =>
   `${plural(count, 'partition')} will end at a lower offset than the source, ` +
   'because the last offsets have no records (for example transaction markers): ' +
-  'Flink or Connect may have stored a higher offset; the report names each partition'
+  'Flink or Connect may have stored a higher offset; the report lists each partition'
 
 const describeMovedRecords = (count: number): string =>
   `${plural(count, 'partition')} had gaps at the source between two backups: ` +

@@ -190,7 +190,7 @@ class CollectedShards {
     if (schemasTopic !== undefined) named.add(schemasTopic)
     return [...named]
       .filter((topic) => !known.has(topic))
-      .map((topic) => `${toShardedPlanName(this.name)} may be corrupted: it names the unknown topic ${topic}`)
+      .map((topic) => `${toShardedPlanName(this.name)} may be corrupted: it lists the unknown topic ${topic}`)
   }
 
   #findTopicMismatch(): string | null {

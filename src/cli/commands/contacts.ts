@@ -18,7 +18,7 @@ export const requireNotifier = async (
   const escalation = readEscalationSettings(invocation, cluster)
   if (escalation === null || escalation.levels.length === 0)
     throw usageError(
-      'the configuration names nobody to call',
+      'the configuration has no contacts to call',
       `add escalation: { levels: [...] }; ${kdr('config', 'init', '--example')} shows all keys`,
       'no-contacts',
     )

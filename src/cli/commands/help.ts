@@ -28,6 +28,7 @@ const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
     ['elr', 'eligible leader replicas'],
     'Replicas that left the ISR but have every committed record (Kafka 4). They may lead without loss.',
   ],
+  [['gate'], 'The question before a change. Without a terminal, --allow, --confirm and --accept-loss answer it.'],
   [
     ['guard'],
     'A check that runs right before a change and refuses it if records or the quorum would be in danger. ' +
@@ -84,7 +85,7 @@ const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['under-replicated'],
-    'A partition with fewer replicas in sync than it should have. It works, but it can bear fewer failures.',
+    'A partition with fewer replicas in sync than it should have. It works, but it tolerates fewer failures.',
   ],
 ]
 

@@ -113,7 +113,7 @@ const resolveJobName = (command: string, followedJob: string | undefined): strin
   const prefix = `kdr-${command.replaceAll(' ', '-')}-`
   if (followedJob === undefined) return `${prefix}${randomBytes(3).toString('hex')}`
   if (!followedJob.startsWith(prefix))
-    throw usageError(`${followedJob} is no Job of kdr ${command}`, `the names of those begin with ${prefix}`)
+    throw usageError(`${followedJob} is not a Job of kdr ${command}`, `their names begin with ${prefix}`)
   return followedJob
 }
 

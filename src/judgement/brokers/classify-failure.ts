@@ -67,7 +67,7 @@ const START_OBSTACLES: Readonly<
 }
 
 const POD_REFUSED_ADVICE =
-  'repair what the message names (quota, admission, an earlier pod): the controller then tries again by itself'
+  'fix the cause in the message (quota, admission, an earlier pod): the controller then tries again by itself'
 const UNSCHEDULABLE_ADVICE =
   'bring the Kubernetes node back or make room on it; ' +
   'deleting the pod does not help while its volume affinity names a lost Kubernetes node'
@@ -249,7 +249,7 @@ const classifyRunning: FailureRule = (facts) => {
       'no',
       status.because,
       `check the network, TLS and login between kdr and the broker: ${kdr('doctor')}. ` +
-        `If the broker hangs, its registration soon expires, and ${kdr('diagnose')} names its recovery`,
+        `If the broker hangs, its registration soon expires, and ${kdr('diagnose')} prints its recovery`,
       node.state.by,
     )
   // It serves requests, so it is past the recovery of its logs.

@@ -209,7 +209,7 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
   const named = unique([...stalls.filter(({ instead }) => instead === null), ...stalls.filter(isHopeless), ...stalls])
   const [first] = named
   if (first === undefined)
-    return { ...match, advice: `${LAG_ADVICE}. If a replica stands still`, command: ['recover', 'partitions'] }
+    return { ...match, advice: `${LAG_ADVICE}. If a replica makes no progress`, command: ['recover', 'partitions'] }
   const cause = describeFindings(named)
   const explained = {
     ...match,

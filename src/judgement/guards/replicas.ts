@@ -191,7 +191,7 @@ const describeLeaderLoss = (broker: number, details: readonly string[]): string 
   joinTruncated(details, 3)
 
 const adviseStopLeader = (leader: number): string =>
-  `stop broker ${leader}, then run ${kdr('diagnose')}: the recovery that it names elects the replica that has the ` +
+  `stop broker ${leader}, then run ${kdr('diagnose')}: the recovery that it prints elects the replica that has the ` +
   'records. If the leader has new records too, keep a copy of both folders and accept a loss'
 
 /** A leader that came back without its records is already running, and this disk may have the last copy. */

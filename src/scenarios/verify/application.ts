@@ -175,7 +175,7 @@ export const verifyApplications = (
 ): Decision<VerifyPartReport> =>
   buildVerifyStep('application', options, {
     title: 'Check applications and consumer lag',
-    why: 'A healthy cluster is of no use while consumers stand still.',
+    why: 'A healthy cluster does not help while consumers are stuck.',
     budget: {
       expected: options.thresholds.lagInterval * (LAG_SAMPLE_COUNT - 1),
       deadline: options.thresholds.lagInterval * LAG_SAMPLE_COUNT + minutes(5),

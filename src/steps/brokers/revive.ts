@@ -152,7 +152,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
   inspect<{ readonly brokers: readonly string[] }>({
     id: 'demand-rest',
     title: 'Check that every broker is back',
-    why: 'This step names brokers that need a repair before they can start. The others already serve.',
+    why: 'This step lists brokers that need a repair before they can start. The others already serve.',
     aspects: ['members', 'brokers'],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {

@@ -67,7 +67,7 @@ export const requireApplicationsBack = (found: Decision<FoundApplications>, prob
   inspect<ApplicationNamesTarget>({
     id: 'demand-applications',
     title: 'Check that every application is back',
-    why: 'This step names each application that is not back, with the reason. The others do not wait for it.',
+    why: 'This step lists each application that is not back, with the reason. The others do not wait for it.',
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
       if (problems.size === 0)

@@ -382,7 +382,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
       sentence: `move the damaged files of ${member} aside`,
       changes: compact([
         ...describeFindings(findings, ({ cure }) => `: ${cure}`),
-        findings.length === 0 && 'kdr names them once it has read them',
+        findings.length === 0 && 'kdr lists them once it has read them',
         ...left,
         `nothing is deleted: they stay in ${KEPT_FILES_DIR} of the log directory, which Kafka ignores`,
       ]),

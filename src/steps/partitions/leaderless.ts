@@ -129,7 +129,7 @@ const describeUncleanElection = (election: UncleanElection): string =>
 const REQUIRE_LEADER_TEXTS = {
   'demand-led': {
     title: 'Check that every partition has a leader',
-    why: 'This step names partitions for which no broker may be elected. All others have a leader.',
+    why: 'This step lists partitions for which no broker may be elected. All others have a leader.',
     hint: 'bring back the named brokers with their disks, then resume; no other broker may be elected',
   },
   'demand-lost': {

@@ -397,7 +397,7 @@ export const createReplicaDisks = (
         id,
         title: STEP_TITLES[id],
         why:
-          'Kafka elects a broker without a look at its disk. ' +
+          'Kafka elects a broker without checking its disk. ' +
           'The other replicas then delete the records that it lacks.',
         budget: { expected: seconds(5), deadline: minutes(20) },
         resolve: async (world) => ({ target: await takeBaseline(world, id) }),

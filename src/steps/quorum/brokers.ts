@@ -298,7 +298,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
   inspect<{ readonly left: readonly string[] }>({
     id: 'demand-brokers',
     title: 'Check that every broker is back',
-    why: 'This step names brokers that need a repair before they can start. The others already serve.',
+    why: 'This step lists brokers that need a repair before they can start. The others already serve.',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {

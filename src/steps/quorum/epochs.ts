@@ -136,7 +136,7 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
     title: 'Compare the leader epochs with those that the brokers knew',
     why:
       'A leader elected by older metadata may lack acknowledged records. ' +
-      'kdr then names the partitions and does not report a loss of 0.',
+      'kdr then lists the partitions and does not report a loss of 0.',
     budget: { expected: seconds(3), deadline: minutes(3) },
     resolve: async (world) => {
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }

@@ -123,7 +123,7 @@ export const unmanageTopics = (restore: RestoreContext): Step =>
     }),
     preview: ({ topics, operator, command }) => ({
       sentence: `tell ${operator} to leave ${plural(topics.length, 'topic')} alone: ${joinTruncated(topics, 10)}`,
-      changes: [`kdr gives them back after the load; until then ${kdr('diagnose')} names them`],
+      changes: [`kdr gives them back after the load; until then ${kdr('diagnose')} lists them`],
       commands: [command],
     }),
     done: (now, target) =>

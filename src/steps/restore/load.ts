@@ -177,10 +177,7 @@ const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['
   const rate =
     bytesPerSecond === null ? 'as fast as the brokers take them' : `at ${formatBytes(bytesPerSecond)} /s at most`
   if (pods !== undefined)
-    return (
-      `${rate}, by ${plural(pods.workers, 'pod')} in the cluster; ` +
-      'records that are there already are not loaded again'
-    )
+    return `${rate}, by ${plural(pods.workers, 'pod')} in the cluster; existing records are not loaded again`
   if (shards === 1) return rate
   const scope = bytesPerSecond === null ? '' : ' for each kdr'
   return `${rate}${scope}, in ${shards} shards: this kdr loads the first one`

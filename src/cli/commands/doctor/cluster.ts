@@ -159,7 +159,7 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
     return [
       check.fail(
         `${summary}; ${joinTruncated(expired, 3)}`,
-        `renew the certificate, then restart that broker: ${kdr('diagnose')} names the command`,
+        `renew the certificate, then restart that broker: ${kdr('diagnose')} prints the command`,
       ),
     ]
   if (answering === 0) return [check.fail(`${summary}${why}`, fix)]

@@ -59,7 +59,7 @@ export const spec = defineCommand({
   flags: {
     ...STORE_FLAG,
     '--every <time>': {
-      help: 'close a backup this often, as 10s or 5m (else backup.protect.every; default: 10s)',
+      help: 'make a backup this often, as 10s or 5m (else backup.protect.every; default: 10s)',
       parse: (value: string) => createTimeoutParser(1)(/^\d+$/.test(value) ? `${value}s` : value),
     },
     '--listen <address>': {

@@ -224,7 +224,7 @@ export const serveMetrics = async (
       cause,
     })
   }
-  terminal.err(`Serving http://localhost:${port}/metrics, with a new look every minute`)
+  terminal.err(`Serving http://localhost:${port}/metrics, refreshed every minute`)
   try {
     while (!signal.aborted) {
       try {

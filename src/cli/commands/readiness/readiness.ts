@@ -50,7 +50,7 @@ export const spec = defineCommand({
     '--format <format>': { help: 'prometheus: print metrics for the alert rules', choices: ['prometheus'] },
     '--file <path>': "with --format prometheus: write them to this file, for the node exporter's textfile collector",
     '--serve <port>': {
-      help: 'with --format prometheus: serve them on this port, with a new look every minute',
+      help: 'with --format prometheus: serve them on this port, refreshed every minute',
       parse: createIntegerParser(1, 65_535, 'A port is a whole number from 1 to 65535.'),
     },
     ...STORE_FLAG,

@@ -28,7 +28,7 @@ import { adoptClusterOfRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({
   flags: {
-    '--html <file>': 'write it as one HTML file with pictures; replaces an existing file',
+    '--html <file>': 'write it as one HTML file with charts; replaces an existing file',
     '--detected <time>': { help: 'when the first alert came, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
     ...STORE_FLAG,
   },

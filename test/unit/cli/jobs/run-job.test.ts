@@ -45,7 +45,7 @@ it('follows no Job that does something else, because it removes a Job at its end
   const invocation = { options: { follow: 'nightly-etl' }, interruption: { signal: never } } as unknown as Invocation
   await expect(runInClusterJob(invocation, task)).rejects.toMatchObject({
     exit: 'usage',
-    message: 'nightly-etl is no Job of kdr backup create',
+    message: 'nightly-etl is not a Job of kdr backup create',
   })
 })
 

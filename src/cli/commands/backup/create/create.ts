@@ -47,7 +47,7 @@ export const run = async (invocation: CreateInvocation): Promise<ExitName> => {
   const { of, shard, workers } = invocation.options
   if (of !== undefined && shard === undefined)
     throw usageError(
-      '--of names the backup that a shard belongs to, and needs --shard',
+      '--of selects the backup that a shard belongs to, and needs --shard',
       kdr('backup', 'create', '--shard', '2/4', '--of', 'NAME'),
     )
   if (isInClusterRequested(invocation)) return (await import('./in-cluster.ts')).createBackupInCluster(invocation)

@@ -82,7 +82,7 @@ const parseShardRacks = (given: string | null, { shard, of }: ShardFlag): ShardR
   const named = shard === 1 && given !== null ? given.split(',') : [given]
   if (named.length > 1 && named.length !== of)
     throw usageError(
-      `--rack names ${plural(named.length, 'rack')} for ${plural(of, 'shard')}`,
+      `--rack lists ${plural(named.length, 'rack')} for ${plural(of, 'shard')}`,
       'name the rack of each machine, in the order of the shards: --rack a,b,c',
     )
   if (named.length > 1) return named

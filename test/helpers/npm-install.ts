@@ -1,7 +1,7 @@
 // Installs kdr with npm as a user does, into folders of the test.
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdtempSync, realpathSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { homedir, tmpdir } from 'node:os'
 import path from 'node:path'
 
 const PROJECT_ROOT = path.join(import.meta.dirname, '..', '..')
@@ -21,6 +21,19 @@ const getCleanEnvironment = (): NodeJS.ProcessEnv =>
 
 /** The optional package kerberos can neither download its binary nor compile it. */
 const WITHOUT_COMPILER = { npm_config_build_from_source: 'true', NODE_GYP_FORCE_PYTHON: '/nonexistent' }
+
+/** Lets `npm install -g` install below `prefix` from another home folder, with this machine's registry and cache. */
+export const getNpmEnvironment = (prefix: string): NodeJS.ProcessEnv => ({
+  npm_config_userconfig: path.join(homedir(), '.npmrc'),
+  npm_config_cache: path.join(homedir(), '.npm'),
+  ...Object.fromEntries(
+    Object.entries(getCleanEnvironment()).filter(([name]) => /^npm_config_|_proxy$|^NODE_EXTRA_CA_CERTS$/i.test(name)),
+  ),
+  ...WITHOUT_COMPILER,
+  npm_config_prefix: prefix,
+  npm_config_audit: 'false',
+  PATH: `${path.join(prefix, 'bin')}:${process.env['PATH']}`,
+})
 
 const runProgram = (cwd: string, command: string, ...args: readonly string[]): string =>
   execFileSync(command, args, {

@@ -86,7 +86,7 @@ export const createSandbox = (): KdrSandbox => {
 }
 
 /** Maven keeps its cache below HOME, so with another HOME it needs the path. */
-const getJavaEnvironment = (): Readonly<Record<string, string>> => ({
+export const getJavaEnvironment = (): Readonly<Record<string, string>> => ({
   ...(process.env['JAVA_HOME'] ? { JAVA_HOME: process.env['JAVA_HOME'] } : {}),
   ...(process.env['KAFKA_HOME'] ? { KAFKA_HOME: process.env['KAFKA_HOME'] } : {}),
   MAVEN_OPTS:

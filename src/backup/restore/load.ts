@@ -48,7 +48,7 @@ export interface RecordLoadOptions {
 }
 
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
-const MAX_OPEN_BYTES = 96 * MIB
+const MAX_OPEN_BYTES = 75 * MIB
 const MAX_REQUEST_BYTES = 8 * MIB
 /** Merged batches have memory of their own. Beyond this, a broker gets a request only when it has none. */
 const MAX_IN_FLIGHT_BYTES = 24 * MIB

@@ -3,7 +3,6 @@
 import { execFile } from 'node:child_process'
 import { appendFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { promisify } from 'node:util'
-import { Kafka, logLevel } from 'kafkajs'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { DAMAGE_TIMEOUT_MS, listMovedFiles } from '../lab/damaged-files.suite.ts'
@@ -26,6 +25,7 @@ const renderSettings = (plugin: string, remote: string): string => `
 remote.log.storage.system.enable=true
 remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage
 remote.log.storage.manager.class.path=${plugin}/*
+remote.log.storage.manager.impl.prefix=rsm.config.
 rsm.config.dir=${remote}
 remote.log.metadata.manager.listener.name=PLAINTEXT
 rlmm.config.remote.log.metadata.topic.num.partitions=1
@@ -55,10 +55,11 @@ describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
     await waitForFullIsr(getLab())
   }
   const createWithTwoEpochs = async (topic: string, replicas: readonly number[]) => {
-    const admin = new Kafka({ brokers: [await findBroker()], logLevel: logLevel.NOTHING }).admin()
-    const configEntries = Object.entries(TIERED).map(([name, value]) => ({ name, value }))
-    const topics = [{ topic, replicaAssignment: [{ partition: 0, replicas: [...replicas] }], configEntries }]
-    await admin.createTopics({ topics, waitForLeaders: false }).finally(() => admin.disconnect())
+    await run(getLab().nodePath('bin', 'kafka-topics'), [
+      ...['--bootstrap-server', await findBroker(), '--create', '--topic', topic],
+      ...['--replica-assignment', replicas.join(':')],
+      ...Object.entries(TIERED).flatMap((setting) => ['--config', setting.join('=')]),
+    ])
     await fill(topic)
     await restart(3)
     await fill(topic)
@@ -71,6 +72,12 @@ describe('a broker with tiered storage', { timeout: DAMAGE_TIMEOUT_MS }, () => {
     mkdirSync(remote)
     const artifact = `-Dartifact=org.apache.kafka:kafka-storage:${KAFKA_RELEASES['4'].version}:jar:test`
     await run('mvn', ['-q', '-B', 'dependency:copy', artifact, `-DoutputDirectory=${plugin}`], { cwd: remote })
+    // Controllers refuse a tiered topic unless they have the settings, too.
+    await getLab().injectFault('stop-controllers')
+    for (const id of NODE_IDS) {
+      appendFileSync(nodePath(`ctl${id}`, 'node.properties'), renderSettings(plugin, remote))
+      await getLab().startNode('controller', id)
+    }
     for (const id of NODE_IDS)
       await restart(id, () => appendFileSync(nodePath(`kafka${id}`, 'node.properties'), renderSettings(plugin, remote)))
   }, DAMAGE_TIMEOUT_MS)

@@ -194,6 +194,8 @@ export interface BackupCriteria {
   readonly toTime: Instant | null
   /** The advertised addresses of this cluster's brokers. */
   readonly endpoints: readonly string[]
+  /** Its brokers may have advertised the ids of containers that are gone. */
+  readonly isOnDocker?: boolean
   /** Whether the platform knows a backup with other addresses as its own. */
   readonly isOwn?: SavedDeploymentAccess['isOwn']
   /**
@@ -314,6 +316,9 @@ const omitBackupsAfterLoss = async ({ store, criteria, signal }: BackupSearch, o
   return own
 }
 
+/** Docker's default host name. It is new with every container, so it says nothing about the cluster. */
+const hasContainerIdAsHost = (address: string): boolean => /^[0-9a-f]{12}:\d+$/.test(address)
+
 /** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
 export const filterOwnBackups = async (
   search: BackupSearch,
@@ -328,8 +333,9 @@ export const filterOwnBackups = async (
   const ours: BackedUpCluster[] = []
   for (const cluster of clusters) {
     const addresses = cluster.id === criteria.answering?.id ? null : await readClusterAddresses(store, cluster, signal)
+    const isOnlyCandidate = criteria.isOnDocker && clusters.length === 1 && addresses?.every(hasContainerIdAsHost)
     // Backups without addresses may be of this cluster, so kdr must not silently leave them out.
-    if (addresses === null || (await isOwnCluster(search, cluster, addresses))) ours.push(cluster)
+    if (addresses === null || isOnlyCandidate || (await isOwnCluster(search, cluster, addresses))) ours.push(cluster)
   }
   const lost = findLostClusters(ours, criteria)
   if (lost === null) throw severalClustersError(clusters, store.location, criteria)

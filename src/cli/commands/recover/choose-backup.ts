@@ -75,6 +75,7 @@ export const buildBackupCriteria = async (
     name,
     toTime,
     endpoints: await listOwnBrokerAddresses(world, signal),
+    isOnDocker: ports.platform.kind === 'docker',
     ...omitUndefined({ isOwn: ports.platform.rebuild?.saved?.isOwn }),
     answering,
     now: ports.clock.now(),

@@ -91,6 +91,16 @@ describe('with backups of several clusters, kdr', () => {
     expect((await choose(store, { name: FULL })).selected?.name).toBe(FULL)
   })
 
+  it('takes the only cluster of a store on Docker, if its brokers advertised container ids', async () => {
+    const store = createMemoryStore()
+    const name = 'full_backup_20261123_053000'
+    await other(store, name, '2026-11-23T05:30:00Z', '3f9a1c0b7d2e:9092')
+    await expect(choose(store)).rejects.toMatchObject({ code: 'several-clusters' })
+    expect((await choose(store, { isOnDocker: true })).selected?.name).toBe(name)
+    await chain(store)
+    expect((await choose(store, { isOnDocker: true })).selected?.name).toBe(SECOND)
+  })
+
   it('chooses the newest one after the cluster was rebuilt', async () => {
     const store = createMemoryStore()
     await chain(store)

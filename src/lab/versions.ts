@@ -39,7 +39,9 @@ export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, s
       ? `${moved}.BrokerApiVersionsCommand`
       : 'kafka.admin.BrokerApiVersionsCommand',
     'kafka-storage': 'kafka.tools.StorageTool',
-    'kafka-console-producer': old ? 'kafka.tools.ConsoleProducer' : 'org.apache.kafka.tools.ConsoleProducer',
+    'kafka-console-producer': release.version.startsWith('4')
+      ? `${moved}.ConsoleProducer`
+      : 'kafka.tools.ConsoleProducer',
     'kafka-console-consumer': old ? 'kafka.tools.ConsoleConsumer' : 'org.apache.kafka.tools.consumer.ConsoleConsumer',
     ...(release.mode === 'zookeeper' ? { 'zookeeper-shell': 'org.apache.zookeeper.ZooKeeperMain' } : {}),
   }

@@ -7,10 +7,21 @@ import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mir
 import type { PairFence, PairRecord } from '../model/pair/pair.ts'
 import type { PairView, Survey } from '../model/survey.ts'
 import { areBrokersHeldDown } from '../survey/pair/observe-pair.ts'
+import { listUnsupported, type MirrorUse } from './mirror-support.ts'
 
 export const getPair = ({ pair }: Survey): PairView => {
   if (pair === undefined) throw new Error('this survey is not of a pair')
   return pair
+}
+
+export type MirrorSideName = 'incoming' | 'outgoing'
+
+/** One direction of the mirror, with the clusters that it reads and writes. */
+export const getMirrorSides = (now: Survey, which: MirrorSideName) => {
+  const { incoming, outgoing, source, from, to } = getPair(now)
+  return which === 'incoming'
+    ? { mirror: incoming, opposite: outgoing, origin: source, destination: now, target: to.cluster }
+    : { mirror: outgoing, opposite: incoming, origin: now, destination: source, target: from.cluster }
 }
 
 /** Before the first move, the primary is active and its mirror needs no seeds. Check first that the record is known. */
@@ -168,3 +179,12 @@ export const findClusterId = ({ clusterId, members }: Survey): string | null =>
     volumes.flatMap((volume) => valueOr(volume.clusterId, null) ?? []),
   )[0] ??
   null
+
+export const findUnsupported = (now: Survey, which: MirrorSideName, ...uses: readonly MirrorUse[]) => {
+  const { mirror, opposite, destination, target } = getMirrorSides(now, which)
+  const { settings, transactional } = getPair(now)
+  const [id, workerId] = [findClusterId(destination), mirror.workerClusterId]
+  const isWorkerOnTarget = id && workerId ? id === workerId : mirror.isWorkerOnTarget
+  const setup = { ...mirror, opposite: opposite.settings, target, isWorkerOnTarget, transactional }
+  return listUnsupported({ ...setup, fence: settings.fence.kind }, uses)[0] ?? null
+}

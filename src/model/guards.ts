@@ -89,7 +89,7 @@ export const GUARDS = {
   drained: {
     name: 'drained',
     refuses: 'a planned move that the mirror cannot complete, or has not completed',
-    force: 'topics that the reverse mirror leaves out; you type the loss',
+    force: 'topics or records that the mirror leaves out; you type the loss',
   },
   'idle-group': {
     name: 'idle-group',

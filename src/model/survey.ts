@@ -208,6 +208,8 @@ export interface MirrorView extends Omit<MirrorStatus, 'connectors'> {
   readonly route: MirrorRoute
   /** null: they could not be read, or are those of a MirrorMaker that only sends heartbeats. */
   readonly settings: MirrorSettings | null
+  /** By where its configuration is stored; null: kdr has found none. */
+  readonly isWorkerOnTarget: boolean | null
   /** The newest one that it has copied. */
   readonly heartbeat: Known<Instant>
 }
@@ -229,6 +231,8 @@ export interface PairView {
   readonly outgoing: MirrorView
   /** The topics that have grown in the last seconds, or that kdr has not watched for so long. */
   readonly growing: { readonly source: ReadonlySet<string>; readonly target: ReadonlySet<string> }
+  /** The moved topics that have transactional producers. Read only for the fence `size`. */
+  readonly transactional: Known<readonly string[]>
   /** With `lag`, the partitions that the mirror is far behind in; with `drained`, behind at all. With the reason. */
   readonly behind: Known<readonly string[]>
 }

@@ -1,9 +1,17 @@
 // The three moves between a primary and its standby: an unplanned failover, a planned one, and the failback. They are
 // runbooks of a pair, not scenarios of one cluster, so `kdr recover` does not offer them.
 import { pick } from '../collections.ts'
-import { type Decision, isWriteStep, phase, type Runbook, type RunbookPart, type Step } from '../engine/step.ts'
+import {
+  type Decision,
+  type Guard,
+  isWriteStep,
+  phase,
+  type Runbook,
+  type RunbookPart,
+  type Step,
+} from '../engine/step.ts'
 import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../judgement/findings.ts'
-import { canDrainGuard, replayReadGuard, strandedSavedGuard } from '../judgement/guards/pair.ts'
+import { canDrainGuard, replayReadGuard, seedsReadGuard, strandedSavedGuard } from '../judgement/guards/pair.ts'
 import { getPairRecord } from '../judgement/pair.ts'
 import { DEFAULT_PAIR_SETTINGS, type PairRunKind, type PairSettings } from '../model/pair/pair.ts'
 import type { Survey } from '../model/survey.ts'
@@ -26,6 +34,8 @@ import {
 } from '../steps/pair/settings.ts'
 import { archiveRecords, findStrandedRecords, noNewStrandedGuard } from '../steps/pair/stranded.ts'
 import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../steps/pair/switch.ts'
+import { verifyStableOffsets } from '../steps/pair/transactions.ts'
+import { compareBeforeFence, unreadCopiedGuard } from '../steps/pair/unread.ts'
 import { type FoundApplications, startApplications, stopApplications } from '../steps/rebuild/applications.ts'
 import { hours } from '../units.ts'
 import { buildInspectionPhase } from './phases.ts'
@@ -49,7 +59,7 @@ const toFoundApplications = ({ applications }: PairMove['source']): Pick<Decisio
   return { value: () => found }
 }
 
-const stopSourceApplications = (move: PairMove): readonly Step[] => {
+const stopSourceApplications = (move: PairMove, guards: readonly Guard<unknown>[]): readonly Step[] => {
   if (move.source.applications.length === 0) return []
   const step = stopApplications(toFoundApplications(move.source), () => false)
   const title = `Stop the applications of ${move.incoming.source.cluster}`
@@ -66,7 +76,7 @@ const stopSourceApplications = (move: PairMove): readonly Step[] => {
     preview,
   })
   // Those of the fence, which comes next: once the applications are stopped, a refusal is an outage.
-  return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, canDrainGuard, replayReadGuard] } : stop]
+  return [isWriteStep(stop) ? { ...stop, guards: [...stop.guards, ...guards] } : stop]
 }
 
 const startTargetApplications = ({ target }: PairMove): readonly Step[] => {
@@ -81,7 +91,11 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
   const plan = checkPair(move)
   const readSettings = createSourceSettingsReader(move)
   const schemas = moveSchemas(move, readSettings)
-  const cut = recordCut(move)
+  const early = compareBeforeFence(move)
+  const getCompared = () => early.valueOrNull()?.partitions ?? []
+  const cut = recordCut(move, getCompared)
+  const seedsRead = seedsReadGuard('outgoing', (now) => explainNoOutgoingMirror(move, now) === null)
+  const fenceGuards = [canDrainGuard, replayReadGuard, unreadCopiedGuard(getCompared), seedsRead]
   const found = findPositions(move, cut, readSettings)
   const late = findLateWrites(move)
   const { save: saveLate, verified: lateSaved } = archiveRecords(move, {
@@ -99,6 +113,8 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
   return {
     plan,
     readSettings,
+    compare: early.step,
+    fence: [...stopSourceApplications(move, fenceGuards), fenceSource(move, fenceGuards)],
     rights: copyRights(move, readSettings).map(beforeSwitch),
     stopMirror: asPartOfMove(move, stopMirror(move, { id: 'stop-mirror', which: 'incoming', why })),
     switchOver: (...more: readonly Step[]): readonly RunbookPart[] => [
@@ -119,7 +135,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         'Verify',
         ...startTargetApplications(move),
         sendCanaryRecords({ through: () => [], thresholds }),
-        verifyMove(move),
+        verifyMove(move, cut, plan),
         ...(move.kind === 'failback' ? [late.step, judgeLateWrites(late)] : []),
       ),
       ...(move.kind === 'failover' ? [] : [mirrorBack]),
@@ -131,6 +147,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         ...(move.kind === 'failback' ? [saveLate, lateSaved.step] : []),
         reportMove(move, { plan, found, late, lateSaved, readSettings }),
         ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
+        verifyStableOffsets(),
         schemas.check,
         verifyCopiedRights(move, readSettings),
       ),
@@ -139,14 +156,9 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
 }
 
 const listFailoverSteps = (move: PairMove, options: PairRunOptions): readonly RunbookPart[] => {
-  const { plan, readSettings, rights, stopMirror, switchOver } = prepareMove(move, options)
+  const { plan, readSettings, rights, fence, stopMirror, switchOver } = prepareMove(move, options)
   const forecast = forecastLoss(move, readSettings)
-  const closing = [
-    ...stopSourceApplications(move),
-    fenceSource(move),
-    onSource(move, holdBrokersDown(move.incoming.source.cluster)),
-    acceptUnfenced(move),
-  ]
+  const closing = [...fence, onSource(move, holdBrokersDown(move.incoming.source.cluster)), acceptUnfenced(move)]
   return [
     buildInspectionPhase(plan.step, forecast.step, beforeSwitch(acceptFailoverLoss(move, forecast))),
     phase('close', 'Close the old primary', stopMirror, ...closing.map((step) => asPartOfMove(move, step))),
@@ -163,7 +175,7 @@ const listStrandedSteps = (move: PairMove, { replay }: PairRunOptions): readonly
   const seeding = {
     id: 'seed-mirror',
     which: 'incoming',
-    guards: [saved, noNewStrandedGuard(found)],
+    guards: [saved, noNewStrandedGuard(found), seedsReadGuard('outgoing')],
     getFindings: () => ({ stranded: { ...found.value(), ...pick(verified.value(), ['archive']) }, replay: [] }),
   } as const
   const why = 'A mirror takes its offsets only while it is stopped.'
@@ -182,7 +194,7 @@ const listStrandedSteps = (move: PairMove, { replay }: PairRunOptions): readonly
 }
 
 const listPlannedSteps = (move: PairMove, options: PairRunOptions): readonly RunbookPart[] => {
-  const { plan, rights, stopMirror: stopIncoming, switchOver } = prepareMove(move, options)
+  const { plan, rights, compare, fence, stopMirror: stopIncoming, switchOver } = prepareMove(move, options)
   const stopOutgoing = stopMirror(move, {
     id: 'stop-outgoing-mirror',
     which: 'outgoing',
@@ -206,7 +218,8 @@ const listPlannedSteps = (move: PairMove, options: PairRunOptions): readonly Run
       ...(isFailback ? [] : [beforeSwitch(startMirror(move, 'start-mirror', 'incoming'))]),
       beforeSwitch(waitUntilCaughtUp(move)),
       ...rights,
-      ...[...stopSourceApplications(move), fenceSource(move)].map((step) => asPartOfMove(move, step)),
+      compare,
+      ...fence.map((step) => asPartOfMove(move, step)),
       beforeSwitch(waitUntilDrained(move)),
       beforeSwitch(waitForConsumers(move)),
       stopIncoming,

@@ -32,6 +32,8 @@ export class MemoryLog {
   start = 0
   /** The first offset of an open transaction. */
   openSince: number | null = null
+  /** LogAppendTime was set at this offset. */
+  stampedFrom = 0
   readonly configs = new Map<string, string>()
   readonly #batches = new Map<number, Buffer>()
 
@@ -70,7 +72,9 @@ export class MemoryLog {
     }
     const [encoded] = encodeBatches([record], { codec: 0, maxBytes: 1 << 30 })
     const attributes = BATCH_ATTRIBUTE.transactional | (isMarker ? BATCH_ATTRIBUTE.control : 0)
-    const change = isMarker || kind === 'aborted' ? { attributes, producerId: 1n } : {}
+    const isStamped = this.configs.get('message.timestamp.type') === 'LogAppendTime' && offset >= this.stampedFrom
+    const plain = isStamped ? { attributes: BATCH_ATTRIBUTE.logAppendTime } : {}
+    const change = isMarker || kind === 'aborted' ? { attributes, producerId: 1n } : plain
     const batch = toStoredBatch(encoded?.batch as Buffer, BigInt(offset), change)
     this.#batches.set(offset, batch)
     return batch

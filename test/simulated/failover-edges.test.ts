@@ -65,7 +65,7 @@ it('does not take a primary for lost while the mirror copies from it', async () 
   const pair = await openPair()
   pair.a.hooks.hangs = () => true
   const refused = await pair.run('failover', { unfenced: true })
-  expect(refused).toMatchObject({ exit: 'refused', why: expect.stringContaining('still copies new heartbeats') })
+  expect(refused).toMatchObject({ exit: 'refused', why: expect.stringMatching(/still copies .*a.heartbeats/) })
   expect(pair.forward.state).toBe('RUNNING')
 })
 

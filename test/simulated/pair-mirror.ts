@@ -2,6 +2,7 @@
 // - it notes its progress only now and then, and finds it again only under a key with exactly the same bytes
 // - a dedicated one starts with the configuration that it has stored, also that of the other direction
 // - it translates the offsets of groups coarsely, never lowers one, and goes on with that when its source is dead
+// - the group of a dedicated one has members while its process runs, also with paused connectors
 // - on Connect, a task may outlive its stopped connector
 import type { SimCluster } from '../../src/adapters/simulated/cluster.ts'
 import { createSimTopic, replicateToIsr } from '../../src/adapters/simulated/controller.ts'
@@ -89,6 +90,8 @@ export class SimMirror {
   /** The link to the source carries nothing. */
   isFrozen = false
   hasFailedTask = false
+  /** It leaves out the records with this value. */
+  drops: string | null = null
   /** On Connect: what the operator has asked for, and how long its tasks go on after a stop. */
   state: 'RUNNING' | 'STOPPED' = 'STOPPED'
   lingers = 0
@@ -188,6 +191,8 @@ export class SimMirror {
     const { cluster } = this.target
     if (this.isOnConnect) return this.state === 'RUNNING' ? this.config : null
     const runs = this.service?.ready === true
+    const workers = { state: runs ? 'Stable' : 'Empty', protocolType: 'connect', offsets: new Map() }
+    cluster.groups.set(`${this.source.alias}-mm2`, workers)
     if (!runs) [this.#startedAt, this.#hasStored] = [null, false]
     else if (this.#startedAt === null) {
       this.#startedAt = cluster.now
@@ -203,7 +208,7 @@ export class SimMirror {
   }
 
   #toCopyName(config: MirrorConfig, topic: string): string {
-    const keepsName = config['replication.policy.class']?.includes('Identity') && topic !== 'heartbeats'
+    const keepsName = config['replication.policy.class']?.includes('Identity') && !topic.endsWith('heartbeats')
     return keepsName ? topic : `${this.source.alias}.${topic}`
   }
 
@@ -212,6 +217,7 @@ export class SimMirror {
     const include = new RegExp(`^(?:${config['topics'] ?? '.*'}|heartbeats)$`)
     for (const { name, partitions, configs } of [...from.topics.values()]) {
       if (!include.test(name) || /^__|^mm2|^connect-|\.internal$|\.heartbeats$/.test(name)) continue
+      if (name.startsWith(`${this.target.alias}.`)) continue
       const copy = this.#toCopyName(config, name)
       ensureTopic(to, copy, partitions.length, configs.has('cleanup.policy') ? { 'cleanup.policy': 'compact' } : {})
       if (configs.get('max.message.bytes') === '0' && !config['config.properties.exclude']) this.hasFailedTask = true
@@ -223,6 +229,7 @@ export class SimMirror {
         const records = readLog(from, name, index)
         for (const record of records.slice(next)) {
           if (config['transforms'] !== undefined && isReplayed(record)) continue
+          if (String(record.value) === this.drops) continue
           if (record.offset % SYNC_DISTANCE === 0)
             this.#syncs.set(at, [...(this.#syncs.get(at) ?? []), [record.offset, readLog(to, copy, index).length]])
           appendRecord(to, copy, index, record.key, record.value, record.timestamp)
@@ -280,7 +287,7 @@ export class SimMirror {
     const beat = Buffer.concat([toBigEndian(2, 0), toBigEndian(8, to.now)])
     appendRecord(to, 'heartbeats', 0, 'beat', beat)
     if (isServing(from) && !this.isFrozen) {
-      appendRecord(from, 'heartbeats', 0, 'beat', beat)
+      if (config['emit.heartbeats.enabled'] !== 'false') appendRecord(from, 'heartbeats', 0, 'beat', beat)
       this.#copy(config)
       if (isDue) this.#translateGroups(config)
     }

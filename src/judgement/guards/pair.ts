@@ -1,19 +1,21 @@
 // The guards of a failover and a failback. Together they keep two promises: clients can write to one side only, and no
 // group skips a record.
-import { unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { GuardId } from '../../model/guards.ts'
 import { kdr, kdrOn } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
-import { isTopicMirrored, PRODUCER_SERVERS_KEY, REPLAYED_HEADER } from '../../model/pair/mirror.ts'
+import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { MirrorView, Survey } from '../../model/survey.ts'
-import type { Instant } from '../../units.ts'
 import { buildRefusal, buildUnknownRefusal, forceAsLoss, joinTruncated } from '../findings.ts'
+import type { MirrorUse } from '../mirror-support.ts'
 import {
   findClusterId,
+  findUnsupported,
+  getMirrorSides,
   getPair,
   getPairRecord,
   hasSwitched,
@@ -25,6 +27,7 @@ import {
   listMovedTopics,
   listTopicsOf,
   listUnservedPartitions,
+  type MirrorSideName,
 } from '../pair.ts'
 
 const FORCIBLE = { force: { as: 'stop', partitions: [] } } as const
@@ -76,12 +79,13 @@ export const rightPairGuard = buildPairGuard('right-pair', (now) => {
   return null
 })
 
-/** `getSilentSince`: a heartbeat after this time shows that the primary is lost only to kdr. */
-export const primaryLostGuard = (getSilentSince: () => Instant) =>
+/** `getEnds`: a copy that has grown beyond its end shows that the primary is lost only to kdr. */
+export const primaryLostGuard = (getEnds: () => readonly Omit<PartitionCut, 'copied'>[]) =>
   buildPairGuard('one-writer', (now) => {
-    const { from, settings, source, incoming } = getPair(now)
-    if (!source.contents.known && valueOr(incoming.heartbeat, 0) > getSilentSince()) {
-      const because = `the mirror still copies new heartbeats from ${from.cluster}; only kdr gets no answer: ${source.contents.why}`
+    const { from, settings, source } = getPair(now)
+    const grown = unique(getEnds().flatMap((row) => ((findEndOffset(now, row) ?? 0n) > row.end ? row.topic : [])))
+    if (!source.contents.known && grown.length > 0) {
+      const because = `the mirror still copies ${joinTruncated(grown)} from ${from.cluster}; only kdr gets no answer: ${source.contents.why}`
       return buildRefusal('one-writer', because, [from.cluster], kdrOn(from.cluster, 'diagnose'), FORCIBLE)
     }
     if (!isSourceServing(now)) return null
@@ -132,11 +136,11 @@ const refuseUnseenMirror = (mirror: MirrorView): GuardRefusal | null =>
       )
     : null
 
-export const mirrorInReachGuard = (which: 'incoming' | 'outgoing') =>
+export const mirrorInReachGuard = (which: MirrorSideName) =>
   buildPairGuard('mirror-stopped', (now) => refuseUnseenMirror(getPair(now)[which]))
 
 /** `getCut`: the partitions that must not have grown since the mirror stopped. */
-export const mirrorStoppedGuard = (which: 'incoming' | 'outgoing', getCut: () => readonly PartitionCut[] = () => []) =>
+export const mirrorStoppedGuard = (which: MirrorSideName, getCut: () => readonly PartitionCut[] = () => []) =>
   buildPairGuard('mirror-stopped', (now) => {
     const mirror = getPair(now)[which]
     if (which === 'incoming' && isCancelling(now)) return null
@@ -160,9 +164,39 @@ export const mirrorStoppedGuard = (which: 'incoming' | 'outgoing', getCut: () =>
     )
   })
 
-/** The partitions of the source that the target lacks. */
+const nameWorkersGroup = ({ settings, route }: MirrorView): string =>
+  settings?.dedicated?.group ?? `${route.source}-mm2`
+
+/** Whether a process of a dedicated mirror runs, also with paused connectors; null: kdr sees no group of its workers. */
+export const hasMirrorWorkers = (now: Survey, which: MirrorSideName): boolean | null => {
+  const { mirror, destination } = getMirrorSides(now, which)
+  const group = listGroupsOf(destination).get(nameWorkersGroup(mirror))
+  return group === undefined || mirror.settings?.dedicated === null ? null : isGroupRunning(group)
+}
+
+/** A task reads its offsets only when it starts. A paused one keeps its position, and would copy every record back. */
+export const seedsReadGuard = (which: MirrorSideName, isDue: (now: Survey) => boolean = () => true) =>
+  buildPairGuard('mirror-stopped', (now) => {
+    const { mirror, opposite, destination, target } = getMirrorSides(now, which)
+    const group = nameWorkersGroup(mirror)
+    // The process of the other direction is a member too, until kdr stops it.
+    const isShared = opposite.isPaused === false && opposite.settings?.dedicated?.heartbeatGroup === group
+    if (mirror.control === 'connect' || isShared || !isDue(now)) return null
+    const groups = destination.rights.known ? destination.rights.value.groups : destination.rights
+    if (!groups.known)
+      return buildUnknownRefusal('mirror-stopped', `the groups could not be read: ${groups.why}`, [target])
+    if (!hasMirrorWorkers(now, which)) return null
+    const because = `a MirrorMaker process still runs, and would ignore its seeds: group ${group} has members on ${target}`
+    return buildUnknownRefusal('mirror-stopped', because, [nameMirror(mirror)], 'end every process of that mirror')
+  })
+
+/** The partitions of the source that the target lacks, or that no task of the mirror has yet. */
 export const listUncopiedPartitions = (now: Survey): readonly string[] => {
-  const copies = listMovedCopies(now).map((topic) => listTopicsOf(now).get(topic)?.partitions.length ?? 0)
+  const { route, settings } = getPair(now).incoming
+  const copies = listMovedTopics(now).map((topic) => {
+    const count = listTopicsOf(now).get(toTargetTopic(route, topic))?.partitions.length ?? 0
+    return settings?.assigned ? Math.min(count, settings.assigned.get(topic) ?? 0) : count
+  })
   return listMovedTopics(now).flatMap((topic, at) =>
     (listTopicsOf(getPair(now).source).get(topic)?.partitions ?? []).flatMap((_, partition) =>
       partition < (copies[at] ?? 0) ? [] : [`${topic}-${partition}`],
@@ -174,15 +208,9 @@ export const listUncopiedPartitions = (now: Survey): readonly string[] => {
 export const canDrainGuard = buildPairGuard('drained', (now) => {
   const { incoming, outgoing, source, settings, from, isPlanned } = getPair(now)
   if (!isPlanned) return null
-  if (settings.fence.kind === 'size' && incoming.settings?.copiesSizeLimit !== false) {
-    const instead = "add max.message.bytes to the mirror's config.properties.exclude, or fence by ACLs"
-    return buildRefusal(
-      'drained',
-      'the mirror may copy the fence, and its task then fails',
-      [nameMirror(incoming)],
-      instead,
-    )
-  }
+  const unsupported = findUnsupported(now, 'incoming', 'drain')
+  if (unsupported !== null)
+    return buildRefusal('drained', unsupported.because, [nameMirror(incoming)], unsupported.instead)
   const moved = new Set(listMovedTopics(now))
   const leftBehind = getPairRecord(now).cut.filter(
     (row) =>
@@ -227,55 +255,38 @@ export const idleGroupGuard = buildPairGuard<{ readonly running: readonly string
   },
 )
 
-const explainMissingFilter = (now: Survey, { settings, control }: MirrorView): GuardRefusal | null => {
-  if (settings?.dropsReplayed === true) return null
-  const { to } = getPair(now)
-  const because = `the reverse mirror ${settings === null ? 'may' : 'would'} copy the replayed records back to ${to.cluster}`
-  const instead = `give it a Filter with the predicate HasHeaderKey ${REPLAYED_HEADER} (docs/failover.md), or use --no-replay`
+export const replayFilterGuard = buildPairGuard('no-loop', (now) => {
+  const { incoming, to } = getPair(now)
+  const found = findUnsupported(now, 'incoming', 'replay')
   // A dedicated MirrorMaker stores its new configuration some seconds after its start.
-  const options = { lacksData: settings === null || control !== 'connect', ...(settings === null && FORCIBLE) }
-  return buildRefusal('no-loop', because, [to.cluster], instead, options)
-}
+  const options = { lacksData: found?.isDoubt || incoming.control !== 'connect', ...(found?.isDoubt && FORCIBLE) }
+  return found && buildRefusal('no-loop', found.because, [to.cluster], found.instead, options)
+})
 
-export const replayFilterGuard = buildPairGuard('no-loop', (now) => explainMissingFilter(now, getPair(now).incoming))
-
-/** A connector writes to the cluster of its worker, and ignores `target.cluster.bootstrap.servers` for that. */
-export const refuseWrongDestination = (now: Survey, which: 'incoming' | 'outgoing'): GuardRefusal | null => {
-  const pair = getPair(now)
-  const { control, settings, workerClusterId = null } = pair[which]
-  if (control !== 'connect' || settings === null) return null
-  const [target, { cluster }] = which === 'incoming' ? [now, pair.to] : [pair.source, pair.from]
-  const id = findClusterId(target)
-  const areIdsKnown = id !== null && workerClusterId !== null
-  const doubtful = settings.destinations.filter(
-    (each) => each !== 'target' && !(each === 'worker' && areIdsKnown && id === workerClusterId),
+/** Before a mirror starts, and again after that: a dedicated one has no settings to read until its first start. */
+export const refuseMirrorSettings = (now: Survey, which: MirrorSideName): GuardRefusal | null => {
+  const mirror = getPair(now)[which]
+  const { route, settings } = mirror
+  const isReverse = route.source === getPair(now).settings.standby.alias
+  const needsFilter = isReverse && which === 'incoming' && getPairRecord(now).replay.length > 0 && settings !== null
+  const found = findUnsupported(
+    now,
+    which,
+    ...compact<MirrorUse>(['start', isReverse && 'reverse', needsFilter && 'replay']),
   )
-  if (doubtful.length === 0) return null
-  const isWrong = doubtful.includes('source') || (doubtful.includes('worker') && areIdsKnown)
-  const because =
-    `the connector ${settings.connectors.join(', ')} ${isWrong ? 'does' : 'may'} not write to ${cluster}, ` +
-    'and could copy its source into itself without end'
-  const instead = `set its ${PRODUCER_SERVERS_KEY} to the value of its target.cluster.bootstrap.servers`
-  return buildRefusal('no-loop', because, [nameMirror(pair[which])], instead, isWrong ? {} : FORCIBLE)
+  if (found === null) return null
+  const stored = `; it starts with what mm2-configs.${route.source}.internal has stored, so delete that topic too`
+  const instead = `${found.instead}${settings?.dedicated ? stored : ''}`
+  return buildRefusal('no-loop', found.because, [nameMirror(mirror)], instead, found.isDoubt ? FORCIBLE : {})
 }
 
-/** Before a mirror starts. */
-export const noLoopGuard = (which: 'incoming' | 'outgoing') =>
+/** Before a mirror starts. Under the default policy both directions may run: neither copies the copies of the other. */
+export const noLoopGuard = (which: MirrorSideName) =>
   buildPairGuard('no-loop', (now) => {
-    const pair = getPair(now)
-    const [mirror, opposite] = which === 'incoming' ? [pair.incoming, pair.outgoing] : [pair.outgoing, pair.incoming]
-    const { seeded, replay, policy } = getPairRecord(now)
-    const { settings, route, control } = mirror
-    const stored = `; it starts with what mm2-configs.${route.source}.internal has stored, so delete that topic too`
-    const refuse = (because: string, instead: string, options = {}) =>
-      buildRefusal(
-        'no-loop',
-        because,
-        [nameMirror(mirror)],
-        `${instead}${control === 'connect' ? '' : stored}`,
-        options,
-      )
-    if (opposite.state === 'running' || (opposite.state === 'down' && opposite.settings !== null))
+    const { mirror, opposite } = getMirrorSides(now, which)
+    const { seeded, policy } = getPairRecord(now)
+    const mayRun = opposite.state === 'running' || (opposite.state === 'down' && opposite.settings !== null)
+    if (mayRun && (policy === 'identity' || opposite.settings?.policy !== 'default'))
       return buildRefusal(
         'no-loop',
         `records would go round: ${opposite.detail}`,
@@ -284,18 +295,7 @@ export const noLoopGuard = (which: 'incoming' | 'outgoing') =>
       )
     if (!seeded)
       return buildRefusal('no-loop', 'the mirror is not seeded, and would copy every record back', [nameMirror(mirror)])
-    const misdirected = refuseWrongDestination(now, which)
-    if (misdirected?.force === null || route.source === pair.settings.primary.alias) return misdirected
-    if (settings !== null && settings.policy !== policy)
-      return refuse(`the reverse mirror has the ${settings.policy} policy`, `give it the ${policy} policy`)
-    if (opposite.settings !== null && opposite.settings.syncsOnTarget !== (settings?.syncsOnTarget ?? false))
-      return refuse(
-        `both directions ${settings === null ? 'may ' : ''}share one topic of offset syncs, which sets groups beyond the log`,
-        'give both the same offset-syncs.topic.location',
-        settings === null ? FORCIBLE : {},
-      )
-    const needsFilter = which === 'incoming' && replay.length > 0 && settings !== null
-    return (needsFilter ? explainMissingFilter(now, mirror) : null) ?? misdirected
+    return refuseMirrorSettings(now, which)
   })
 
 export const strandedSavedGuard = (getSaved: () => { readonly records: number; readonly archive: string | null }) =>

@@ -1,6 +1,6 @@
 // The readiness of a pair: how far the mirror is behind, what the standby would lack in a failover, and settings of the
 // mirror that do harm. They are about the active direction, on whichever of the two clusters kdr is asked.
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isTopicMirrored } from '../../model/pair/mirror.ts'
@@ -12,6 +12,7 @@ import {
 } from '../../survey/mirror/pair-state.ts'
 import { formatDuration, plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
+import { listUnsupported, sharesSyncs } from '../mirror-support.ts'
 import {
   failReadiness,
   passReadiness,
@@ -27,7 +28,7 @@ const listSome = (names: readonly string[]): string => joinTruncated(names, 8)
 const HEARTBEATS_FIX = 'run a MirrorHeartbeatConnector that writes to the source, and let the mirror copy its topic'
 const MIRROR_LOG_FIX = "read the mirror's log and restart its failed tasks; their state can be RUNNING all the same"
 
-const checkLag = ({ pair, source, target, record, lag, mirror, topics }: PairFacts): ReadinessAnswer => {
+const checkLag = ({ pair, source, target, record, lag, topics }: PairFacts): ReadinessAnswer => {
   if (record?.movingTo != null)
     return failReadiness(`run ${record.run} has not finished moving the clients`, 'resume it', [
       kdr('runs', 'resume', record.run),
@@ -36,22 +37,22 @@ const checkLag = ({ pair, source, target, record, lag, mirror, topics }: PairFac
     return failReadiness(`since the failover to ${source}, no mirror copies its records`, `when ${target} is back`, [
       kdr('failback', pair.name),
     ])
-  if (!lag.known)
-    return unknownReadiness(
-      mirror.known ? `the lag is not known: ${lag.why}` : lag.why,
-      mirror.known ? HEARTBEATS_FIX : undefined,
-    )
-  const text = `the last heartbeat that has crossed from ${source} to ${target} is ${formatDuration(lag.value)} old`
   const limit = getMirrorLagLimit(pair)
-  if (lag.value > limit) {
+  const text = lag.known
+    ? `the last heartbeat that has crossed from ${source} to ${target} is ${formatDuration(lag.value)} old`
+    : `${lag.why}; ${target} has the records older than ${formatDuration(limit)}`
+  if (lag.known && lag.value > limit) {
     const severity = lag.value > pair.objectives.rpo ? 'critical' : 'high'
     return failReadiness(`${text}: a failover would lose the records since`, MIRROR_LOG_FIX, [], severity)
   }
   if (!topics.known) return unknownReadiness(topics.why)
-  const { stalled } = topics.value
-  if (stalled.length === 0) return passReadiness(toEvidence(1, 'heartbeat'), text)
+  const { stalled, compared } = topics.value
   const lacking = `${target} lacks records older than ${formatDuration(limit)} of ${listSome(stalled)}`
-  return failReadiness(`heartbeats cross, but ${lacking}`, MIRROR_LOG_FIX)
+  if (stalled.length > 0) return failReadiness(`${lag.known ? 'heartbeats cross, but ' : ''}${lacking}`, MIRROR_LOG_FIX)
+  // Without a topic of heartbeats the records tell. With a wrong clock, neither does.
+  if (!lag.known && (compared === 0 || lag.by !== 'Metadata'))
+    return unknownReadiness(`the lag is not known: ${lag.why}`, HEARTBEATS_FIX)
+  return passReadiness(lag.known ? toEvidence(1, 'heartbeat') : toEvidence(compared, 'partition'), text)
 }
 
 const checkTopics = ({ topics, target }: PairFacts): ReadinessAnswer => {
@@ -130,12 +131,34 @@ const checkLoop = ({ pair, at, mirror, topics, opposite, source, target }: PairF
 const checkSyncsTopic = ({ mirror, opposite }: PairFacts): ReadinessAnswer => {
   const [forward, back] = [mirror.known && mirror.value.settings, opposite.known && opposite.value.settings]
   if (!forward || !back) return null
-  if (forward.syncsOnTarget === back.syncsOnTarget)
-    return passReadiness(toEvidence(2, 'mirror'), 'each direction has its own topic of offset syncs')
-  return failReadiness(
-    'both directions write their offset syncs to one topic, so translated offsets are wrong and groups skip records',
-    'give both the same offset-syncs.topic.location',
-  )
+  const shared = sharesSyncs({ settings: back, opposite: forward })
+  if (shared) return failReadiness(shared.because, shared.instead)
+  return passReadiness(toEvidence(2, 'mirror'), 'each direction has its own topic of offset syncs')
+}
+
+/** What the next move away from the active side, and the one back, would refuse. */
+const checkSetup = ({ pair, source, target, mirror, opposite, transactional }: PairFacts): ReadinessAnswer => {
+  if (!mirror.known) return unknownReadiness(mirror.why)
+  if (!opposite.known) return unknownReadiness(opposite.why)
+  const { route, settings } = mirror.value
+  if (settings === null) return unknownReadiness("kdr cannot read the mirror's configuration", SETTINGS_FIX, 'low')
+  const shared = { control: pair.forward.kind, fence: pair.fence.kind, transactional }
+  const active = { ...shared, settings, opposite: opposite.value.settings, target, isWorkerOnTarget: true }
+  const idle = { ...shared, ...opposite.value, opposite: settings, target: source }
+  const isReversible = route.policy === 'identity'
+  const found = [active, idle].flatMap((setup) => {
+    if (setup.settings === null) return []
+    if (!isReversible) return setup === active ? listUnsupported(setup, ['drain', 'start']) : []
+    const back = setup.target === pair.primary.cluster ? (['reverse', 'replay'] as const) : []
+    return listUnsupported(setup, ['drain', 'seed', 'start', ...back])
+  })
+  const join = (field: 'because' | 'instead') => unique(found.map((each) => each[field])).join('; ')
+  if (found.length > 0)
+    return failReadiness(`kdr would refuse a planned move or a failback: ${join('because')}`, join('instead'))
+  const limit = isReversible
+    ? idle.settings === null && 'the reverse mirror has stored no configuration to check yet'
+    : 'a failback needs IdentityReplicationPolicy as replication.policy.class'
+  return passReadiness(toEvidence(1, 'mirror'), compact(['kdr supports this set-up', limit]).join('; '))
 }
 
 const checkBookmarks = ({ pair, at, bookmarks, mirror }: PairFacts): ReadinessAnswer => {
@@ -178,5 +201,6 @@ export const PAIR_READINESS_CHECKS: readonly ReadinessCheck[] = [
   defineCheck('mirror-permissions', 'Permissions on the standby', 'high', checkAccess),
   defineCheck('mirror-aborted', 'Aborted records on the standby', 'high', checkAbortedRecords),
   defineCheck('mirror-syncs', "The mirror's offset syncs", 'high', checkSyncsTopic),
+  defineCheck('mirror-setup', 'Set-up of the mirror', 'medium', checkSetup),
   defineCheck('bookmarks', 'Bookmarks', 'medium', checkBookmarks),
 ]

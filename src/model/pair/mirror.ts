@@ -1,7 +1,5 @@
-// One direction of a MirrorMaker 2: how it names topics, and what its connectors are configured to copy. Names and
-// defaults are those of org.apache.kafka.connect.mirror.
-import { compact } from '../../collections.ts'
 import { type Millis, seconds } from '../../units.ts'
+import { parsePartition } from '../partitions.ts'
 import type { MirrorPolicy } from './pair.ts'
 
 /** `source` and `target` are MirrorMaker's aliases of the clusters. */
@@ -15,9 +13,11 @@ export interface MirrorRoute {
 /** The header of a record that kdr has written again after a failover. Such a record is out of order. */
 export const REPLAYED_HEADER = 'kdr-replayed'
 
-/** Heartbeats get the prefix under both policies. */
-export const toTargetTopic = ({ source, policy, separator }: MirrorRoute, topic: string): string =>
-  policy === 'identity' && !topic.endsWith('heartbeats') ? topic : `${source}${separator}${topic}`
+/** The identity policy gives the prefix to every name that ends like its heartbeats. An empty alias gives none. */
+export const toTargetTopic = ({ source, policy, separator }: MirrorRoute, topic: string): string => {
+  const isHeartbeats = separator === '' ? topic === 'heartbeats' : topic.endsWith('heartbeats')
+  return policy === 'identity' && !isHeartbeats ? topic : `${source}${separator}${topic}`
+}
 
 /** null: the mirror gives no topic this name. */
 export const toSourceTopic = (route: MirrorRoute, topic: string): string | null =>
@@ -25,9 +25,15 @@ export const toSourceTopic = (route: MirrorRoute, topic: string): string | null 
     (name) => toTargetTopic(route, name) === topic,
   ) ?? null
 
+/** For a renamed copy that the other direction has made on the source: its original on the target. Otherwise null. */
+export const toOriginalTopic = (route: MirrorRoute, topic: string): string | null => {
+  const original = toSourceTopic({ ...route, source: route.target }, topic)
+  return original === topic ? null : original
+}
+
 /** Where a dedicated MirrorMaker keeps its configuration, its progress and its translated offsets. */
 export const isMirrorStateTopic = (topic: string): boolean =>
-  /^mm2-.+[._-]internal$|(?:^|[._-])checkpoints[._-]+internal$/.test(topic)
+  /^mm2-(?:.+[._-]|offset-syncs.*)internal$|(?:^|[._-])checkpoints[._-]*internal$/.test(topic)
 
 /**
  * Also the heartbeats. `device.heartbeats` may be a topic of an application, so a prefix counts only if it is one of
@@ -60,6 +66,20 @@ export interface MirrorSettings extends MirrorRoute {
   readonly isPaused: boolean
   /** One for each source connector. */
   readonly topics: readonly MirrorNameFilter[]
+  /** How many partitions of each topic its tasks had when it last ran; null: not known. */
+  readonly assigned: ReadonlyMap<string, number> | null
+  /** A class of the company's own selects the topics. */
+  readonly hasOwnFilter: boolean
+  /** false: it keeps the names of topics by an empty alias and separator. */
+  readonly hasAlias: boolean
+  /** null: it runs on Connect. */
+  readonly dedicated: {
+    /** The group of its workers, on the target. */
+    readonly group: string
+    /** The group on the source that its processes join to write heartbeats there. */
+    readonly heartbeatGroup: string | null
+    readonly offsetsTopic: string
+  } | null
   /** false: records of aborted transactions are copied as ordinary ones. */
   readonly readsCommitted: boolean
   readonly syncsOnTarget: boolean
@@ -81,8 +101,8 @@ export interface MirrorSettings extends MirrorRoute {
 export interface MirrorConnectorConfig {
   readonly name: string
   readonly config: Readonly<Record<string, string>>
-  /** The configuration of one of its tasks, if it is known. */
-  readonly task?: Readonly<Record<string, string>> | undefined
+  /** The configurations that its tasks had when it last ran. */
+  readonly tasks?: readonly Readonly<Record<string, string>>[] | undefined
   readonly isPaused?: boolean
 }
 
@@ -108,12 +128,45 @@ const matchesAny = (patterns: readonly string[], name: string, otherwise: boolea
 const passesFilters = (filters: readonly MirrorNameFilter[], name: string): boolean =>
   filters.some(({ include, exclude }) => matchesAny(include, name, true) && !matchesAny(exclude, name, false))
 
-/** Whether the mirror copies this topic of an application. Without settings: by MirrorMaker's defaults. */
-export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | null, topic: string): boolean =>
-  !topic.startsWith('__') &&
-  !isMirrorOwnTopic(topic, [route.source, route.target]) &&
-  !(route.policy === 'default' && topic.startsWith(`${route.target}${route.separator}`)) &&
-  passesFilters(settings?.topics ?? [toNameFilter({})], topic)
+/**
+ * Whether the mirror copies this topic of an application. Its tasks show that. They get a new topic only at the next
+ * refresh, so `topics` and `topics.exclude` count for it, unless the answer depends on the mirror's version or classes.
+ */
+export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | null, topic: string): boolean => {
+  if (topic.startsWith('__') || isMirrorOwnTopic(topic, [route.source, route.target])) return false
+  if (toOriginalTopic(route, topic) !== null) return false
+  if (settings?.assigned?.has(topic)) return true
+  if (settings?.assigned && (settings.hasOwnFilter || !settings.hasAlias || /^\.|[.-]internal$/.test(topic)))
+    return false
+  return passesFilters(settings?.topics ?? [toNameFilter({})], topic)
+}
+
+/** The tasks of a stopped connector may be from before a change of its topics. */
+const countAssigned = (sources: readonly MirrorConnectorConfig[]): MirrorSettings['assigned'] => {
+  const counts = new Map<string, number>()
+  for (const { config, tasks = [] } of sources) {
+    const names = tasks.flatMap((task) => splitList(task['task.assigned.partitions'] ?? ''))
+    if (names.length === 0 || ['topics', 'topics.exclude'].some((key) => tasks[0]?.[key] !== config[key])) return null
+    for (const { topic, partition } of names.map(parsePartition))
+      counts.set(topic, Math.max(counts.get(topic) ?? 0, partition + 1))
+  }
+  return counts
+}
+
+const isOn = (value = 'true') => value.trim().toLowerCase() === 'true'
+
+export const SOURCE_CONNECTOR = 'MirrorSourceConnector'
+
+const toDedicated = (config: MirrorConnectorConfig['config'], source: string, target: string) => ({
+  group: config['target.cluster.group.id'] ?? `${source}-mm2`,
+  heartbeatGroup: isOn(config['emit.heartbeats.enabled'])
+    ? (config['source.cluster.group.id'] ?? `${target}-mm2`)
+    : null,
+  offsetsTopic:
+    config['offsets.storage.topic'] ??
+    config['target.cluster.offset.storage.topic'] ??
+    `mm2-offsets.${source}.internal`,
+})
 
 const hasReplayFilter = (config: MirrorConnectorConfig['config']): boolean =>
   splitList(config['transforms'] ?? '').some((name) => {
@@ -144,27 +197,32 @@ export const toMirrorSettings = (
     connectors.filter(
       ({ config }) =>
         config['connector.class']?.endsWith(name) === true &&
-        (config['source.cluster.alias'] ?? 'source') === source &&
-        (config['target.cluster.alias'] ?? 'target') === target,
+        [source, ''].includes(config['source.cluster.alias'] ?? 'source') &&
+        [target, ''].includes(config['target.cluster.alias'] ?? 'target'),
     )
-  const sources = listOfClass('MirrorSourceConnector')
+  const sources = listOfClass(SOURCE_CONNECTOR)
   const configs = sources.map(({ config }) => config)
   const checkpoints = listOfClass('MirrorCheckpointConnector').map(({ config }) => config)
   const [first] = configs
   if (first === undefined) return null
-  const isOn = (value = 'true') => value.trim().toLowerCase() === 'true'
-  const tasks = compact(sources.map(({ task }) => task))
+  const tasks = sources.flatMap((each) => each.tasks ?? [])
+  const hasAlias = first['source.cluster.alias'] !== ''
   return {
     source,
     target,
-    policy: /(Identity|Legacy)ReplicationPolicy$/.test(first['replication.policy.class'] ?? '')
-      ? 'identity'
-      : 'default',
+    policy:
+      !hasAlias || /(Identity|Legacy)ReplicationPolicy$/.test(first['replication.policy.class'] ?? '')
+        ? 'identity'
+        : 'default',
     separator: first['replication.policy.separator'] ?? '.',
     connectors: sources.map(({ name }) => name),
     enabled: configs.some((config) => isOn(config['enabled'])),
     isPaused: sources.every(({ isPaused }) => isPaused === true),
     topics: configs.map(toNameFilter),
+    assigned: countAssigned(sources),
+    hasOwnFilter: configs.some((config) => config['topic.filter.class']?.endsWith('.DefaultTopicFilter') === false),
+    hasAlias,
+    dedicated: sources[0]?.name === SOURCE_CONNECTOR ? toDedicated(first, source, target) : null,
     readsCommitted: configs.every(
       (config) =>
         (config['source.consumer.isolation.level'] ?? config['consumer.isolation.level'])?.trim() === 'read_committed',

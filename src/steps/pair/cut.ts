@@ -29,9 +29,11 @@ import {
   PAIR_ASPECTS,
   type PairMove,
   projectPair,
+  projectRecord,
   resolveOnPair,
   startReadDeadline,
 } from './context.ts'
+import { type ComparedPartition, compareUnread, describeLacking } from './unread.ts'
 
 const NO_TARGET = async () => ({ target: null })
 
@@ -55,10 +57,11 @@ export const waitUntilCaughtUp = ({ incoming: { target } }: PairMove): Step =>
     budget: { expected: seconds(5), deadline: minutes(12) },
     resolve: NO_TARGET,
     preview: () => `wait until ${target.cluster} has every partition, and is only seconds behind`,
+    expect: (now) => projectRecord(now, {}),
     done: (now) =>
       checkBehind(
         now,
-        listUncopiedPartitions(now).map((name) => `${target.cluster} lacks ${name}`),
+        listUncopiedPartitions(now).map((name) => `the mirror has not found ${name} yet`),
         'it is close behind',
       ),
   })
@@ -116,6 +119,8 @@ export interface MoveCut {
   readonly watched: readonly string[]
   /** Of a planned move: where the mirrored partitions end on the source. */
   readonly sourceEnds: readonly Omit<PartitionCut, 'copied'>[]
+  /** Of a planned move: what the groups have still to read. Empty if this run has not compared it. */
+  readonly compared: readonly ComparedPartition[]
 }
 
 export const listWatchedCut = ({ partitions, watched }: MoveCut): readonly PartitionCut[] => {
@@ -123,7 +128,7 @@ export const listWatchedCut = ({ partitions, watched }: MoveCut): readonly Parti
   return partitions.filter(({ topic }) => topics.has(topic))
 }
 
-const listEnds = (side: Survey, topics: readonly string[]) =>
+export const listEnds = (side: Survey, topics: readonly string[]) =>
   topics.flatMap((topic) =>
     (listTopicsOf(side).get(topic)?.partitions ?? []).flatMap((_, partition) => {
       const end = findEndOffset(side, { topic, partition })
@@ -131,10 +136,11 @@ const listEnds = (side: Survey, topics: readonly string[]) =>
     }),
   )
 
-/** Under the identity policy, only the mirror's progress tells its copies from the standby's own topics. */
-const listWatchedTopics = (move: PairMove, now: Survey, copied: readonly MirrorOffset[]): readonly string[] => {
-  const { route } = getPair(now).incoming
-  const noted = new Set(copied.map(({ topic }) => toTargetTopic(route, topic)))
+/** Under the identity policy, only the mirror's tasks and progress tell its copies from the standby's own topics. */
+export const listWatchedTopics = (move: PairMove, now: Survey, copied: readonly MirrorOffset[]): readonly string[] => {
+  const { route, settings } = getPair(now).incoming
+  const names = [...(settings?.assigned?.keys() ?? []), ...copied.map(({ topic }) => topic)]
+  const noted = new Set(names.map((topic) => toTargetTopic(route, topic)))
   return listMovedCopies(now).filter(
     (topic) => topic !== move.target.schemasTopic && (noted.size === 0 || noted.has(topic)),
   )
@@ -143,15 +149,16 @@ const listWatchedTopics = (move: PairMove, now: Survey, copied: readonly MirrorO
 /** A task on Connect was seen to run for 64 s after its connector was reported as stopped. */
 const QUIET_TIMEOUT_MS = seconds(90)
 
-export const recordCut = (move: PairMove): Decision<MoveCut> =>
+export const recordCut = (move: PairMove, getCompared: () => readonly ComparedPartition[]): Decision<MoveCut> =>
   decide<MoveCut>({
     id: 'record-cut',
     title: 'Measure that the mirror has stopped, and note where each log ends',
     why: 'A later failback tells old records from new ones by these offsets.',
     budget: { expected: seconds(5), deadline: minutes(30) },
     expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),
+    migrate: (journalled) => ({ compared: [], ...journalled }),
     resolve: resolveOnPair<MoveCut>(async (first, world) => {
-      if (hasSwitched(first)) return { target: { partitions: [], watched: [], sourceEnds: [] } }
+      if (hasSwitched(first)) return { target: { partitions: [], watched: [], sourceEnds: [], compared: [] } }
       const { incoming, isPlanned, from, to } = getPair(first)
       const signal = startReadDeadline(world)
       const noted = isPlanned ? [] : valueOr(await readSourceOffsets(world, incoming.route, signal), [])
@@ -181,6 +188,11 @@ export const recordCut = (move: PairMove): Decision<MoveCut> =>
           blocked: `${to.cluster} lacks records: ${joinTruncated(behind, 3)}`,
           hint: `stop the producers of ${from.cluster}; ${kdr('runs', 'resume')} drains it again`,
         }
+      if (isPlanned && !(source.rights.known && source.rights.value.groups.known))
+        return { unknown: 'the groups could not be read' }
+      const compared = isPlanned && !isMoveProjected(now) ? await compareUnread(move, now, world, getCompared()) : []
+      const unread = compared.filter(({ missing }) => missing === null)
+      if (unread.length > 0) return { unknown: describeLacking(unread) }
       const sourceEnds = listEnds(source, moved)
       const copied = new PartitionMap([
         ...noted.map((row) => [row, row.offset] as const),
@@ -193,7 +205,7 @@ export const recordCut = (move: PairMove): Decision<MoveCut> =>
         ...row,
         copied: copied.get({ ...row, topic: toSourceTopic(incoming.route, row.topic) ?? '' }) ?? null,
       }))
-      return { target: { partitions, watched, sourceEnds } }
+      return { target: { partitions, watched, sourceEnds, compared } }
     }),
     summary: ({ partitions }) => `the ends of ${plural(partitions.length, 'partition')}`,
   })

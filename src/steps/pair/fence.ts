@@ -1,10 +1,9 @@
 // Keeps applications from writing to the side that is not active: by a fence, by stopping its brokers, or, if kdr can
 // do neither, by the word of the operator.
 import { pick, unique } from '../../collections.ts'
-import { act, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
-import { canDrainGuard, replayReadGuard } from '../../judgement/guards/pair.ts'
 import {
   explainUnseenFence,
   FENCING_SIZE,
@@ -154,7 +153,7 @@ export const fenceTarget = (move: PairMove): Step => {
   })
 }
 
-export const fenceSource = (move: PairMove): Step => {
+export const fenceSource = (move: PairMove, guards: readonly Guard<unknown>[]): Step => {
   const {
     settings: { fence, name },
     incoming: { source },
@@ -167,10 +166,11 @@ export const fenceSource = (move: PairMove): Step => {
     why: 'A record that arrives after the mirror has stopped would stay behind.',
     effect: 'stop',
     recheckOnResume: true,
-    guards: [canDrainGuard, replayReadGuard],
+    guards,
     budget: SHORT_BUDGET,
     resolve: resolveOnPair<FenceTarget>((now) => {
-      if (kind === 'failover' && (fence.kind === 'stop' || !isSourceServing(now)))
+      const hangsTransactions = fence.kind === 'size' && valueOr(getPair(now).transactional, null)?.length !== 0
+      if (kind === 'failover' && (fence.kind === 'stop' || hangsTransactions || !isSourceServing(now)))
         return { nothing: `kdr cannot fence ${source.cluster}` }
       const isFenced = fence.kind === 'stop' || judgeWriteAccess(now, 'source') === 'fenced'
       if (isFenced && getPairRecord(now).isSourceClosed) return { nothing: 'it is fenced' }

@@ -4,7 +4,7 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
+import { hasMirrorWorkers, idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
 import { getPair, getPairRecord, hasSwitched, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import { toSourceTopic } from '../../model/pair/mirror.ts'
@@ -14,6 +14,7 @@ import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { takeBookmarks } from '../../survey/mirror/bookmarks.ts'
+import { toGroupPartitionKey } from '../../survey/mirror/mirror-topics.ts'
 import { findGroupPositions, type GroupPosition, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
@@ -56,15 +57,19 @@ const placeAroundStranded = (now: Survey, positions: readonly GroupPosition[]): 
  * Where the mirror renames topics, producers now write to `orders` beside `a.orders`. Without an offset there, a group
  * would skip what they write before it joins.
  */
-const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] =>
-  positions.flatMap((position) => {
+const addPlainTopics = (now: Survey, positions: readonly GroupPosition[]): readonly GroupPosition[] => {
+  const placed = new Set(positions.map(toGroupPartitionKey))
+  return positions.flatMap((position) => {
     const at = { ...position, topic: toSourceTopic(getPair(now).incoming.route, position.topic) ?? position.topic }
     const extent = listTopicsOf(now).get(at.topic)?.partitions[at.partition]
     const isCommitted = listGroupsOf(now).get(at.group)?.offsets.get(at) !== undefined
-    if (at.topic === position.topic || extent?.known !== true || isCommitted) return [position]
-    const rereadIfIdle = position.rereadIfIdle === null ? null : 0
-    return [position, { ...at, offset: extent.value.start, metadata: '', reread: 0, rereadIfIdle }]
+    if (placed.has(toGroupPartitionKey(at)) || extent?.known !== true || isCommitted) return [position]
+    const { start, end } = extent.value
+    const reread = Number(end - start)
+    const rereadIfIdle = position.rereadIfIdle === null ? null : reread
+    return [position, { ...at, offset: start, metadata: '', method: 'log-start', reread, rereadIfIdle }]
   })
+}
 
 const hasMembers = (now: Survey, group: string): boolean =>
   isGroupRunning(listGroupsOf(now).get(group) ?? { state: 'Dead' })
@@ -138,12 +143,14 @@ interface SetGroupsTarget {
 
 /**
  * A task that outlives its connector overwrites lower offsets with its own, once in each sync interval. Only on
- * Kubernetes may a service that kdr has stopped still run for a while.
+ * Kubernetes may a service that kdr has stopped still run for a while. A worker ends its tasks before it leaves its
+ * group.
  */
 const computeSettleTime = ({ incoming: { source, target } }: PairMove, now: Survey): Millis => {
   const { control, state, place, settings } = getPair(now).incoming
   const { platform } = (place?.cluster === source.cluster ? source : target).ports
-  const isGone = control === 'service' && state === 'stopped' && platform.kind !== 'kubernetes'
+  const isStopped = control === 'service' && state === 'stopped' && platform.kind !== 'kubernetes'
+  const isGone = isStopped || hasMirrorWorkers(now, 'incoming') === false
   return isGone || settings?.syncsGroups === false ? 0 : 2 * (settings?.syncInterval ?? seconds(60))
 }
 

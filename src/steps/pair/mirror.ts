@@ -2,17 +2,26 @@
 // is a service of the platform, and kdr also pauses its connectors in the state that it stores: so it copies nothing if
 // a reboot, a second instance, or the MirrorMaker of the other direction starts it.
 import { compact } from '../../collections.ts'
-import { act, type Guard, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { act, type Guard, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'
-import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard } from '../../judgement/guards/pair.ts'
-import { getPair, getPairRecord, isCancelling, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import { mirrorInReachGuard, mirrorStoppedGuard, noLoopGuard, seedsReadGuard } from '../../judgement/guards/pair.ts'
+import {
+  getMirrorSides,
+  getPair,
+  getPairRecord,
+  isCancelling,
+  listMovedTopics,
+  listTopicsOf,
+  type MirrorSideName,
+} from '../../judgement/pair.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
-import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
+import { isMirrorOwnTopic, SOURCE_CONNECTOR, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord } from '../../model/pair/pair.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { MirrorView, Survey } from '../../model/survey.ts'
+import { createSharedSignal } from '../../ports/async.ts'
 import type { MirrorDirection } from '../../ports/pair.ts'
 import { retry } from '../../ports/retry.ts'
 import type { ConnectorOffset } from '../../ports/services.ts'
@@ -22,7 +31,6 @@ import {
   findMirrorService,
   nameConfigTopic,
   nameOffsetsTopic,
-  SOURCE_CONNECTOR,
 } from '../../survey/pair/mirror-status.ts'
 import { listUndrained, toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
@@ -39,8 +47,7 @@ import {
   updatePairRecord,
 } from './context.ts'
 import { liftFence } from './fence.ts'
-
-type MirrorSideName = 'incoming' | 'outgoing'
+import { type WatchedPartition, watchMirror } from './watch-mirror.ts'
 
 interface MirrorTarget {
   /** null: the operator does it by hand. */
@@ -180,10 +187,10 @@ export const stopMirror = (move: PairMove, { id, which, why, isRecheck, findReas
 
 // A mirror without seeds copies every record back to where it came from. A seed is the last offset that it need not copy.
 
-/** null: the whole partition is copied. */
-const listSeeds = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRecord): readonly ConnectorOffset[] => {
+/** Each partition with the first offset to copy. */
+const listFirstOffsets = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRecord) => {
   const pair = getPair(now)
-  const [origin, destination] = which === 'incoming' ? [pair.source, now] : [now, pair.source]
+  const { origin, destination } = getMirrorSides(now, which)
   const ends = new PartitionMap(cut.map((row) => [row, row.end]))
   const lacking = new PartitionMap(
     (which === 'incoming' ? (stranded?.partitions ?? []) : []).map((row) => [row, row.lacksFrom]),
@@ -196,14 +203,18 @@ const listSeeds = (now: Survey, which: MirrorSideName, { cut, stranded }: PairRe
         const copy = listTopicsOf(destination).get(topic)?.partitions[partition]
         // A partition without a leader is not an empty one.
         const isEmpty = copy === undefined || (copy.known && copy.value.end === 0n)
-        const first = isEmpty ? 0n : (lacking.get(at) ?? ends.get(at) ?? 0n)
-        // MirrorMaker finds the key only with its fields in this order.
-        const key = { cluster: pair[which].route.source, partition, topic }
-        return { partition: key, offset: first === 0n ? null : { offset: Number(first - 1n) } }
+        return { ...at, first: isEmpty ? 0n : (lacking.get(at) ?? ends.get(at) ?? 0n) }
       },
     ),
   )
 }
+
+const listSeeds = (now: Survey, which: MirrorSideName, record: PairRecord): readonly ConnectorOffset[] =>
+  listFirstOffsets(now, which, record).map(({ topic, partition, first }) => ({
+    // MirrorMaker finds the key only with its fields in this order.
+    partition: { cluster: getPair(now)[which].route.source, partition, topic },
+    offset: first === 0n ? null : { offset: Number(first - 1n) },
+  }))
 
 interface SeedTarget extends MirrorTarget {
   /** Where the seeds go: the source connector on Connect, the topic of a dedicated mirror; null: the operator sets them. */
@@ -247,6 +258,8 @@ export const explainNoOutgoingMirror = ({ kind, settings }: PairMove, now: Surve
   if (kind === 'failback') return null
   if (kind === 'failover' || (unplanned && !seeded)) return `${kdr('failback', settings.name)} starts it`
   if (policy !== 'identity') return 'kdr reverses a mirror only under the identity policy'
+  if (settings.reverse === null && settings.forward.kind === 'manual')
+    return `${kdr('failback', settings.name)} seeds it, and asks you to start it`
   return settings.reverse === null ? `pairs.${settings.name}.mirror names no reverse mirror` : null
 }
 
@@ -262,7 +275,8 @@ export const seedMirror = (
     why: 'Without these offsets it would copy every record back to the cluster that it came from.',
     effect: 'change',
     aspects: PAIR_ASPECTS,
-    guards: [mirrorStoppedGuard(which), ...guards],
+    guards: [mirrorStoppedGuard(which), seedsReadGuard(which), ...guards],
+    guardTimeout: minutes(1),
     budget: MIRROR_BUDGET,
     resolve: resolveOnPair<SeedTarget>((now, world) => {
       const pair = getPair(now)
@@ -271,15 +285,13 @@ export const seedMirror = (
       if (!pair.source.contents.known) return { unknown: `${pair.from.cluster}: ${pair.source.contents.why}` }
       const { place, control, settings } = pair[which]
       if (control !== 'manual' && place === null) return explainUnseenMirror(move, getPair(now)[which])
-      // A dedicated mirror with other names for its topics would ignore the seeds.
+      // A dedicated mirror that has never run is taken to name its topics as the forward one does.
       const [primary, standby] = move.kind === 'failback' ? [move.outgoing, pair.source] : [move.incoming, now]
-      const topic = listTopicsOf(standby).has(nameOffsetsTopic(primary)) ? nameOffsetsTopic(direction) : null
+      const usual = listTopicsOf(standby).has(nameOffsetsTopic(primary)) ? nameOffsetsTopic(direction) : null
+      const topic = settings === null ? usual : (settings.dedicated?.offsetsTopic ?? null)
       const into = control === 'connect' ? (settings?.connectors[0] ?? null) : topic
-      if (control === 'connect' && settings?.connectors.length !== 1)
-        return {
-          blocked: 'kdr can seed only a mirror with exactly one MirrorSourceConnector',
-          hint: 'use manual: true',
-        }
+      if (control === 'connect' && into === null)
+        return { blocked: `no MirrorSourceConnector copies ${nameDirection(direction)}`, hint: 'check its aliases' }
       const file =
         into === null ? world.saveEvidence(`${id}.json`, () => JSON.stringify({ offsets: getSeeds(now) })) : null
       return { target: { place, into, file } }
@@ -305,27 +317,56 @@ export const seedMirror = (
   })
 }
 
-interface StartMirrorTarget extends MirrorTarget {
-  /** Its newest mirrored heartbeat before the start; null: it has none. */
-  readonly heartbeat: number | null
-  /** The other direction stores its configuration under the usual name, so this one will once it has started. */
-  readonly storesConfig: boolean
+const isStarted = ({ state, isPaused }: MirrorView): boolean =>
+  state === 'running' || (state === 'unknown' && isPaused === false)
+
+const isJustSeeded = (now: Survey, which: MirrorSideName): boolean =>
+  which === 'outgoing' && getPairRecord(now).movingTo === getPair(now).to.alias
+
+/** `isLate`: a killed run has started the outgoing mirror, so only the cut shows where its copies ended. */
+const listWatchedPartitions = (move: PairMove, now: Survey, which: MirrorSideName, isLate: boolean) => {
+  const { mirror, destination } = getMirrorSides(now, which)
+  const record = getPairRecord(now)
+  const returned = which === 'incoming' && move.kind === 'failback' ? (record.stranded?.partitions ?? []) : []
+  const seededAt = new PartitionMap([
+    ...(record.unplanned ? [] : record.cut).map((row) => [row, (row.copied ?? -1n) + 1n] as const),
+    ...returned.map((row) => [row, row.end] as const),
+  ])
+  return listFirstOffsets(now, which, record).flatMap((row): WatchedPartition[] => {
+    const name = toTargetTopic(mirror.route, row.topic)
+    const copy = listTopicsOf(destination).get(name)?.partitions[row.partition]
+    // A registry writes to its topic whenever it starts.
+    if (copy?.known === false || row.topic === move.target.schemasTopic) return []
+    const end = copy?.value.end ?? 0n
+    const before = name === row.topic ? seededAt.get(row) : undefined
+    return [{ ...row, first: before === 0n ? 0n : row.first, base: isLate ? before || end : end }]
+  })
 }
 
-const checkMirrorRuns = (mirror: MirrorView, { place, heartbeat, storesConfig }: StartMirrorTarget): StepProgress => {
-  const { state, detail, isPaused, settings } = mirror
-  if (isPaused === true || (place !== null && state !== 'running')) return { state: 'not-started', detail }
-  if (mirror.heartbeat.known && mirror.heartbeat.value > (heartbeat ?? 0))
-    return { state: 'done', detail: `${detail}; a new heartbeat has crossed` }
-  if (heartbeat !== null) return { state: 'under-way', detail: `${detail}, but no new heartbeat has crossed` }
-  if (place !== null && settings === null && (storesConfig || isPaused !== undefined))
-    return { state: 'under-way', detail: `${detail}, but has not stored its configuration` }
-  return { state: 'done', detail: `${detail}; it has mirrored no heartbeat yet` }
+/** Returns whether a record has crossed. Stops the mirror again, and throws, if it copies too much or too little. */
+const startAndWatch = async (
+  world: WriteWorld,
+  move: PairMove,
+  which: MirrorSideName,
+  target: MirrorTarget,
+  signal: AbortSignal,
+) => {
+  if (move.settings.fence.kind === 'size')
+    await liftFence(world, move, which === 'incoming' ? 'target' : 'source', signal)
+  const start = await world.survey(PAIR_ASPECTS)
+  if (!start.contents.known || !getPair(start).source.contents.known) throw new Error('a cluster does not answer')
+  const mirror = getPair(start)[which]
+  const rows = listWatchedPartitions(move, start, which, isStarted(mirror) && isJustSeeded(start, which))
+  if (mirror.state !== 'running') await setMirrorRunning(world, move[which], target, { run: true }, signal)
+  const seen = await watchMirror(world, move, which, { start, rows }, createSharedSignal(signal, world.interruptSignal))
+  if ('hasCopied' in seen) return seen.hasCopied
+  await setMirrorRunning(world, move[which], target, { run: false }, signal)
+  throw new Error(`${seen.problem}. ${target.place === null ? 'STOP THE MIRROR NOW' : 'kdr has stopped the mirror'}`)
 }
 
 export const startMirror = (move: PairMove, id: string, which: MirrorSideName): Step => {
   const direction = move[which]
-  return act<StartMirrorTarget>({
+  return perform<MirrorTarget, boolean>({
     id,
     title: `Start the mirror ${nameDirection(direction)}`,
     why: `${direction.target.cluster} needs every record that ${direction.source.cluster} takes.`,
@@ -333,12 +374,13 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
     recheckOnResume: true,
     aspects: PAIR_ASPECTS,
     guards: [noLoopGuard(which)],
-    budget: MIRROR_BUDGET,
-    resolve: resolveOnPair<StartMirrorTarget>(async (now, world) => {
+    budget: { ...MIRROR_BUDGET, deadline: minutes(10) },
+    resolve: resolveOnPair<MirrorTarget>(async (now, world) => {
       const mirror = getPair(now)[which]
       const { state, place, detail, isPaused, control } = mirror
       const reason = which === 'outgoing' ? explainNoOutgoingMirror(move, now) : null
-      if (reason !== null || state === 'running') return { nothing: reason ?? detail }
+      const runs = which === 'outgoing' ? isStarted(mirror) : state === 'running'
+      if (reason !== null || (runs && !isJustSeeded(now, which))) return { nothing: reason ?? detail }
       // The clients must get their cluster back even so.
       if (isCancelling(now) && !getPair(now).source.contents.known) return { nothing: detail }
       if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
@@ -354,32 +396,30 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
         )
         if (behind.length === 0) return { nothing: 'it has copied every record' }
       }
-      const heartbeat = state === 'stopped' ? valueOr(mirror.heartbeat, null) : null
-      const opposite = getPair(now)[which === 'incoming' ? 'outgoing' : 'incoming']
-      return { target: { place, heartbeat, storesConfig: control === 'service' && opposite.isPaused !== undefined } }
+      return { target: { place } }
     }),
     preview: (target) => ({
       sentence:
         target.place === null
           ? `confirm that you have started the mirror ${nameDirection(direction)}`
           : `start the mirror ${nameDirection(direction)} (${target.place.address})`,
-      changes:
-        move.settings.fence.kind === 'size'
-          ? [`${direction.target.cluster} is no longer fenced: the mirror must write`]
-          : [],
+      changes: compact([
+        move.settings.fence.kind === 'size' && `${direction.target.cluster} is no longer fenced: the mirror must write`,
+        'kdr watches both clusters, and stops the mirror if it copies too much or nothing',
+      ]),
       commands: listMirrorCommands(direction, target, 'resume'),
     }),
-    act: async (world, target, signal) => {
-      if (move.settings.fence.kind === 'size')
-        await liftFence(world, move, which === 'incoming' ? 'target' : 'source', signal)
-      await setMirrorRunning(world, direction, target, { run: true }, signal)
-    },
+    act: (world, target, signal) => startAndWatch(world, move, which, target, signal),
     expect: (now) => {
       const { control, settings } = getPair(now)[which]
       // A dedicated mirror replaces its stored configuration.
       const change = { state: 'running', isPaused: false, settings: control === 'connect' ? settings : null } as const
       return projectRecord(projectMirror(now, which, change), {})
     },
-    done: (now, target) => checkMirrorRuns(getPair(now)[which], target),
+    summary: (hasCopied) => (hasCopied ? 'it copies the new records, and no others' : 'it has had nothing to copy yet'),
+    coverage: (hasCopied) => ({
+      extent: hasCopied ? 'all' : 'nothing',
+      what: `that the mirror ${nameDirection(direction)} copies new records`,
+    }),
   })
 }

@@ -1,10 +1,11 @@
 // The first steps of a move between the clusters of a pair: whether there is anything to do, and what an unplanned
 // failover loses.
-import { compact, omitUndefined, unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { primaryLostGuard, refuseWrongDestination } from '../../judgement/guards/pair.ts'
+import { primaryLostGuard } from '../../judgement/guards/pair.ts'
 import {
+  findUnsupported,
   getPair,
   getPairRecord,
   hasSwitched,
@@ -20,14 +21,17 @@ import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
+import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
 import { findGroupPositions, type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { listTopicPartitions } from '../../survey/mirror/records.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { formatDuration, formatInstant, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { explainNoAcls } from '../restore/permissions.ts'
 import { type PairMove, resolveOnPair, SHORT_BUDGET, startReadDeadline } from './context.ts'
+import { listEnds, listWatchedTopics, type MoveCut } from './cut.ts'
 import { explainNoOutgoingMirror } from './mirror.ts'
 import type { SourceSettingsReader } from './settings.ts'
+import { listOpenStateLines } from './streams.ts'
 
 export interface MovePlan {
   /** `finish`: an earlier run has come as far as the switch. `cancel`: one in the other direction has not. */
@@ -46,7 +50,7 @@ const explainSilence = (side: Survey, cluster: string, hint: string): StepResolu
 const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null => {
   const { kind, settings } = move
   const { source, from, to, isPlanned, incoming } = getPair(now)
-  const { movingTo, policy } = getPairRecord(now)
+  const { movingTo, policy, seeded } = getPairRecord(now)
   if (hasSwitched(now)) {
     const hint = kind === 'failback' ? kdrOn(to.cluster, 'readiness') : kdr('failback', settings.name)
     return movingTo === null ? { blocked: `${to.cluster} is the active side already`, hint } : null
@@ -66,12 +70,12 @@ const findObstacle = (move: PairMove, now: Survey): StepResolution<never> | null
   const noAcls = settings.fence.kind === 'acl' && isPlanned ? (explainNoAcls(source) ?? explainNoAcls(now)) : null
   if (noAcls !== null)
     return { blocked: `kdr cannot fence by ACLs: ${noAcls}`, hint: `change pairs.${settings.name}.fence` }
-  const misdirected = compact([
-    isPlanned && refuseWrongDestination(now, 'incoming'),
-    explainNoOutgoingMirror(move, now) === null && refuseWrongDestination(now, 'outgoing'),
-  ]).find(({ force }) => force === null)
-  if (misdirected !== undefined)
-    return { blocked: misdirected.because, ...omitUndefined({ hint: misdirected.instead }) }
+  const unsupported = compact([
+    isPlanned && findUnsupported(now, 'incoming', 'start'),
+    kind === 'failback' && !seeded && findUnsupported(now, 'incoming', 'seed'),
+    explainNoOutgoingMirror(move, now) === null && findUnsupported(now, 'outgoing', 'seed', 'start'),
+  ]).find(({ isDoubt }) => !isDoubt)
+  if (unsupported !== undefined) return { blocked: unsupported.because, hint: unsupported.instead }
   if (listMovedTopics(now).length > 0) return null
   return {
     blocked: `kdr finds no topic that the mirror copies from ${from.cluster} under the ${incoming.route.policy} policy`,
@@ -122,6 +126,8 @@ export interface LossForecast {
   readonly copiedAt: Instant | null
   readonly by: 'heartbeat' | 'record'
   readonly groups: readonly RereadForecast[]
+  /** Where the copies ended, if kdr cannot see the primary. */
+  readonly ends: MoveCut['sourceEnds']
   /** What the standby lacks, and what makes the forecast less exact. */
   readonly notes: readonly string[]
 }
@@ -137,22 +143,28 @@ const findNewestRecordTime = async (now: Survey, world: ReadWorld, signal: Abort
   return newest > 0 ? newest : null
 }
 
-/** MirrorMaker sends one each second by default. */
-const HEARTBEAT_WAIT_MS = seconds(3)
+/** How long no copy must grow. MirrorMaker sends a heartbeat each second by default; applications may pause longer. */
+const SILENCE_MS = { heartbeat: seconds(3), record: seconds(15) } as const
 
 export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader): Decision<LossForecast> =>
   decide<LossForecast>({
     id: 'forecast-loss',
     title: 'Find out what the standby lacks, and what each group will read again',
-    why: 'Tasks stay RUNNING when their source is dead. Only mirrored heartbeats show when records last crossed.',
+    why: 'Tasks stay RUNNING when their source is dead. Only the copies show when records last crossed.',
     budget: { expected: seconds(5), deadline: minutes(30) },
     resolve: resolveOnPair<LossForecast>(async (now, world) => {
       const { incoming, source, from, to } = getPair(now)
-      if (hasSwitched(now)) return { target: { at: now.takenAt, copiedAt: null, by: 'record', groups: [], notes: [] } }
+      if (hasSwitched(now))
+        return { target: { at: now.takenAt, copiedAt: null, by: 'record', groups: [], ends: [], notes: [] } }
       const signal = startReadDeadline(world)
-      // The next heartbeat would show that the primary lives.
-      const isFresh = incoming.heartbeat.known && now.takenAt - incoming.heartbeat.value < 2 * HEARTBEAT_WAIT_MS
-      if (isFresh && judgeWriteAccess(now, 'source') === 'unknown') await world.clock.sleep(HEARTBEAT_WAIT_MS, signal)
+      const by = incoming.heartbeat.known ? 'heartbeat' : 'record'
+      const copiedAt = valueOr(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal))
+      const isUnseen = judgeWriteAccess(now, 'source') === 'unknown'
+      const noted = valueOr(await readSourceOffsets(world, incoming.route, signal), [])
+      const copies = [...listWatchedTopics(move, now, noted), toTargetTopic(incoming.route, 'heartbeats')]
+      const silence = now.takenAt - (copiedAt ?? 0)
+      if (isUnseen)
+        await world.clock.sleep(Math.max(SILENCE_MS.heartbeat, SILENCE_MS[by] - Math.max(0, silence)), signal)
       const { metadata, origin, commits } = await readSettings(world)
       const { positions, missing, notes } = await findGroupPositions(
         toMirrorLink(move.incoming, incoming),
@@ -168,8 +180,9 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
       return {
         target: {
           at: now.takenAt,
-          copiedAt: valueOr(incoming.heartbeat, null) ?? (await findNewestRecordTime(now, world, signal)),
-          by: incoming.heartbeat.known ? 'heartbeat' : 'record',
+          copiedAt,
+          by,
+          ends: isUnseen ? listEnds(now, copies) : [],
           groups: summarizeGroupPositions(positions),
           notes: compact([
             !source.contents.known && `${from.cluster} does not answer: ${source.contents.why}`,
@@ -178,6 +191,7 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
             incoming.settings?.readsCommitted === false &&
               'the mirror has copied aborted transactions as ordinary records',
             ...notes,
+            ...listOpenStateLines(now, summarizeGroupPositions(positions)),
           ]),
         },
       }
@@ -224,7 +238,7 @@ export const acceptFailoverLoss = (
     title: `Accept that ${target.cluster} lacks the newest records`,
     why: 'The mirror is always behind. kdr never fails over by itself.',
     effect: 'lose-data',
-    guards: [primaryLostGuard(() => Math.max(forecast.value().at, forecast.value().copiedAt ?? 0))],
+    guards: [primaryLostGuard(() => forecast.value().ends)],
     budget: SHORT_BUDGET,
     losses: () => ({
       partitions: [],

@@ -13,18 +13,19 @@ import { getPair, getPairRecord, hasSwitched, listGrowingTopics, listPairTopics 
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
 import type { ReturnedPartition, StrandedFindings } from '../../model/pair/pair.ts'
-import { formatPartition, PartitionMap, parsePartition } from '../../model/partitions.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { findStranded, type StrandedRecords } from '../../survey/mirror/compare.ts'
 import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
+import { findStranded, type StrandedRecords } from '../../survey/mirror/stranded.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
-import { hours, minutes, plural, seconds } from '../../units.ts'
+import { hours, plural, seconds } from '../../units.ts'
 import { saveCopy } from '../data/replace-topic.ts'
 import { surveyUntil } from '../polling.ts'
 import { isMoveProjected, PAIR_ASPECTS, type PairMove, projectRecord, resolveOnPair, SHORT_BUDGET } from './context.ts'
+import { listUnstablePartitions, TRANSACTION_TIMEOUT_MS } from './transactions.ts'
 
 const MAX_OFFSET = 2n ** 63n - 1n
 const NO_FINDINGS: StrandedFindings = { partitions: [], exact: true, readTwice: [], copiedAfterCut: [] }
@@ -58,14 +59,10 @@ const countReadTwice = (now: Survey, partitions: readonly ReturnedPartition[]): 
   })
 
 /** A transaction that was open at the failure ends only after its timeout, and may have been committed already. */
-const listWritesUnderWay = (now: Survey): readonly string[] => {
-  const topics = listPairTopics(now)
-  const open = valueOr(now.transactions, []).filter(({ partition }) => topics.includes(parsePartition(partition).topic))
-  return [
-    ...listGrowingTopics(now, 'target', topics).map((topic) => `${topic} is not quiet yet`),
-    ...open.map(({ partition }) => `a transaction is open in ${partition}`),
-  ]
-}
+const listWritesUnderWay = async (world: ReadWorld, now: Survey): Promise<readonly string[]> => [
+  ...listGrowingTopics(now, 'target', listPairTopics(now)).map((topic) => `${topic} is not quiet yet`),
+  ...(now.contents.known ? (await listUnstablePartitions(world, now)).map(({ text }) => text) : [now.contents.why]),
+]
 
 /** The mirror's own offsets show it: they have moved on since the cut, to records that the standby lacked then. */
 const listCopiedAfterCut = async (
@@ -116,11 +113,13 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
           target:
             stranded === null ? NO_FINDINGS : pick(stranded, ['partitions', 'exact', 'readTwice', 'copiedAfterCut']),
         }
-      const now = await surveyUntil(world, (each) => listWritesUnderWay(each).length === 0, {
-        aspects: [...PAIR_ASPECTS, 'transactions'],
-        timeout: minutes(16),
-        onWait: (each) => world.reportProgress({ detail: `waiting: ${joinTruncated(listWritesUnderWay(each), 3)}` }),
-      })
+      const isQuiet = async (each: Survey) => {
+        const writes = await listWritesUnderWay(world, each)
+        if (writes.length > 0) world.reportProgress({ detail: `waiting: ${joinTruncated(writes, 3)}` })
+        return writes.length === 0
+      }
+      const now = await surveyUntil(world, isQuiet, { aspects: PAIR_ASPECTS, timeout: TRANSACTION_TIMEOUT_MS })
+      if (!now.contents.known) return { unknown: now.contents.why }
       const signal = createSharedSignal(world.clock.deadline(hours(2)))
       const query = {
         cut: cut.map(({ topic, partition, end }) => ({ topic, partition, offset: end })),

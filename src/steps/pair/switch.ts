@@ -1,10 +1,12 @@
 // The switch itself, its verification, and the report of the move.
-import { compact, sumBy } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import {
   drainedGuard,
   findEndOffset,
+  hasMirrorWorkers,
+  listGroupsOf,
   mirrorStoppedGuard,
   oneWriterGuard,
   rightPairGuard,
@@ -31,6 +33,7 @@ import { toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { type Coverage, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -53,6 +56,8 @@ import { explainNoOutgoingMirror } from './mirror.ts'
 import type { MovePlan } from './plan.ts'
 import type { SourceSettingsReader } from './settings.ts'
 import { countStranded, describeCopiedAfterCut, listStrandedPartitions, type SavedStranded } from './stranded.ts'
+import { listInexactApplications, listOpenStateLines } from './streams.ts'
+import { describeLacking, unreadCopiedGuard } from './unread.ts'
 
 /** Why applications cannot write to the target yet; null: they can. */
 const explainClosedTarget = (now: Survey): string | null => {
@@ -94,6 +99,7 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
       rightPairGuard,
       oneWriterGuard,
       drainedGuard(() => cut.value().sourceEnds),
+      unreadCopiedGuard(() => cut.value().compared),
       mirrorStoppedGuard('incoming', () => listWatchedCut(cut.value())),
     ],
     budget: SHORT_BUDGET,
@@ -158,7 +164,26 @@ const listMoveProblems = ({ target }: PairMove, now: Survey): readonly string[] 
 const countMovedPartitions = (now: Survey): number =>
   sumBy(listMovedCopies(now), (topic) => listTopicsOf(now).get(topic)?.partitions.length ?? 0)
 
-export const verifyMove = (move: PairMove): Step =>
+/** What the comparison of a planned move cannot speak for. A move that is taken back has moved no group. */
+const judgeComparison = (now: Survey, { compared }: MoveCut, { leftOut }: MovePlan): Coverage => {
+  const all = 'the records that groups have still to read'
+  const read = new Set(
+    [...listGroupsOf(getPair(now).source).values()].flatMap(({ offsets }) =>
+      Array.from(offsets, ([{ topic }]) => topic),
+    ),
+  )
+  const absent = leftOut.filter((topic) => read.has(topic))
+  const ambiguous = unique(compared.flatMap(({ topic, isAmbiguous }) => (isAmbiguous ? topic : [])))
+  const what = compact([
+    compared.length === 0 && `${all}, because an earlier run has made the cut`,
+    absent.length > 0 && `${joinTruncated(absent)}, which groups read and the mirror leaves out`,
+    ambiguous.length > 0 &&
+      `records with equal key and value in ${joinTruncated(ambiguous)}, whose copies have other timestamps`,
+  ]).join('; ')
+  return what === '' || isCancelling(now) ? { extent: 'all', what: all } : { extent: 'nothing', what }
+}
+
+export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decision<MovePlan>): Step =>
   inspect<null>({
     id: 'verify-move',
     title: `Verify that ${move.incoming.target.cluster} serves, and that only it takes writes`,
@@ -178,7 +203,19 @@ export const verifyMove = (move: PairMove): Step =>
         ? { state: 'done', detail }
         : { state: 'under-way', detail, fatalReason: `BOTH CLUSTERS TAKE WRITES: ${second}` }
     },
-    ...(move.kind !== 'failover' && { loss: () => known(0, 'the last record of every partition') }),
+    ...(move.kind !== 'failover' && {
+      loss: () => known(0, 'both logs'),
+      coverage: (now) => judgeComparison(now, cut.value(), plan.value()),
+      // Only --force with --accept-loss comes here with missing records.
+      shortfalls: () =>
+        cut
+          .value()
+          .compared.flatMap((row) =>
+            row.missing
+              ? shortfall('records-lost', describeLacking([row]), { records: row.missing, accepted: true })
+              : [],
+          ),
+    }),
   })
 
 /** It changes only kdr's own record, so it asks no question. */
@@ -254,6 +291,14 @@ const listOpenItems = async (
     stranded !== null && listStrandedPartitions(stranded).some(({ topic }) => topic === move.target.schemasTopic)
   const lacking = stranded?.partitions.filter(({ lacksFrom }) => lacksFrom !== null) ?? []
   const writers = listUnfencedWriters(move.settings.fence, settings.metadata?.acls ?? [], listMovedTopics(now))
+  const isDefault = incoming.route.policy === 'default'
+  const copiesBack =
+    isDefault &&
+    outgoing.settings?.isPaused === false &&
+    (outgoing.state === 'running' || hasMirrorWorkers(now, 'outgoing'))
+  const renamed = isDefault
+    ? ['TOPIC']
+    : listMovedTopics(now).filter((topic) => toTargetTopic(incoming.route, topic) !== topic)
   const lateArchive = lateSaved.valueOrNull()?.archive ?? null
   return compact([
     late.valueOrNull()?.problem,
@@ -267,12 +312,9 @@ const listOpenItems = async (
     move.kind === 'failover' &&
       judgeWriteAccess(now, 'source') === 'down' &&
       `${from.cluster} is not fenced when it starts: keep clients away until ${nameCommand('failback')} runs`,
-    noMirror !== null && `no mirror copies the new records of ${to.cluster}: ${noMirror}`,
-    noMirror === null &&
-      !outgoing.heartbeat.known &&
-      `no heartbeat has shown yet that the mirror to ${from.cluster} copies: ${kdr('readiness')}`,
-    incoming.route.policy === 'default' &&
-      `consumers must read both ${toTargetTopic(incoming.route, 'TOPIC')} and TOPIC`,
+    noMirror !== null && !copiesBack && `no mirror copies the new records of ${to.cluster}: ${noMirror}`,
+    ...renamed.map((topic) => `consumers must read both ${toTargetTopic(incoming.route, topic)} and ${topic}`),
+    ...listOpenStateLines(now, summarizeGroupPositions(found.value().positions)),
     plan.value().leftOut.length > 0 &&
       `not mirrored, so only on ${from.cluster}: ${joinTruncated(plan.value().leftOut)}`,
     settings.metadata === null && `kdr has brought no ACLs, quotas, settings and schemas: ${settings.origin}`,
@@ -319,6 +361,12 @@ export const reportMove = (move: PairMove, inputs: ReportInputs): Step =>
       return { target: { kind: move.kind, from: from.cluster, to: to.cluster, groups, stranded: counts, open } }
     }),
     summary: ({ open }) => plural(open.length, 'open item'),
+    coverage: (now, { groups }) => {
+      const forecasts = groups.map(({ name, reread }) => ({ group: name, reread }))
+      const inexact = inputs.plan.value().task === 'cancel' ? [] : listInexactApplications(now, forecasts)
+      const what = inexact.map((each) => `the state of ${each.what}: ${each.why}`).join('; ')
+      return what === '' ? { extent: 'all', what: 'the topics of Kafka Streams' } : { extent: 'nothing', what }
+    },
   }).step
 
 /** The last step of a failover: the clients get the standby even if kdr had no ACLs to bring. */

@@ -1,4 +1,4 @@
-// Says for which applications a restore may not be one moment of the cluster.
+// Says for which applications a restore may not be one moment of the cluster, and what stays open for those with state.
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { findTransactionalTopics, hasConsistentCut } from '../../backup/restore/point-in-time.ts'
@@ -35,13 +35,24 @@ const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
     'and an exactly-once application may process records twice',
 })
 
-/** An instance that survived would keep its newer state, and process the same input again. */
-const describeLocalState = (changelogs: readonly string[]): NotRestoredItem => ({
-  what: `the local state of Kafka Streams for ${joinTruncated(changelogs, 3)}`,
-  why:
-    'before you start these applications, empty the state directory (state.dir) of every instance: ' +
-    'it may be newer than the backup',
-})
+/**
+ * What stays open for applications with state once their topics are restored or moved. An instance that survived would
+ * keep its own state, and process the same input again.
+ */
+export const listOpenState = (
+  topics: readonly string[],
+  inconsistent: readonly NotRestoredItem[],
+  whyLocalIsWrong: string,
+): readonly NotRestoredItem[] => {
+  const changelogs = topics.filter(isChangelogTopic)
+  return compact([
+    ...inconsistent.map(({ what, why }) => ({ what: `a consistent state of ${what}`, why })),
+    changelogs.length > 0 && {
+      what: `the local state of Kafka Streams for ${joinTruncated(changelogs, 3)}`,
+      why: `before you start these applications, empty the state directory (state.dir) of every instance: ${whyLocalIsWrong}`,
+    },
+  ])
+}
 
 export const judgeRestoreConsistency = async (
   { archives, lossy, rewound = [], unrewound = [] }: RestoreChain,
@@ -59,15 +70,13 @@ export const judgeRestoreConsistency = async (
     ...(archives.at(-1)?.manifest.inconsistent ?? []).filter(({ topics }) => topics.some((one) => restored.has(one))),
     ...unrewound.map((topic) => ({ what: `topic ${topic}`, why: NO_EARLIER_BACKUP_REASON })),
   ]
-  const changelogs = [...restored].filter(isChangelogTopic)
   return {
     inconsistent: applications.map(({ what }) => what),
     mergedAway: sumBy(rewound, ({ isMerged, skippedRecords }) => (isMerged ? skippedRecords : 0)),
     notRestored: compact([
-      ...applications.map(({ what, why }) => ({ what: `a consistent state of ${what}`, why })),
+      ...listOpenState([...restored], applications, 'it may be newer than the backup'),
       ...rewound.map(describeRewind),
       unchecked.length > 0 && describeOlderArchive(unchecked),
-      changelogs.length > 0 && describeLocalState(changelogs),
     ]),
   }
 }

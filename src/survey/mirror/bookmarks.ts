@@ -6,8 +6,14 @@
 // partition; later ones have only those that have changed, and only their new anchors.
 import { groupBy, inChunksBySize } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
-import { isMirrorOwnTopic, isTopicMirrored, type MirrorRoute, toTargetTopic } from '../../model/pair/mirror.ts'
+import { type Known, known, unknown } from '../../model/known.ts'
+import {
+  isMirrorOwnTopic,
+  isTopicMirrored,
+  type MirrorRoute,
+  toOriginalTopic,
+  toTargetTopic,
+} from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
 import type { RecordInput, TopicPartition } from '../../ports/kafka.ts'
@@ -22,7 +28,9 @@ import {
   type MirrorLog,
   type MirrorSide,
   readCommitted,
+  readRecordsBefore,
   requireMirrorLog,
+  toRecordFingerprint,
 } from './records.ts'
 import { shareReads } from './shared-reads.ts'
 
@@ -44,7 +52,7 @@ export interface BookmarkRound {
   /** Just before kdr read the offsets. */
   readonly at: Instant
   readonly partitions: readonly PartitionBookmarks[]
-  /** Only from `takeBookmarks`: a group that has reached `source` has read everything before `target`. */
+  /** Only from `takeBookmarks`: a group at the offset `source` has read everything before `target`. */
   readonly ends: readonly (TopicPartition & { readonly source: bigint; readonly target: bigint })[]
 }
 
@@ -59,7 +67,9 @@ export const readSourcePositions = async ({ source, route, settings, clock }: Mi
   )
   const topics = names.length === 0 ? [] : (await source.backup.topics(names, signal)).topics
   const ids = new Map(topics.map(({ name, id }) => [name, id]))
-  const mirrored = new Set(names.filter((name) => isTopicMirrored(route, settings, name)))
+  const mirrored = new Set(
+    names.filter((name) => isTopicMirrored(route, settings, name) || toOriginalTopic(route, name) !== null),
+  )
   const rows = [...groupBy(commits, formatPartition).values()].flatMap((same) =>
     same[0] !== undefined && ids.has(same[0].topic) ? { topic: same[0].topic, partition: same[0].partition, same } : [],
   )
@@ -82,13 +92,39 @@ export const readSourcePositions = async ({ source, route, settings, clock }: Mi
   return { at, partitions, logs }
 }
 
+/** kdr keeps the records of both logs in memory to count back. */
+const MAX_COUNTED_OFFSETS = 20_000n
+/** So close to the start of a log, deleted records may have been equal to those of an anchor. */
+const NEAR_START_OFFSETS = 1000n
+
+/**
+ * Where the copy has the records from `offset` on, if it ends with exactly those; else null. This needs no record before
+ * the offset, which Kafka Streams deletes in its repartition topics.
+ */
+const countBackFromEnd = async (
+  link: MirrorLink,
+  log: MirrorLog,
+  copy: MirrorLog,
+  offset: bigint,
+  signal: AbortSignal,
+) => {
+  const start = clampOffset(offset, log)
+  if (log.end - start > MAX_COUNTED_OFFSETS || log.end < log.highWatermark) return null
+  const unread = await readRecordsBefore(link.source, { ...log, start }, log.end, () => false, signal)
+  if (unread.length === 0) return copy.end
+  const tail = await readRecordsBefore(link.target, copy, copy.end, ({ length }) => length >= unread.length, signal)
+  const [here, there] = [unread, tail.slice(-unread.length)].map((records) =>
+    records.map((record) => toRecordFingerprint(record, copy.appendTime)).join(),
+  )
+  return here === there ? (tail.at(-unread.length)?.offset ?? null) : null
+}
+
 /** Exact bookmarks of every group, for a planned move. Throws if it cannot read a partition. */
 export const takeBookmarks = async (link: MirrorLink, signal: AbortSignal): Promise<BookmarkRound> => {
   const { source, target, route } = link
   // The target first: all that it has then is from before the ends of the source.
   const copies = listTopicPartitions((await target.backup.topics(null, signal)).topics)
-  const copyEnds = await target.kafka.offsets({ kind: 'last-stable' }, copies, signal)
-  const targetEnds = new PartitionMap(copyEnds.map((row) => [row, valueOr(row.offset, 0n)]))
+  const copyLogs = await describeMirrorLogs(target, copies, signal)
   const { at, partitions, logs } = await readSourcePositions(link, signal)
   const rows = partitions.map((row) => ({ ...row, anchors: [] as LogAnchor[] }))
   const mirrored = rows.filter((row) => logs.get(row) !== undefined)
@@ -96,16 +132,18 @@ export const takeBookmarks = async (link: MirrorLink, signal: AbortSignal): Prom
     [...new Set(row.groups.map(({ offset }) => offset))].map((offset) => ({ row, offset })),
   )
   const shared = shareReads(source)
+  const ends: BookmarkRound['ends'][number][] = []
   await forEachConcurrently(wanted, MIRROR_READ_CONCURRENCY, async ({ row, offset }) => {
-    const anchor = await readAnchor(shared, requireMirrorLog(logs, row), offset, { thorough: true }, signal)
+    const [{ topic, partition }, log] = [row, requireMirrorLog(logs, row)]
+    const anchor = await readAnchor(shared, log, offset, { thorough: true }, signal)
     if (anchor !== null) row.anchors.push(anchor)
+    const copy = copyLogs.get({ topic: toTargetTopic(route, topic), partition })
+    if (copy?.known !== true || offset === 0n) return
+    const isPurged = log.start > 0n && offset - log.start < NEAR_START_OFFSETS
+    if (offset < log.end - 1n && !isPurged && !copy.value.appendTime) return
+    const found = await countBackFromEnd(link, log, copy.value, offset, signal)
+    if (found !== null) ends.push({ topic, partition, source: offset, target: found })
   })
-  const ends = mirrored.map(({ topic, partition }) => ({
-    topic,
-    partition,
-    source: requireMirrorLog(logs, { topic, partition }).highWatermark,
-    target: targetEnds.get({ topic: toTargetTopic(route, topic), partition }) ?? 0n,
-  }))
   return { at, partitions: rows, ends }
 }
 

@@ -3,17 +3,17 @@
 import { compact, pushToGroup } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
-import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
+import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { Instant } from '../../units.ts'
-import { type LogAnchor, locateAnchor, readAnchor } from './anchors.ts'
+import { CLOCK_SLACK_MS, locateAnchor, readAnchor } from './anchors.ts'
 import {
   clampOffset,
   describeMirrorLogs,
   findOffsetSince,
-  hashKeyAndValue,
+  isReplayedRecord,
   listTopicPartitions,
   MIRROR_READ_CONCURRENCY,
   type MirrorLink,
@@ -22,6 +22,7 @@ import {
   type MirrorSide,
   readCommitted,
   requireMirrorLog,
+  toRecordFingerprint,
   unreadableLogError,
 } from './records.ts'
 import { shareReads } from './shared-reads.ts'
@@ -105,6 +106,7 @@ interface UnmatchedRecord {
   /** Only in a compacted log. */
   readonly key: string | null
   readonly isTombstone: boolean
+  readonly isReplayed: boolean
 }
 
 /** The most records of each log that kdr keeps in memory while it waits for their copies. */
@@ -126,10 +128,6 @@ class RecordMatcher {
     this.#options = options
   }
 
-  #toFingerprint(record: DecodedRecord): string {
-    return this.#options.ignoreTime ? hashKeyAndValue(record) : `${record.timestamp} ${hashKeyAndValue(record)}`
-  }
-
   #remove(record: UnmatchedRecord): void {
     const same = this.#byFingerprint.get(record.fingerprint) ?? []
     if (this.missing.delete(record)) same.splice(same.indexOf(record), 1)
@@ -147,7 +145,7 @@ class RecordMatcher {
   }
 
   addOriginal(original: DecodedRecord): void {
-    const fingerprint = this.#toFingerprint(original)
+    const fingerprint = toRecordFingerprint(original, this.#options.ignoreTime)
     const record = {
       offset: original.offset,
       index: this.read++,
@@ -155,6 +153,7 @@ class RecordMatcher {
       fingerprint,
       key: this.#options.compacted ? (original.key?.toString('latin1') ?? null) : null,
       isTombstone: original.value === null,
+      isReplayed: isReplayedRecord(original),
     }
     const copies = this.surplus.get(fingerprint) ?? 0
     if (copies > 1) this.surplus.set(fingerprint, copies - 1)
@@ -168,7 +167,7 @@ class RecordMatcher {
   }
 
   addCopy(copy: DecodedRecord): void {
-    const fingerprint = this.#toFingerprint(copy)
+    const fingerprint = toRecordFingerprint(copy, this.#options.ignoreTime)
     const original = this.#byFingerprint.get(fingerprint)?.[0]
     if (original !== undefined) this.#match(original)
     else this.surplus.set(fingerprint, (this.surplus.get(fingerprint) ?? 0) + 1)
@@ -187,6 +186,8 @@ export interface MissingRecords {
   readonly stoppedAt: bigint | null
   /** false: some of the records may be in the copy. */
   readonly isSure: boolean
+  /** The last offset of the log whose record the copy has; -1: there is none. */
+  readonly lastMatched: bigint
 }
 
 /** The committed records of `log` that `copy` lacks. It reads both from `start` to `end`, side by side. */
@@ -220,15 +221,82 @@ export const findMissingRecords = async (
       else matcher.addOriginal(record)
     if (reader === originals) onRead?.(records.length)
   }
-  // Compaction also removes a tombstone itself, at different times on the two clusters.
-  const isCleaned = ({ isTombstone, offset }: UnmatchedRecord) =>
-    compacted && isTombstone && offset < matcher.lastMatched
+  // Compaction also removes a tombstone itself, with its key, at different times on the two clusters.
+  const cleaned = [...matcher.missing].filter(
+    (each) => compacted && each.isTombstone && each.offset < matcher.lastMatched,
+  )
+  const deletedAt = new Map(cleaned.map(({ key, offset }) => [key, offset]))
+  const isCleaned = ({ key, offset }: UnmatchedRecord) => offset <= (deletedAt.get(key) ?? -1n)
   return {
     read: matcher.read,
     records: [...matcher.missing].filter((record) => !isCleaned(record)),
     stoppedAt: originals.isDone ? null : originals.next,
+    lastMatched: matcher.lastMatched,
     isSure: !matcher.hasForgotten && !isWaiting(),
   }
+}
+
+/** A mirror may copy a record twice, and aborted ones. Leaves out those of these records that the original has at all. */
+const dropSecondCopies = async (
+  side: MirrorSide,
+  original: MirrorLog,
+  records: readonly UnmatchedRecord[],
+  ignoreTime: boolean,
+  signal: AbortSignal,
+) => {
+  const absent = new Set(records.map(({ fingerprint }) => fingerprint))
+  const fetchRaw: typeof side.backup.fetchRaw = async (...args) => ({
+    ...(await side.backup.fetchRaw(...args)),
+    aborted: [],
+  })
+  const raw = { ...side, backup: { ...side.backup, fetchRaw } }
+  if (absent.size > 0)
+    for await (const list of readCommitted(raw, original, original.start, original.end, signal))
+      for (const record of list) absent.delete(toRecordFingerprint(record, ignoreTime))
+  return records.filter(({ fingerprint }) => absent.has(fingerprint))
+}
+
+interface UncopiedQuery {
+  readonly from: bigint
+  /** The records before this offset may have come from the other cluster. */
+  readonly mirroredBefore: bigint
+  /** They are not meant to be copied. */
+  readonly leftOut: readonly { readonly from: bigint; readonly to: bigint }[]
+  readonly onRead: () => void
+}
+
+/** How many committed records from `from` on the copy lacks. `to` is the first of them, or else the end of the log. */
+export const findUncopied = async (
+  link: Pick<MirrorLink, 'source' | 'target'>,
+  log: MirrorLog,
+  whole: MirrorLog,
+  { from, mirroredBefore, leftOut, onRead }: UncopiedQuery,
+  signal: AbortSignal,
+) => {
+  const head = await readCommitted(link.source, log, clampOffset(from, log), log.end, signal).next()
+  const first = head.done ? undefined : head.value[0]
+  if (first === undefined) return { to: log.end, missing: 0, isGap: false, isAmbiguous: false }
+  const time = Number(first.timestamp)
+  const isMirrored = first.offset < mirroredBefore
+  const ignoreTime = whole.appendTime || time < 0 || (isMirrored && log.appendTime)
+  // Both from the same time on, so that equal records before `from` do not count for later ones.
+  const since = await findOffsetSince(link.source, log, time, signal)
+  const start = ignoreTime || first.offset - since > MAX_UNMATCHED / 2 ? first.offset : since
+  const slack = isMirrored ? time : CLOCK_SLACK_MS
+  const copy = { ...whole, start: await findOffsetSince(link.target, whole, time - (ignoreTime ? slack : 0), signal) }
+  const found = await findMissingRecords(link, { ...log, start }, copy, { ignoreTime, onRead }, signal)
+  const due = found.records.filter(
+    ({ offset, isReplayed }) =>
+      offset >= from && !isReplayed && !leftOut.some((at) => at.from <= offset && offset < at.to),
+  )
+  const mirrored = due.filter(({ offset }) => offset < mirroredBefore)
+  const lacking = [
+    ...(await dropSecondCopies(link.target, copy, mirrored, ignoreTime, signal)),
+    ...due.slice(mirrored.length),
+  ]
+  const to = lacking[0]?.offset ?? found.stoppedAt ?? log.end
+  const missing = lacking.length + Number(log.end - (found.stoppedAt ?? log.end))
+  return { to, missing, isGap: !ignoreTime && to < found.lastMatched, isAmbiguous: ignoreTime }
 }
 
 /** The offsets of the records of `log` that are no copies of records in `original`. The link leads from `log` to it. */
@@ -239,128 +307,9 @@ export const findForeignOffsets = async (
   signal: AbortSignal,
 ): Promise<readonly bigint[]> => {
   const { records, stoppedAt } = await findMissingRecords(link, log, original, { ignoreTime: log.appendTime }, signal)
-  const foreign = new Set(records.map(({ fingerprint }) => fingerprint))
-  // A mirror may copy a record twice. Without timestamps, a second copy looks like any equal record.
-  if (foreign.size > 0 && !log.appendTime)
-    for await (const list of readCommitted(link.target, original, original.start, original.end, signal))
-      for (const record of list) foreign.delete(`${record.timestamp} ${hashKeyAndValue(record)}`)
-  const offsets = records.filter(({ fingerprint }) => foreign.has(fingerprint)).map(({ offset }) => offset)
+  // Without timestamps, a second copy looks like any equal record.
+  const foreign = log.appendTime ? records : await dropSecondCopies(link.target, original, records, false, signal)
+  const offsets = foreign.map(({ offset }) => offset)
   if (offsets.length === 0 && stoppedAt !== null) throw unreadableLogError(log, 'too many records are there twice')
   return offsets
-}
-
-/** The records of a partition of the source that never reached the target. */
-export interface StrandedRecords extends TopicPartition {
-  /** The last stable offset of the source. */
-  readonly end: bigint
-  readonly count: number
-  /** The committed records from `from` on and before `to`. */
-  readonly ranges: readonly { readonly from: bigint; readonly to: bigint }[]
-  /** false: some of them may be on the target too, or the count is that of offsets. None is left out. */
-  readonly exact: boolean
-  /** The source ends before the records that the mirror had copied from it. */
-  readonly sourceLostRecords: boolean
-}
-
-const findStrandedInLog = async (
-  link: MirrorLink,
-  log: MirrorLog,
-  copy: MirrorLog,
-  tail: LogAnchor | null,
-  copied: bigint | undefined,
-  signal: AbortSignal,
-): Promise<Pick<StrandedRecords, 'count' | 'ranges' | 'exact'>> => {
-  const { source, target } = link
-  const stored = copied === undefined || copied >= log.highWatermark ? log.start : clampOffset(copied + 1n, log)
-  const options = copy.appendTime ? { ignoreTime: true, from: clampOffset(stored - 16n, log) } : { ignoreTime: false }
-  // Equal records that were copied twice would count twice. The comparison below counts them.
-  const anchor = tail && { ...tail, marks: tail.marks.map((mark) => ({ ...mark, nth: 1 })) }
-  const match = anchor === null ? 'absent' : await locateAnchor(source, log, anchor, options, signal)
-  // New records on the target may have compacted the last copied ones.
-  const from = typeof match === 'string' || (copy.compacted && stored > match.offset) ? stored : match.offset
-  const hasExpired = typeof match === 'string' && copy.start > 0n
-  let [count, earliest] = [0, Number.POSITIVE_INFINITY]
-  for await (const records of readCommitted(source, log, from, log.end, signal))
-    for (const { timestamp } of records) [count, earliest] = [count + 1, Math.min(earliest, Number(timestamp))]
-  if (count === 0) return { count, ranges: [], exact: true }
-  // An empty copy may not exist at all.
-  if (copy.appendTime || copy.end === 0n)
-    return { count, ranges: [{ from, to: log.end }], exact: copy.end === 0n && (copied ?? -1n) < 0n }
-  // Both from the same time on, so that equal records before `from` do not count for later ones.
-  const missing = await findMissingRecords(
-    link,
-    { ...log, start: await findOffsetSince(source, log, earliest, signal) },
-    { ...copy, start: await findOffsetSince(target, copy, earliest, signal) },
-    { ignoreTime: false },
-    signal,
-  )
-  const records = missing.records.filter(({ offset }) => offset >= from)
-  const ranges: { readonly from: bigint; to: bigint }[] = []
-  for (const [at, { offset, index }] of records.entries()) {
-    const last = ranges.at(-1)
-    if (last !== undefined && records[at - 1]?.index === index - 1) last.to = offset + 1n
-    else ranges.push({ from: offset, to: offset + 1n })
-  }
-  const rest = missing.stoppedAt === null || missing.stoppedAt > from ? missing.stoppedAt : from
-  if (rest === null) return { count: records.length, ranges, exact: missing.isSure && !hasExpired }
-  return {
-    count: records.length + Number(log.end - rest),
-    ranges: [...ranges, { from: rest, to: log.end }],
-    exact: false,
-  }
-}
-
-interface StrandedQuery {
-  /** The ends of the target when the mirror was stopped. */
-  readonly cut: readonly MirrorOffset[]
-  /** From `readSourceOffsets` at that time. They only shorten the search. */
-  readonly sourceOffsets: readonly MirrorOffset[]
-}
-
-/**
- * A row for each partition of the source that is in the cut, or that the mirror should have copied. Throws
- * `partition-unreadable` (exit 7), also for an open transaction: it may yet commit, and it hides the records after it.
- */
-export const findStranded = async (
-  link: MirrorLink,
-  { cut, sourceOffsets }: StrandedQuery,
-  signal: AbortSignal,
-): Promise<readonly StrandedRecords[]> => {
-  const { source, target, route, settings } = link
-  const inCut = new Set(cut.map(({ topic }) => toSourceTopic(route, topic)))
-  const { topics } = await source.backup.topics(null, signal)
-  const partitions = listTopicPartitions(
-    topics.filter(({ name }) => inCut.has(name) || isTopicMirrored(route, settings, name)),
-  )
-  const [logs, copies] = await Promise.all([
-    describeMirrorLogs(source, partitions, signal),
-    describeExistingLogs(target, cut, signal),
-  ])
-  const [ends, copiedUpTo] = [cut, sourceOffsets].map((rows) => new PartitionMap(rows.map((row) => [row, row.offset])))
-  const rows = await mapConcurrently(partitions, 4, async (at) => {
-    const log = requireMirrorLog(logs, at)
-    if (log.end < log.highWatermark) throw unreadableLogError(at, 'a transaction is still open')
-    const place = { topic: toTargetTopic(route, at.topic), partition: at.partition }
-    const [end, copied] = [ends?.get(place), copiedUpTo?.get(at)]
-    // The mirror had not created it yet, or it was deleted since.
-    const isAbsent = copies.get(place) === undefined
-    const whole = isAbsent ? { ...log, ...place, start: 0n, end: 0n } : requireMirrorLog(copies, place)
-    const copy = { ...whole, end: clampOffset(end ?? 0n, whole) }
-    const tail = await readAnchor(target, copy, copy.end, { thorough: true }, signal)
-    const found = await findStrandedInLog(link, log, copy, tail, end === undefined ? undefined : copied, signal)
-    const hasExpired = log.start > 0n && log.start === log.end
-    const sourceLostRecords =
-      (copied ?? -1n) >= log.highWatermark ||
-      (tail !== null &&
-        !copy.appendTime &&
-        !hasExpired &&
-        (await findOffsetSince(source, log, tail.latest, signal)) >= log.end)
-    return { ...at, end: log.end, ...found, sourceLostRecords }
-  })
-  const gone = cut.flatMap(({ topic, partition }) => {
-    const at = { topic: toSourceTopic(route, topic) ?? '', partition }
-    if (at.topic === '' || logs.get(at) !== undefined) return []
-    return { ...at, end: 0n, count: 0, ranges: [], exact: true, sourceLostRecords: copiedUpTo?.get(at) !== undefined }
-  })
-  return [...rows, ...gone]
 }

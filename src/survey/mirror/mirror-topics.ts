@@ -32,7 +32,7 @@ interface KeyedRecord {
   readonly at: Instant
 }
 
-/** The last record of each key. `onReplaced` sees the earlier ones that compaction has left. */
+/** The last record of each key, in the order of the log. `onReplaced` sees the earlier ones that compaction has left. */
 const readLatestByKey = async (
   side: MirrorSide,
   topics: readonly TopicMetadata[],
@@ -51,6 +51,7 @@ const readLatestByKey = async (
         const record = { key: Buffer.from(key), value: value && Buffer.from(value), at: Number(timestamp) }
         const before = latest.get(name)
         if (before !== undefined) onReplaced?.(before, record)
+        latest.delete(name)
         latest.set(name, record)
       }
   }
@@ -142,7 +143,9 @@ export const readCheckpoints = async (
   signal: AbortSignal,
 ): Promise<MirrorCheckpoint[]> => {
   // Some releases use the separator for this name, and others do not (KIP-949).
-  const names = [...new Set([separator, '.'])].map((between) => [source, 'checkpoints', 'internal'].join(between))
+  const names = [...new Set([separator, '.'])].map((between) =>
+    [between && source, 'checkpoints', 'internal'].join(between),
+  )
   const { topics } = await target.backup.topics(names, signal)
   const rewinds = new Map<string, Instant>()
   const noteRewind = (...records: KeyedRecord[]) => {
@@ -166,7 +169,7 @@ const selectStorageTopics = (topics: readonly TopicMetadata[], kind: 'config' | 
 /** The last offset that the mirror has copied of each partition of the source. It writes them once a minute. */
 export const readSourceOffsets = (
   target: MirrorSide,
-  { source }: MirrorRoute,
+  { source, separator }: MirrorRoute,
   signal: AbortSignal,
 ): Promise<Known<readonly MirrorOffset[]>> => {
   const read = async (): Promise<Known<readonly MirrorOffset[]>> => {
@@ -175,7 +178,7 @@ export const readSourceOffsets = (
     const offsets = decodeEach(records, ({ key, value }): MirrorOffset | null => {
       const place = parseJsonObject(key)?.[1]
       const offset = parseJsonObject(value)?.['offset']
-      if (!isPlainObject(place) || place['cluster'] !== source || !Number.isInteger(offset)) return null
+      if (!isPlainObject(place) || place['cluster'] !== (separator && source) || !Number.isInteger(offset)) return null
       return { topic: String(place['topic']), partition: Number(place['partition']), offset: BigInt(offset as number) }
     })
     return offsets.length === 0
@@ -202,7 +205,9 @@ const readStoredConnectors = async (
     const [name, config] = [key.slice('connector-'.length), getConfig(key)]
     if (!key.startsWith('connector-') || config === undefined) return []
     const isPaused = (stored.get(`target-state-${name}`)?.['state'] ?? 'STARTED') !== 'STARTED'
-    return { name, config, task: getConfig(`task-${name}-0`), isPaused }
+    // Connect writes all tasks in their order, and never removes those of an earlier, larger set.
+    const keys = [...stored.keys()].filter((each) => each.replace(/-\d+$/, '') === `task-${name}`)
+    return { name, config, tasks: compact(keys.slice(keys.indexOf(`task-${name}-0`)).map(getConfig)), isPaused }
   })
 }
 
@@ -245,7 +250,7 @@ const guessRoute = (names: readonly string[], { source, target, ...given }: Mirr
   return { source, target, separator, policy: given.policy ?? (hasPrefixes ? 'default' : 'identity') }
 }
 
-/** The names and settings of a direction, from its target. A given policy or separator has priority. */
+/** The names and settings of a direction, from the cluster of its workers. A given policy or separator has priority. */
 export const readMirrorRoute = async (
   side: MirrorSide,
   direction: MirrorRouteQuery,
@@ -271,4 +276,18 @@ export const readMirrorRoute = async (
     route: guessRoute(names, { source, target, policy, separator: direction.separator ?? stored?.separator }),
     settings,
   }
+}
+
+/** One Connect worker may run both directions. `source`: null if that does not answer. */
+export const readStoredSettings = async (
+  { source, target }: { readonly source: MirrorSide | null; readonly target: MirrorSide },
+  query: MirrorRouteQuery,
+  signal: AbortSignal,
+) => {
+  const { route, settings } = await readMirrorRoute(target, query, signal)
+  if (settings.known && settings.value.enabled) return { route, settings: settings.value, isWorkerOnTarget: true }
+  const other = source && valueOr((await readMirrorRoute(source, query, signal)).settings, null)
+  // Without an alias, nothing tells it from the other direction.
+  const isOurs = other?.enabled === true && other.hasAlias
+  return { route, settings: isOurs ? other : null, isWorkerOnTarget: isOurs ? false : null }
 }

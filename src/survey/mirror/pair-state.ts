@@ -4,20 +4,26 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
-import { isMirrorOwnTopic, isTopicMirrored, type MirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
+import { isMirrorOwnTopic, isTopicMirrored, toOriginalTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairSettings } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { getMirrorDirection, type MirrorDirection, type PairPorts } from '../../ports/pair.ts'
+import { getMirrorDirection, type MirrorDirection, type PairPorts, type PairSide } from '../../ports/pair.ts'
 import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Instant, type Millis, seconds } from '../../units.ts'
 import { pickNewestRecord, readPairRecord } from '../pair/record.ts'
 import { CLOCK_SLACK_MS } from './anchors.ts'
 import { type BookmarkHistory, readBookmarks } from './bookmarks.ts'
 import { describeExistingLogs, hasLastRecord } from './compare.ts'
-import { discoverMirror, readCheckpoints, readMirroredHeartbeat, readMirrorRoute } from './mirror-topics.ts'
+import {
+  discoverMirror,
+  readCheckpoints,
+  readMirroredHeartbeat,
+  readMirrorRoute,
+  readStoredSettings,
+} from './mirror-topics.ts'
 import {
   describeMirrorLogs,
   findOffsetSince,
@@ -133,13 +139,14 @@ const findStalledPartitions = async (
   partitions: readonly TopicPartition[],
   limit: Millis,
   signal: AbortSignal,
-): Promise<readonly string[]> => {
+) => {
   const { source, target, route, settings, clock } = link
   const step = Math.ceil(partitions.length / MAX_SAMPLED_PARTITIONS)
   let behind = settings?.transforms === true ? [] : partitions.filter((_, at) => at % step === 0)
   const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
   const logs = await describeMirrorLogs(source, behind, signal)
   const before = clock.now() - limit
+  const compared = new Set<TopicPartition>()
   const compare = async () => {
     const copies = await describeExistingLogs(target, behind.map(toCopy), signal)
     const stalled = await mapConcurrently(behind, MIRROR_READ_CONCURRENCY, async (at) => {
@@ -148,6 +155,7 @@ const findStalledPartitions = async (
       const isHidden = copy.appendTime || (copy.start > 0n && copy.start === copy.end)
       const end = await findOffsetSince(source, log, before, signal)
       if (isHidden || (copy.compacted && (await findOffsetSince(target, copy, before, signal)) < copy.end)) return null
+      if (end > log.start) compared.add(at)
       return (await hasLastRecord(link, { ...log, end }, () => copy, false, signal)) ? null : at
     })
     behind = compact(stalled)
@@ -160,7 +168,23 @@ const findStalledPartitions = async (
     attempts: 2,
     signal,
   })
-  return last.map(formatPartition)
+  return { stalled: last.map(formatPartition), compared: compared.size }
+}
+
+/** A leader remembers a producer for a day. */
+export const readTransactionalTopics = async (
+  { backup, kafka }: PairSide['ports'],
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
+  const { topics, complete, mayHideInternal } = await backup.topics(null, signal)
+  if (complete.known && !mayHideInternal && !topics.some(({ name }) => name === '__transaction_state')) return []
+  const rows = await kafka.producers(listTopicPartitions(topics.filter(({ name }) => names.includes(name))), signal)
+  const transactional = rows.filter(({ producers }) => {
+    if (!producers.known) throw new Error(producers.why)
+    return producers.value.some(({ openSince, coordinatorEpoch = -1 }) => openSince !== null || coordinatorEpoch >= 0)
+  })
+  return unique(transactional.map(({ topic }) => topic))
 }
 
 const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSignal) => {
@@ -171,7 +195,10 @@ const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSigna
   const counts = new Map(there.topics.map(({ name, partitions }) => [name, partitions.length]))
   const topics = here.topics.filter(
     ({ name }) =>
-      !name.startsWith('__') && !workerTopics.has(name) && !isMirrorOwnTopic(name, [route.source, route.target]),
+      !name.startsWith('__') &&
+      !workerTopics.has(name) &&
+      toOriginalTopic(route, name) === null &&
+      !isMirrorOwnTopic(name, [route.source, route.target]),
   )
   const isCopied = ({ name, partitions }: (typeof topics)[number]) =>
     isTopicMirrored(route, settings, name) && (counts.get(toTargetTopic(route, name)) ?? 0) >= partitions.length
@@ -180,7 +207,7 @@ const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSigna
     examined: topics.length,
     copied: copied.map(({ name }) => name),
     missing: topics.filter((topic) => !isCopied(topic)).map(({ name }) => name),
-    stalled: await findStalledPartitions(link, listTopicPartitions(copied), limit, signal),
+    ...(await findStalledPartitions(link, listTopicPartitions(copied), limit, signal)),
     hasTransactions: here.topics.some(({ name }) => name === '__transaction_state'),
   }
 }
@@ -239,14 +266,11 @@ const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: Mi
   }
 }
 
-/** Its stored configuration is on its own target, or with that of the other direction on one Connect worker. */
 const readOppositeSettings = async ({ source, target, route }: MirrorLink, signal: AbortSignal) => {
   const query = { source: route.target, target: route.source }
-  const found = await Promise.all([source, target].map((side) => readMirrorRoute(side, query, signal)))
-  const all = compact(found.map(({ settings }) => valueOr(settings, null)))
+  const stored = await readStoredSettings({ source: target, target: source }, query, signal)
   const heartbeat = await readMirroredHeartbeat(source, { ...route, ...query }, signal)
-  const settings: MirrorSettings | null = all.find(({ enabled }) => enabled) ?? null
-  return { settings, heartbeat: valueOr(heartbeat, null) }
+  return { ...stored, heartbeat: valueOr(heartbeat, null) }
 }
 
 /** Throws only the signal's reason. */
@@ -266,7 +290,13 @@ export const readPairFacts = async (pair: PairPorts, timeout: Millis, signal: Ab
     readLinkWithTimeout(readOppositeSettings),
   ])
   const mirror = mapKnown(link, ({ route, settings }) => ({ route, settings }))
-  return { ...glance, mirror, topics, groups, access, opposite }
+  const transactional = await readLinkWithTimeout(async (_, deadline) => {
+    if (!topics.known) throw new Error(topics.why)
+    return pair.settings.fence.kind === 'size'
+      ? readTransactionalTopics(direction.source.ports, topics.value.copied, deadline)
+      : []
+  })
+  return { ...glance, mirror, topics, groups, access, opposite, transactional }
 }
 
 export type PairFacts = Awaited<ReturnType<typeof readPairFacts>>

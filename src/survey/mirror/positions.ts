@@ -3,7 +3,7 @@
 import { compact, groupBy, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { known, valueOr } from '../../model/known.ts'
-import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
+import { isTopicMirrored, toOriginalTopic, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -105,7 +105,9 @@ const createLogSearch = (link: TargetLink, log: MirrorLog, anchors: readonly Log
     tail ??= readAnchor(target, log, log.end, {}, signal)
     const latest = (await tail)?.latest ?? Number.NEGATIVE_INFINITY
     // Nothing removes records here, and none is later than the bookmark: the mirror had not come so far.
-    const isAhead = first === 'absent' && !log.compacted && settings?.transforms !== true && latest <= newest.latest
+    const isCopy = toSourceTopic(link.route, log.topic) !== null
+    const isAhead =
+      first === 'absent' && isCopy && !log.compacted && settings?.transforms !== true && latest <= newest.latest
     const copied = earlier.filter(({ marks }) => marks.some(({ timestamp }) => timestamp <= latest))
     for (let tried = 0; tried < MAX_EARLIER_ANCHORS; tried += 1) {
       const anchor = copied[tried < 4 ? tried : 2 ** (tried - 2)]
@@ -167,7 +169,7 @@ const placeGroupsOfPartition = async (
   log: MirrorLog,
   all: readonly PositionSources[],
   rows: BookmarkHistory['earlier'],
-  end: BookmarkRound['ends'][number] | undefined,
+  ends: BookmarkRound['ends'],
   signal: AbortSignal,
 ): Promise<readonly GroupPosition[]> => {
   const { link, history, isPlanned } = context
@@ -183,9 +185,9 @@ const placeGroupsOfPartition = async (
   return mapConcurrently(all, 4, async (sources) => {
     const { group, topic, partition, bookmark, checkpoint } = sources
     const wasRewound = past.get(group)?.some(({ offset }) => offset > (bookmark?.offset ?? 0n)) === true
-    const hasReadAll = end !== undefined && bookmark !== undefined && bookmark.offset >= end.source && end.source > 0n
+    const end = ends.find(({ source }) => source === bookmark?.offset)
     const chosen = await choosePosition(context, search, sources, wasRewound)
-    const isAtEnd = hasReadAll && end.target <= log.end && end.target >= (chosen?.offset ?? log.start)
+    const isAtEnd = end !== undefined && end.target <= log.end && end.target >= (chosen?.offset ?? log.start)
     const found: FoundPosition = isAtEnd
       ? { method: 'bookmark', offset: end.target, early: 0 }
       : (chosen ?? { method: bookmark?.offset === 0n ? 'bookmark' : 'log-start', offset: log.start, early: null })
@@ -227,9 +229,10 @@ const collectSources = (
   const missing = new Map<string, GroupPlacement['missing'][number]>()
   const mirrored = new Map<string, boolean>()
   const add = (group: string, { topic: name, partition }: TopicPartition): PositionSources => {
-    const row = { group, topic: toTargetTopic(route, name), partition }
+    const original = toOriginalTopic(route, name)
+    const row = { group, topic: original ?? toTargetTopic(route, name), partition }
     const key = toGroupPartitionKey(row)
-    if (!mirrored.has(name)) mirrored.set(name, isTopicMirrored(route, settings, name))
+    if (!mirrored.has(name)) mirrored.set(name, original !== null || isTopicMirrored(route, settings, name))
     if (mirrored.get(name) !== true || partition >= (partitions.get(row.topic)?.length ?? 0))
       missing.set(key, { ...row, topic: name })
     else if (!sources.has(key)) sources.set(key, row)
@@ -253,7 +256,10 @@ const collectSources = (
     // MirrorMaker writes no checkpoint for a partition in which the group is far behind.
     for (const [first] of groupBy(sources.values(), ({ group, topic }) => `${topic} ${group}`).values())
       for (const { topic, partition } of partitions.get(first?.topic ?? '') ?? [])
-        add(first?.group ?? '', { topic: toSourceTopic(route, topic) ?? topic, partition })
+        add(first?.group ?? '', {
+          topic: toSourceTopic(route, topic) ?? toTargetTopic({ ...route, source: route.target }, topic),
+          partition,
+        })
   }
   return { byPartition: groupBy(sources.values(), formatPartition), missing: [...missing.values()] }
 }
@@ -288,16 +294,23 @@ export const findGroupPositions = async (
   for (const { topic, partition, checkpoint } of [...byPartition.values()].flat())
     if ((checkpoint?.offset ?? 0n) > requireMirrorLog(logs, { topic, partition }).highWatermark) distrusted.add(topic)
   const toTargetName = ({ topic, partition }: TopicPartition) =>
-    formatPartition({ topic: toTargetTopic(route, topic), partition })
+    formatPartition({ topic: toOriginalTopic(route, topic) ?? toTargetTopic(route, topic), partition })
   const earlier = groupBy(history?.earlier ?? [], toTargetName)
   const topicIds = new Map(history?.partitions.map((row) => [toTargetName(row), row.topicId]))
-  const plannedEnds = new Map(history?.ends.map((row) => [toTargetName(row), row]))
+  const plannedEnds = groupBy(history?.ends ?? [], toTargetName)
   const cut = new PartitionMap(ends.map((row) => [row, row.offset]))
   const positions = await mapConcurrently(needed, MIRROR_READ_CONCURRENCY, (at) => {
     const [log, name] = [requireMirrorLog(logs, at), formatPartition(at)]
     const rows = (earlier.get(name) ?? []).filter(({ topicId }) => topicId === topicIds.get(name))
     const copied = { ...log, end: clampOffset(cut.get(at) ?? log.end, log) }
-    return placeGroupsOfPartition(context, copied, byPartition.get(name) ?? [], rows, plannedEnds.get(name), signal)
+    return placeGroupsOfPartition(
+      context,
+      copied,
+      byPartition.get(name) ?? [],
+      rows,
+      plannedEnds.get(name) ?? [],
+      signal,
+    )
   })
   const fallback = settings?.isOld === true ? 'the start of each log' : "MirrorMaker's checkpoints"
   const lastSeen = history === null ? 'its last checkpoint' : `the bookmarks of ${formatInstant(history.at)}`

@@ -174,5 +174,8 @@ export const hashKeyAndValue = ({ key, value }: DecodedRecord): string => {
   return hash('sha256', Buffer.concat([lengths, key ?? lengths, value ?? lengths]), 'base64url').slice(0, 11)
 }
 
+export const toRecordFingerprint = (record: DecodedRecord, ignoreTime: boolean): string =>
+  ignoreTime ? hashKeyAndValue(record) : `${record.timestamp} ${hashKeyAndValue(record)}`
+
 export const isReplayedRecord = ({ headers }: DecodedRecord): boolean =>
   headers.some(({ key }) => key.length === REPLAYED_HEADER.length && key.toString() === REPLAYED_HEADER)

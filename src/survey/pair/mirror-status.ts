@@ -3,13 +3,13 @@
 import { compact, parseJsonObject } from '../../collections.ts'
 import { unlessAborted } from '../../errors.ts'
 import { valueOr } from '../../model/known.ts'
+import { SOURCE_CONNECTOR } from '../../model/pair/mirror.ts'
 import type { MirrorStatus } from '../../model/pair/pair.ts'
 import type { MirrorDirection, PairSide } from '../../ports/pair.ts'
 import type { Millis } from '../../units.ts'
 import { readCompactedTopic } from '../mirror/mirror-topics.ts'
 import { readKnown } from '../requests.ts'
 
-export const SOURCE_CONNECTOR = 'MirrorSourceConnector'
 /** The connectors of a dedicated MirrorMaker that write to topics and groups of the target. */
 export const COPYING_CONNECTORS = [SOURCE_CONNECTOR, 'MirrorCheckpointConnector'] as const
 

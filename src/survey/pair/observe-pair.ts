@@ -11,7 +11,8 @@ import type { Clock } from '../../ports/clock.ts'
 import { getMirrorDirection, type MirrorDirection, type PairPorts, type PairSide } from '../../ports/pair.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { findUndrained } from '../mirror/compare.ts'
-import { readMirroredHeartbeat, readMirrorRoute } from '../mirror/mirror-topics.ts'
+import { readMirroredHeartbeat, readStoredSettings } from '../mirror/mirror-topics.ts'
+import { readTransactionalTopics } from '../mirror/pair-state.ts'
 import { listTopicPartitions, type MirrorLink } from '../mirror/records.ts'
 import type { SurveyTaker } from '../observe.ts'
 import { type RequestScope, readKnown, unknownNotAsked } from '../requests.ts'
@@ -79,6 +80,7 @@ const toUnseenMirror = (
   place: null,
   route: { source: source.alias, target: target.alias, policy, separator: '.' },
   settings: null,
+  isWorkerOnTarget: null,
   heartbeat: unknown(why, 'mirror'),
 })
 
@@ -86,19 +88,20 @@ const readMirrorView = async (
   direction: MirrorDirection,
   { connectors, ...status }: MirrorStatus,
   policy: MirrorPolicy | null,
+  asksSource: boolean,
   signal: AbortSignal,
 ): Promise<MirrorView> => {
   const { source, target, control } = direction
   const reported = toMirrorSettings(connectors, source.alias, target.alias)
   const names = { source: source.alias, target: target.alias, separator: reported?.separator }
-  const { route, settings } = await readMirrorRoute(
-    target.ports,
-    { ...names, policy: policy ?? reported?.policy },
-    signal,
-  )
-  const found = reported ?? valueOr(settings, null)
-  const heartbeat = await readMirroredHeartbeat(target.ports, route, signal)
-  return { ...status, control: control.kind, route, settings: found?.enabled === true ? found : null, heartbeat }
+  const sides = { source: asksSource && control.kind !== 'service' ? source.ports : null, target: target.ports }
+  const stored = await readStoredSettings(sides, { ...names, policy: policy ?? reported?.policy }, signal)
+  // Connect's REST interface shows no tasks of a stopped connector.
+  const isSame = stored.settings?.connectors.toSorted().join() === reported?.connectors.toSorted().join()
+  const assigned = (isSame && stored.settings?.assigned) || null
+  const settings = reported?.enabled ? { ...reported, assigned, dedicated: null } : stored.settings
+  const heartbeat = await readMirroredHeartbeat(target.ports, stored.route, signal)
+  return { ...status, ...stored, control: control.kind, settings, heartbeat }
 }
 
 /** The topics whose newest record on the target is much older than that on the source, or cannot be compared. */
@@ -181,12 +184,17 @@ const createMirrorReader = (direction: MirrorDirection, timeout: Millis) => {
   let wasSeen = false
   const { clock } = direction.target.ports
   const readStatus = createSilenceCache<MirrorStatus>(clock, ({ state }) => state === 'unknown' && !wasSeen)
-  return async (scope: RequestScope, policy: MirrorPolicy | null, answers: boolean): Promise<Known<MirrorView>> => {
+  return async (
+    scope: RequestScope,
+    policy: MirrorPolicy | null,
+    answers: boolean,
+    asksSource: boolean,
+  ): Promise<Known<MirrorView>> => {
     if (!answers) return unknown(`${direction.target.cluster} does not answer`, 'Metadata')
     const status = await readStatus(() => readMirrorStatus(direction, scope.surveySignal, timeout))
     wasSeen ||= status.place !== null
     const view = await readKnown(scope, timeout, 'mirror', (signal) =>
-      readMirrorView(direction, status, policy, signal),
+      readMirrorView(direction, status, policy, asksSource, signal),
     )
     return mapKnown(view, (read) => ({ ...read, wasSeen }))
   }
@@ -228,8 +236,8 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
     const newest = pickNewestRecord([valueOr(own, null), other && valueOr(other, null)])
     const policy = ports.settings.policy ?? newest?.policy ?? null
     const [readIn, readOut] = await Promise.all([
-      readIncoming(scope, policy, target.contents.known),
-      readOutgoing(scope, policy, isPlanned && source.contents.known),
+      readIncoming(scope, policy, target.contents.known, isPlanned && source.contents.known),
+      readOutgoing(scope, policy, isPlanned && source.contents.known, target.contents.known),
     ])
     const incoming = readIn.known ? readIn.value : toUnseenMirror(direction, policy ?? 'identity', readIn.why)
     const outgoing = readOut.known ? readOut.value : toUnseenMirror(back, incoming.route.policy, readOut.why)
@@ -239,7 +247,12 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
     // Without the names that the mirror gives, no step can tell which topics it is about.
     const record: PairView['record'] = own.known ? (doubt ?? mapKnown(readIn, () => newest)) : own
     const view = { ...constant, endedAt: clock.monotonic(), source, record, incoming, outgoing, growing }
-    const now = { ...target, pair: { ...view, behind: unknownNotAsked('mirror') } }
+    const unasked: PairView = { ...view, behind: unknownNotAsked('mirror'), transactional: unknownNotAsked('mirror') }
+    const now = { ...target, pair: unasked }
+    if (ports.settings.fence.kind === 'size' && source.contents.known) {
+      const read = (each: AbortSignal) => readTransactionalTopics(from.ports, input.listTopics(now), each)
+      now.pair = { ...unasked, transactional: await readKnown(scope, timeout, 'DescribeProducers', read) }
+    }
     const readBehind = async (limit: AbortSignal) => {
       const each = createSharedSignal(limit)
       const [link, topics] = [toMirrorLink(direction, incoming), input.listTopics(now)]
@@ -252,6 +265,6 @@ export const createPairObserver = (input: PairObserverInput): SurveyTaker => {
     }
     if (!aspects.includes('lag') && !aspects.includes('drained')) return now
     const behind: Known<readonly string[]> = await readKnown(scope, timeout + minutes(2), 'Fetch', readBehind)
-    return { ...target, pair: { ...view, behind } }
+    return { ...target, pair: { ...now.pair, behind } }
   }
 }

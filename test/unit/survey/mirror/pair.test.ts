@@ -22,6 +22,7 @@ import { glanceAtPair, readPairFacts } from '../../../../src/survey/mirror/pair-
 import { listPlainRecords, MEMORY_EPOCH, type MemoryCluster, openMemoryPair } from '../../../helpers/mirror-logs.ts'
 import { makeReadyFacts } from '../../../helpers/readiness.ts'
 import { makeHealthySurvey } from '../../../helpers/survey.ts'
+import { REPLAY_FILTER } from '../../../simulated/pair-mirror.ts'
 
 const { signal } = new AbortController()
 
@@ -71,6 +72,7 @@ describe('the records of a real MirrorMaker', () => {
     const names = [
       'orders',
       'x.replica',
+      'no-task-has-this-internal',
       'checkpoints.internal',
       'b.events',
       'heartbeats',
@@ -121,6 +123,7 @@ const storeConnector = (target: MemoryCluster, from: string, to: string, own: Re
     'source.cluster.alias': from,
     'target.cluster.alias': to,
     'source.consumer.isolation.level': 'read_committed',
+    ...REPLAY_FILTER,
     ...own,
   }
   const value = JSON.stringify({ properties })
@@ -228,7 +231,33 @@ describe('kdr readiness', () => {
 
   it.each<[string, (pair: TestPair) => unknown, string, RegExp]>([
     ['old heartbeats', ({ b }) => beat(b, 'a.heartbeats', MEMORY_EPOCH), 'mirror-lag', /^FAIL high: .* 10 min old/],
-    ['no heartbeats', ({ b }) => b.topics.delete('a.heartbeats'), 'mirror-lag', /^UNKNOWN .*not known/],
+    [
+      'a mirror without heartbeats that is behind',
+      ({ a, b }) => [b.topics.delete('a.heartbeats'), a.log('orders').append(...listPlainRecords(50, 51))],
+      'mirror-lag',
+      /^FAIL .*orders-0/,
+    ],
+    [
+      'a reverse connector that writes to its source',
+      ({ b }) => storeConnector(b, 'b', 'a', { topics: 'other' }),
+      'mirror-setup',
+      /does not write to east/,
+    ],
+    [
+      'a missing replay filter',
+      ({ a }) => storeConnector(a, 'b', 'a', { topics: 'other', transforms: '' }),
+      'mirror-setup',
+      /replayed records/,
+    ],
+    [
+      'an empty alias',
+      ({ a, b }) => [
+        a.log('mm2-offset-syncsinternal'),
+        storeConnector(b, 'a', 'b', { 'source.cluster.alias': '', 'replication.policy.separator': '' }),
+      ],
+      'mirror-setup',
+      /empty source.cluster.alias/,
+    ],
     ['heartbeats from the future', ({ b }) => beat(b, 'a.heartbeats', 2 * MEMORY_EPOCH), 'mirror-lag', /^UNKNOWN/],
     [
       'one failed task',
@@ -261,17 +290,20 @@ describe('kdr readiness', () => {
       /^FAIL high/,
     ],
     ['a loop', ({ a }) => storeConnector(a, 'b', 'a'), 'mirror-loop', /^FAIL critical: .*orders/],
-    [
-      'a shared topic of syncs',
-      ({ a }) => storeConnector(a, 'b', 'a', { topics: 'other', 'offset-syncs.topic.location': 'target' }),
-      'mirror-syncs',
-      /^FAIL/,
-    ],
   ])('finds %s, and nothing else', async (_, change, id, evidence) => {
     const pair = openPair()
     await pair.protect()
     change(pair)
     expect(await pair.listIssues()).toEqual({ [id]: expect.stringMatching(evidence) })
+  })
+
+  it('passes a mirror without heartbeats, and finds a shared topic of syncs', async () => {
+    const { a, b, protect, listIssues } = openPair()
+    await protect()
+    b.topics.delete('a.heartbeats')
+    expect(await listIssues()).toEqual({})
+    storeConnector(a, 'b', 'a', { topics: 'other', 'offset-syncs.topic.location': 'target' })
+    expect(Object.keys(await listIssues())).toEqual(['mirror-syncs', 'mirror-setup'])
   })
 
   it('takes neither a paused mirror nor one for heartbeats for a loop', async () => {

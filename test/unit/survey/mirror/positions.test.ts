@@ -4,8 +4,10 @@ import { describe, expect, it } from 'vitest'
 import { createBookmarkSaver } from '../../../../src/backup/protect/bookmarks.ts'
 import { toMirrorSettings } from '../../../../src/model/pair/mirror.ts'
 import { readBookmarks, takeBookmarks } from '../../../../src/survey/mirror/bookmarks.ts'
-import { findStranded, findUndrained } from '../../../../src/survey/mirror/compare.ts'
+import { findUncopied, findUndrained } from '../../../../src/survey/mirror/compare.ts'
 import { findGroupPositions, summarizeGroupPositions } from '../../../../src/survey/mirror/positions.ts'
+import { describeMirrorLogs, type MirrorLink, requireMirrorLog } from '../../../../src/survey/mirror/records.ts'
+import { findStranded } from '../../../../src/survey/mirror/stranded.ts'
 import { days, minutes } from '../../../../src/units.ts'
 import {
   type LogEntry,
@@ -24,7 +26,7 @@ const buildSettings = (task: Record<string, string>) => {
     'source.cluster.alias': 'a',
     'target.cluster.alias': 'b',
   }
-  return toMirrorSettings([{ name: 'source', config, task }], 'a', 'b')
+  return toMirrorSettings([{ name: 'source', config, tasks: [task] }], 'a', 'b')
 }
 const [NEW_MIRROR, OLD_MIRROR] = [buildSettings({ 'task.index': '0' }), buildSettings({})]
 
@@ -111,6 +113,13 @@ const playStory = (given: MirrorStory) => {
   return { ...pair, log, copy, toOffset }
 }
 
+const compareLogs = async (link: MirrorLink, from: number, mirroredBefore: bigint) => {
+  const at = { topic: 't', partition: 0 }
+  const read = async (side: typeof link.source) => requireMirrorLog(await describeMirrorLogs(side, [at], signal), at)
+  const query = { from: BigInt(from), mirroredBefore, leftOut: [], onRead: () => {} }
+  return findUncopied(link, await read(link.source), await read(link.target), query, signal)
+}
+
 describe('whatever the mirror has done to the log', () => {
   it('a group skips no record, and reads no more again than the forecast', async () => {
     const property = fc.asyncProperty(story, fc.boolean(), async (given, isPlanned) => {
@@ -124,6 +133,11 @@ describe('whatever the mirror has done to the log', () => {
         : await place()
       const unread = new Set(log.read(toOffset(given.commits.at(-1) ?? 0)).map(({ id }) => id))
       const later = copy.read(Number(positions[0]?.offset)).map(({ id }) => id)
+      // A second copy of an equal record is as good as the record.
+      const [due, got] = [log.read(toOffset(given.commits.at(-1) ?? 0)), copy.read(Number(positions[0]?.offset))].map(
+        (records) => records.map(({ key, value }) => `${key} ${value}`).join(),
+      )
+      if (isPlanned && due === got) return
       expect(copy.read().filter(({ id }) => unread.has(id) && !later.includes(id))).toEqual([])
       if (!isPlanned) expect(later.length).toBeLessThanOrEqual(positions[0]?.reread ?? -1)
     })
@@ -162,6 +176,57 @@ describe('whatever the mirror has done to the log', () => {
     })
     await fc.assert(property, { numRuns: RUNS })
   })
+
+  it('the comparison counts exactly the unread records that a copy lacks, also in its middle', async () => {
+    const property = fc.asyncProperty(story, fc.nat(120), async (given, hole) => {
+      const { log, copy, toOffset, link } = playStory({ ...given, equal: false, compacted: false })
+      if (hole < copy.entries.length - 1) copy.entries[hole] = undefined
+      const from = toOffset(given.commits[0] ?? 0)
+      const copied = new Set(copy.read().map(({ id }) => id))
+      const lacking = log.read(from).filter(({ id }) => !copied.has(id))
+      const found = await compareLogs(link, from, 0n)
+      expect(found.to).toBe(BigInt(lacking[0]?.offset ?? log.entries.length))
+      if (!given.shuffled) expect(found.missing).toBe(lacking.length)
+    })
+    await fc.assert(property, { numRuns: RUNS })
+  })
+})
+
+it('misses neither second copies and aborted records from before the cut, nor a key that compaction has deleted', async () => {
+  const { a, b, link } = openPair()
+  const entry = (key: string, value: string | null = 'value') => ({ timestamp: MEMORY_EPOCH, key, value })
+  a.log('t').append(entry('twice'), entry('twice'), entry('aborted'), entry('gone'), entry('gone', null), entry('last'))
+  b.log('t').append(
+    entry('twice'),
+    { ...entry('aborted'), kind: 'aborted' },
+    { ...entry(''), kind: 'abort-marker' },
+    entry('last'),
+  )
+  b.log('t').configs.set('cleanup.policy', 'compact')
+  expect(await compareLogs(link, 0, 3n)).toMatchObject({ missing: 0 })
+  expect(await compareLogs(link, 0, 0n)).toMatchObject({ missing: 2, isGap: true })
+})
+
+it('places a group exactly in a log whose read records are deleted, as Kafka Streams does', async () => {
+  const { a, b, link } = openPair()
+  const equal = Array(50).fill({ timestamp: MEMORY_EPOCH, key: 'all', value: 'click' })
+  a.log('t').append(...equal, { ...equal[0], kind: 'commit-marker' }).start = 30
+  b.log('t').append(...equal)
+  for (const offset of [30, 35, 50]) {
+    a.commit('g', 't', offset)
+    const { positions } = await findGroupPositions(link, { bookmarks: await takeBookmarks(link, signal) }, signal)
+    expect(positions).toMatchObject([{ offset: BigInt(offset), reread: 0 }])
+  }
+})
+
+it('counts stranded records with repeating values exactly if the standby got LogAppendTime after the cut', async () => {
+  const { a, b, link } = openPair()
+  const records = listPlainRecords(0, 110).map((record, at) => ({ ...record, key: null, value: `${at % 3}` }))
+  a.log('t').append(...records)
+  b.log('t').append(...records.slice(0, 100)).stampedFrom = 100
+  for (const side of [a, b]) side.log('t').configs.set('message.timestamp.type', 'LogAppendTime')
+  const cut = [{ topic: 't', partition: 0, offset: 100n }]
+  expect(await findStranded(link, { cut, sourceOffsets: [] }, signal)).toMatchObject([{ count: 10, exact: true }])
 })
 
 describe('bookmarks', () => {

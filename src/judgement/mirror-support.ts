@@ -1,0 +1,109 @@
+// The set-ups of a mirror that a move does not support, each with the setting to change. The guards refuse them before
+// the fence, and kdr readiness names them on a good day. docs/mirrors.md has the same table.
+import { type Known, valueOr } from '../model/known.ts'
+import { type MirrorSettings, PRODUCER_SERVERS_KEY, REPLAYED_HEADER } from '../model/pair/mirror.ts'
+import type { MirrorControl, PairFence } from '../model/pair/pair.ts'
+import { joinTruncated } from './findings.ts'
+
+/** One direction of a pair. */
+interface MirrorSetup {
+  readonly control: MirrorControl['kind']
+  /** null: it has never run, or kdr cannot read them. */
+  readonly settings: MirrorSettings | null
+  readonly opposite: MirrorSettings | null
+  /** The name of the cluster that it should write to. */
+  readonly target: string
+  /** null: not known. */
+  readonly isWorkerOnTarget: boolean | null
+  readonly fence: PairFence['kind']
+  /** The topics of its source that have transactional producers. */
+  readonly transactional: Known<readonly string[]>
+}
+
+interface UnsupportedSetup {
+  readonly because: string
+  readonly instead: string
+  /** kdr cannot read enough to be sure. */
+  readonly isDoubt?: boolean
+}
+
+type SetupRule = (setup: MirrorSetup) => UnsupportedSetup | false
+
+const copiesFence: SetupRule = ({ fence, settings }) =>
+  fence === 'size' &&
+  settings?.copiesSizeLimit !== false && {
+    because: 'the mirror may copy the fence, and its task then fails',
+    instead: "add max.message.bytes to the mirror's config.properties.exclude, or fence by ACLs",
+  }
+
+/** The limit also refuses the marker that ends a transaction, and the coordinator does not try again. */
+const fencesMarkers: SetupRule = ({ fence, transactional }) =>
+  fence === 'size' &&
+  valueOr(transactional, null)?.length !== 0 && {
+    because: transactional.known
+      ? `the fence size would leave the transactions in ${joinTruncated(transactional.value)} hanging`
+      : `the fence size leaves transactions hanging, and kdr cannot read the producers: ${transactional.why}`,
+    instead: "set the pair's fence to acl or stop",
+  }
+
+/** A connector writes to the cluster of its worker, and ignores `target.cluster.bootstrap.servers` for that. */
+const writesElsewhere: SetupRule = ({ settings, target, isWorkerOnTarget }) => {
+  if (settings?.dedicated !== null) return false
+  const doubtful = settings.destinations.filter((each) => each !== 'target' && !(each === 'worker' && isWorkerOnTarget))
+  const isDoubt = !doubtful.includes('source') && !(doubtful.includes('worker') && isWorkerOnTarget === false)
+  const because =
+    `the connector ${settings.connectors.join(', ')} ${isDoubt ? 'may' : 'does'} not write to ${target}, ` +
+    'and could copy its source into itself without end'
+  const instead = `set its ${PRODUCER_SERVERS_KEY} to the value of its target.cluster.bootstrap.servers`
+  return doubtful.length > 0 && { because, instead, isDoubt }
+}
+
+const hasSeveralConnectors: SetupRule = ({ control, settings }) =>
+  control === 'connect' &&
+  (settings?.connectors.length ?? 0) > 1 && {
+    because: 'kdr can seed only a mirror with exactly one MirrorSourceConnector',
+    instead: "join the connectors, or set the pair's mirror to manual",
+  }
+
+const IDENTITY_FIX = 'give both directions their aliases, and IdentityReplicationPolicy as replication.policy.class'
+
+const lacksAlias: SetupRule = ({ settings }) =>
+  settings?.hasAlias === false && {
+    because: 'a mirror with an empty source.cluster.alias would not find its seeds',
+    instead: IDENTITY_FIX,
+  }
+
+const renamesTopics: SetupRule = ({ settings, opposite }) =>
+  settings?.policy === 'default' &&
+  opposite?.policy !== 'default' && { because: 'the reverse mirror has the default policy', instead: IDENTITY_FIX }
+
+export const sharesSyncs = ({ settings, opposite }: Pick<MirrorSetup, 'settings' | 'opposite'>) =>
+  settings !== null &&
+  opposite?.syncsOnTarget === !settings.syncsOnTarget && {
+    because: 'both directions share one topic of offset syncs, which sets groups beyond the log',
+    instead: 'give both the same offset-syncs.topic.location',
+  }
+
+const copiesReplayed: SetupRule = ({ settings, target }) =>
+  settings?.dropsReplayed !== true && {
+    because: `the reverse mirror ${settings === null ? 'may' : 'would'} copy the replayed records back to ${target}`,
+    instead: `give it a Filter with the predicate HasHeaderKey ${REPLAYED_HEADER} (docs/mirrors.md), or use --no-replay`,
+    isDoubt: settings === null,
+  }
+
+/** By what a planned move or a failback does with a direction. An unplanned failover only stops it, and takes any. */
+const RULES = {
+  drain: [copiesFence, fencesMarkers],
+  seed: [hasSeveralConnectors, lacksAlias],
+  start: [writesElsewhere],
+  reverse: [renamesTopics, sharesSyncs],
+  replay: [copiesReplayed],
+} as const
+
+export type MirrorUse = keyof typeof RULES
+
+/** Certain ones come first. */
+export const listUnsupported = (setup: MirrorSetup, uses: readonly MirrorUse[]): readonly UnsupportedSetup[] =>
+  uses
+    .flatMap((use) => RULES[use].flatMap((rule) => rule(setup) || []))
+    .sort((a, b) => Number(a.isDoubt === true) - Number(b.isDoubt === true))

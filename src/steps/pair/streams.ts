@@ -1,0 +1,39 @@
+// Kafka Streams applications in a move. Their state is right only if their changelogs and their offsets on the target
+// are of the same moment.
+import { isChangelogTopic, isRepartitionTopic } from '../../backup/topic-selection.ts'
+import { groupBy, unique } from '../../collections.ts'
+import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { RereadForecast } from '../../survey/mirror/positions.ts'
+import { listOpenState } from '../restore/consistency.ts'
+
+/** An application's group has its id, and the names of its own topics begin with that. */
+export const listInexactApplications = (now: Survey, groups: readonly Pick<RereadForecast, 'group' | 'reread'>[]) => {
+  const { source, incoming, isPlanned, to, settings } = getPair(now)
+  const moved = listMovedTopics(now)
+  const returned = to.alias === settings.primary.alias ? (getPairRecord(now).stranded?.partitions ?? []) : []
+  const isWhole = (topic: string) =>
+    moved.includes(topic) && !returned.some((row) => row.topic === topic && row.count > 0)
+  const copiesAborted = !incoming.settings?.readsCommitted && listTopicsOf(source).has('__transaction_state')
+  const isExact = isPlanned && incoming.route.policy === 'identity' && !copiesAborted
+  const own = unique([...moved, ...listTopicsOf(source).keys()]).filter(
+    (topic) => !topic.startsWith('__') && (isChangelogTopic(topic) || isRepartitionTopic(topic)),
+  )
+  const longestFirst = groups.toSorted((a, b) => b.group.length - a.group.length)
+  return [...groupBy(own, (topic) => longestFirst.find(({ group }) => topic.startsWith(`${group}-`)))]
+    .filter(([owner, topics]) => !isExact || (owner?.reread ?? 0) > 0 || !topics.every(isWhole))
+    .map(([owner, topics]) => ({
+      what: `the Kafka Streams application ${owner?.group ?? `of ${topics.join(', ')}`}`,
+      why:
+        `it may count records twice or not at all. To rebuild it, stop it and run on ${to.cluster}: ` +
+        `kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} --input-topics TOPICS`,
+    }))
+}
+
+export const listOpenStateLines = (now: Survey, groups: Parameters<typeof listInexactApplications>[1]) =>
+  listOpenState(
+    listMovedTopics(now),
+    listInexactApplications(now, groups),
+    'its checkpoints have the offsets of the other cluster',
+  ).map(({ what, why }) => `${what}: ${why}`)

@@ -1,0 +1,66 @@
+// Last stable offsets on the target of a move. A read_committed consumer gets nothing behind an open transaction.
+import { inspect, type Step } from '../../engine/step.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { getPair, listPairTopics } from '../../judgement/pair.ts'
+import { kdr, kdrOn } from '../../model/kdr-command.ts'
+import { valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { describeMirrorLogs, listTopicPartitions } from '../../survey/mirror/records.ts'
+import { minutes, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
+import { isMoveProjected, resolveOnPair, startReadDeadline } from './context.ts'
+
+/** Longer than the default of transaction.max.timeout.ms. */
+export const TRANSACTION_TIMEOUT_MS = minutes(16)
+
+/** The partitions with an open transaction, and those that kdr cannot read: their offsets are null. */
+export const listUnstablePartitions = async (world: ReadWorld, now: Survey) => {
+  const signal = startReadDeadline(world)
+  const partitions = listTopicPartitions((await world.backup.topics(listPairTopics(now), signal)).topics)
+  return [...(await describeMirrorLogs(world, partitions, signal))]
+    .filter(([, log]) => !log.known || log.value.end < log.value.highWatermark)
+    .map(([at, log]) => {
+      const name = formatPartition(at)
+      const text = log.known ? `a transaction is open in ${name}` : `kdr cannot read ${name}: ${log.why}`
+      const { end = null, highWatermark = null } = valueOr(log, null) ?? {}
+      return { name, text, end, highWatermark }
+    })
+}
+
+/** Applications write again by now, so only the transactions count that are open when the step begins. */
+export const verifyStableOffsets = (): Step =>
+  inspect<null>({
+    id: 'verify-stable-offsets',
+    title: 'Verify that no transaction hangs',
+    why: 'A read_committed consumer gets no record behind a transaction that never ends.',
+    budget: { expected: seconds(2), deadline: TRANSACTION_TIMEOUT_MS + minutes(4) },
+    resolve: resolveOnPair<null>(async (first, world) => {
+      if (isMoveProjected(first)) return { nothing: 'kdr checks this after the switch' }
+      let open = await listUnstablePartitions(world, first)
+      const isDecided = async ({ transactions }: Survey) => {
+        const goals = new Map(open.map(({ name, highWatermark }) => [name, highWatermark]))
+        open = (await listUnstablePartitions(world, first))
+          .map((row) => ({ ...row, highWatermark: goals.get(row.name) ?? row.highWatermark }))
+          .filter(({ name, end, highWatermark }) => goals.has(name) && (end ?? -1n) < (highWatermark ?? 0n))
+        const hanging = valueOr(transactions, []).filter(({ hangs }) => hangs === true)
+        return open.every(({ name }) => hanging.some(({ partition }) => partition === name))
+      }
+      const describe = () => joinTruncated(open.map(({ text }) => text))
+      const onWait = () => world.reportProgress({ detail: `waiting: ${describe()}` })
+      if (open.length > 0)
+        await surveyUntil(world, isDecided, {
+          aspects: ['transactions'],
+          every: seconds(3),
+          timeout: TRANSACTION_TIMEOUT_MS,
+          onWait,
+        })
+      if (open.length === 0) return { target: null }
+      const { cluster } = getPair(first).to
+      const hint = `${kdrOn(cluster, 'diagnose')}, then ${kdr('runs', 'resume')}`
+      if (open.every(({ end }) => end === null)) return { unknown: describe(), hint }
+      return { blocked: `${cluster} is active, but read_committed consumers are stuck: ${describe()}`, hint }
+    }),
+    summary: () => 'every last stable offset has reached the high watermark',
+  })

@@ -1,0 +1,144 @@
+// The proof of "no loss" in a planned move: the target has every record that a group has still to read. kdr compares
+// most of them before the fence, and the rest at the cut.
+import { maxOffset, minOffset } from '../../backup/offsets.ts'
+import { sumBy } from '../../collections.ts'
+import { type Decision, decide, type Guard } from '../../engine/step.ts'
+import { onKdrError } from '../../errors.ts'
+import { buildRefusal, forceAsLoss, joinTruncated } from '../../judgement/findings.ts'
+import { listGroupsOf } from '../../judgement/guards/pair.ts'
+import { getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
+import { toTargetTopic } from '../../model/pair/mirror.ts'
+import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { createSharedSignal, mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { describeExistingLogs, findUncopied } from '../../survey/mirror/compare.ts'
+import { describeMirrorLogs, listTopicPartitions, requireMirrorLog } from '../../survey/mirror/records.ts'
+import { shareReads } from '../../survey/mirror/shared-reads.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
+import { isMoveProjected, type PairMove, resolveOnPair } from './context.ts'
+
+/** The target has the records of this partition of the source from `from` on and before `to`. */
+export interface ComparedPartition extends TopicPartition {
+  readonly from: bigint
+  readonly to: bigint
+  /** The end of the log. */
+  readonly end: bigint
+  /** How many records the target lacks from `to` on; null: kdr could not read them. */
+  readonly missing: number | null
+  /** The mirror has copied later records, so waiting does not help. */
+  readonly isGap: boolean
+  /** The copies have other timestamps, so records with equal key and value look the same. */
+  readonly isAmbiguous: boolean
+  readonly problem: string | null
+}
+
+/** A group without an offset in one partition of its topic has all of that to read. null: no group reads the topic. */
+const createFirstUnreadLookup = (source: Survey) => {
+  const groups = Array.from(listGroupsOf(source).values(), ({ offsets }) => ({
+    offsets,
+    topics: new Set(Array.from(offsets, ([{ topic }]) => topic)),
+  }))
+  return (at: TopicPartition, end: bigint): bigint | null => {
+    const all = groups.filter(({ topics }) => topics.has(at.topic)).map(({ offsets }) => offsets.get(at)?.offset ?? 0n)
+    return all.length === 0 ? null : all.reduce((first, each) => minOffset(first, each > end ? 0n : each), end)
+  }
+}
+
+/** Compares what `before` has not, up to the present end of each log. */
+export const compareUnread = async (
+  { incoming: { source, target } }: PairMove,
+  now: Survey,
+  world: ReadWorld,
+  before: readonly ComparedPartition[],
+): Promise<readonly ComparedPartition[]> => {
+  const signal = createSharedSignal(world.clock.deadline(hours(24)))
+  const pair = getPair(now)
+  const { cut, stranded } = getPairRecord(now)
+  const toCopy = (at: TopicPartition) => ({ ...at, topic: toTargetTopic(pair.incoming.route, at.topic) })
+  const partitions = listTopicPartitions((await source.ports.backup.topics(listMovedTopics(now), signal)).topics)
+  const logs = await describeMirrorLogs(source.ports, partitions, signal)
+  const copies = await describeExistingLogs(target.ports, partitions.map(toCopy), signal)
+  const link = { source: shareReads(source.ports), target: shareReads(target.ports) }
+  const findFirstUnread = createFirstUnreadLookup(pair.source)
+  const compared = new PartitionMap(before.map((row) => [row, row]))
+  const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
+  // The last failback has replayed, held back or left out each of these.
+  const settled = source.alias === pair.settings.primary.alias ? (stranded?.partitions ?? []) : []
+  const leftOut = new PartitionMap(settled.map((row) => [row, row.ranges]))
+  const measure = { done: 0, total: partitions.length, unit: 'partitions' }
+  const onRead = () => world.reportProgress({ detail: 'comparing', measure: { ...measure } })
+  const compare = async (at: TopicPartition): Promise<ComparedPartition> => {
+    const [log, last] = [requireMirrorLog(logs, at), compared.get(at)]
+    // Without a group, the last record and its marker show that the mirror copies this log unchanged.
+    const from = minOffset(findFirstUnread(at, log.highWatermark) ?? last?.from ?? log.end - 2n, log.end)
+    const next = last !== undefined && last.from <= from && last.to <= log.end ? maxOffset(from, last.to) : from
+    const query = { from: next, mirroredBefore: cutEnds.get(at) ?? 0n, leftOut: leftOut.get(at) ?? [], onRead }
+    const found = await findUncopied(link, log, requireMirrorLog(copies, toCopy(at)), query, signal)
+    const problem = found.missing === 0 ? null : `${plural(found.missing, 'record')} from offset ${found.to} on`
+    measure.done += 1
+    return { ...at, from, end: log.end, ...found, isAmbiguous: found.isAmbiguous || !!last?.isAmbiguous, problem }
+  }
+  const unread = { from: 0n, to: 0n, end: 0n, isGap: false, isAmbiguous: false }
+  return mapConcurrently(partitions, 8, (at) =>
+    compare(at).catch(
+      onKdrError(signal, ({ message }) => ({ ...at, ...unread, ...compared.get(at), missing: null, problem: message })),
+    ),
+  )
+}
+
+export const describeLacking = (rows: readonly ComparedPartition[]): string =>
+  joinTruncated(rows.flatMap((row) => (row.problem === null ? [] : `${formatPartition(row)}: ${row.problem}`)))
+
+/** How long kdr waits for a record that may still be on its way. */
+const COPY_TIMEOUT_MS = minutes(1)
+
+interface EarlyComparison {
+  /** Records that were written during the comparison are no problem yet. */
+  readonly partitions: readonly ComparedPartition[]
+}
+
+export const compareBeforeFence = (move: PairMove): Decision<EarlyComparison> =>
+  decide<EarlyComparison>({
+    id: 'compare-unread',
+    title: 'Compare the records that groups have still to read',
+    why: 'A mirror can leave records out, for example after a topic was recreated. A group would skip them.',
+    budget: { expected: seconds(10), deadline: hours(24) },
+    resolve: resolveOnPair<EarlyComparison>(async (now, world) => {
+      if (hasSwitched(now) || isMoveProjected(now)) return { target: { partitions: [] } }
+      let rows = await compareUnread(move, now, world, [])
+      const goals = new PartitionMap(rows.map((row) => [row, row.end]))
+      const countLeft = (row: ComparedPartition) =>
+        row.missing === null ? 1 : Math.max(0, Number((goals.get(row) ?? 0n) - row.to))
+      // At least one more round takes what has arrived during the first, which may have been long.
+      for (let since = world.clock.monotonic(); world.clock.monotonic() - since < COPY_TIMEOUT_MS; ) {
+        const left = sumBy(rows, countLeft)
+        rows = await compareUnread(move, now, world, rows)
+        if (rows.every((row) => row.isGap || countLeft(row) === 0)) break
+        if (sumBy(rows, countLeft) < left) since = world.clock.monotonic()
+        await world.clock.sleep(seconds(1))
+      }
+      const partitions = rows.map((row) => (countLeft(row) > 0 ? row : { ...row, missing: 0, problem: null }))
+      return { target: { partitions } }
+    }),
+    summary: ({ partitions }) => {
+      if (partitions.length === 0) return 'kdr compares them once the mirror has caught up'
+      const lacking = describeLacking(partitions)
+      return lacking === '' ? `${plural(partitions.length, 'partition')} complete` : `NOT COPIED: ${lacking}`
+    },
+  })
+
+export const unreadCopiedGuard = (getCompared: () => readonly ComparedPartition[]): Guard<unknown> => ({
+  name: 'drained',
+  check: (now) => {
+    const names = getCompared()
+      .filter(({ missing }) => missing !== 0)
+      .map(formatPartition)
+    if (names.length === 0 || hasSwitched(now)) return null
+    const { from, to } = getPair(now)
+    const because = `kdr does not find these records on ${to.cluster}: ${describeLacking(getCompared())}`
+    const instead = `check the mirror's log and transforms, or let the groups read them on ${from.cluster}; then start a new run`
+    return buildRefusal('drained', because, names, instead, { force: forceAsLoss(names) })
+  },
+})

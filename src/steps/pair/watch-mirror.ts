@@ -1,0 +1,117 @@
+// Watches a mirror that kdr has started: its target must get what the source has after the seeds, and no more.
+import { compact, sumBy } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import { joinTruncated } from '../../judgement/findings.ts'
+import { findEndOffset, hasMirrorWorkers, refuseMirrorSettings } from '../../judgement/guards/pair.ts'
+import { getMirrorSides, getPair, type MirrorSideName } from '../../judgement/pair.ts'
+import { valueOr } from '../../model/known.ts'
+import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { describeExistingLogs, hasLastRecord } from '../../survey/mirror/compare.ts'
+import { clampOffset, type MirrorLink, readCommitted, requireMirrorLog } from '../../survey/mirror/records.ts'
+import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
+import { formatDuration, minutes, seconds } from '../../units.ts'
+import { PAIR_ASPECTS, type PairMove } from './context.ts'
+
+/** The mirror copies this partition from `first` on at the earliest. Its copy ended at `base` before the start. */
+export interface WatchedPartition extends TopicPartition {
+  readonly first: bigint
+  readonly base: bigint
+}
+
+/** A partition is behind until its copy has what the source had in the survey `start`. */
+const measureCopies = async (
+  link: MirrorLink,
+  rows: readonly WatchedPartition[],
+  start: Survey,
+  signal: AbortSignal,
+) => {
+  const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(link.route, topic), partition })
+  // The target first: all that it has then is from before the ends of the source.
+  const copies = await describeExistingLogs(link.target, rows.map(toCopy), signal)
+  const logs = await describeExistingLogs(link.source, rows, signal)
+  const existing = rows.filter((row) => logs.get(row) !== undefined)
+  return mapConcurrently(existing, 8, async (row) => {
+    const log = requireMirrorLog(logs, row)
+    const copy = copies.get(toCopy(row)) && requireMirrorLog(copies, toCopy(row))
+    const allowed = Math.max(0, Number(log.highWatermark - row.first))
+    let got = Number((copy?.end ?? 0n) - row.base)
+    if (copy !== undefined && got > allowed) {
+      // The markers of an exactly-once mirror take offsets too.
+      got = 0
+      for await (const { length } of readCommitted(link.target, copy, clampOffset(row.base, copy), copy.end, signal))
+        got += length
+    }
+    const due = { ...log, start: clampOffset(row.first, log), end: clampOffset(findEndOffset(start, row) ?? 0n, log) }
+    // Without timestamps, kdr finds a record only at the end of the copy.
+    const hasAll =
+      due.start >= due.end ||
+      (copy !== undefined &&
+        ((got > 0 && (copy.appendTime || link.settings?.transforms === true)) ||
+          (await hasLastRecord(link, due, () => copy, false, signal))))
+    return {
+      name: formatPartition(row),
+      got,
+      allowed,
+      due: Math.max(0, Number(due.end - due.start)),
+      isBehind: !hasAll,
+    }
+  })
+}
+
+const STALL_TIMEOUT_MS = minutes(4)
+/** How long kdr goes on watching a mirror that lacks nothing, by the best sign that its tasks have started. */
+const WATCH_MS = { copies: seconds(3), runs: seconds(20), none: minutes(1) } as const
+
+/** `start`: the survey before the start. `hasCopied`: a record or a heartbeat has crossed since. */
+export const watchMirror = async (
+  world: ReadWorld,
+  move: PairMove,
+  which: MirrorSideName,
+  { start, rows }: { readonly start: Survey; readonly rows: readonly WatchedPartition[] },
+  signal: AbortSignal,
+): Promise<{ readonly hasCopied: boolean } | { readonly problem: string }> => {
+  const { source, target } = move[which]
+  const before = getMirrorSides(start, which)
+  for (let last = { activity: '', since: 0 }; ; await world.clock.sleep(seconds(1), signal)) {
+    const now = await world.survey(PAIR_ASPECTS)
+    const { mirror, opposite } = getMirrorSides(now, which)
+    const refusal = refuseMirrorSettings(now, which)
+    if (refusal?.force === null) return { problem: `${refusal.because}: ${refusal.instead}` }
+    const mirrored = rows.filter(({ topic }) =>
+      isTopicMirrored(before.mirror.route, mirror.settings ?? opposite.settings, topic),
+    )
+    const link = toMirrorLink(move[which], { ...mirror, route: before.mirror.route })
+    const read = await measureCopies(link, mirrored, before.origin, signal).catch(
+      onKdrError(signal, ({ message }) => message),
+    )
+    const all = typeof read === 'string' ? [] : read
+    const excess = all.flatMap(({ name, got, allowed }) => (got > allowed ? `${got - allowed} in ${name}` : []))
+    if (excess.length > 0)
+      return {
+        problem: `${target.cluster} has got more records than ${source.cluster} had to copy: ${joinTruncated(excess)}`,
+      }
+    const behind = all.filter(({ isBehind }) => isBehind)
+    const [lack] = compact([
+      typeof read === 'string' && read,
+      mirror.control !== 'manual' && mirror.state !== 'running' && mirror.detail,
+      behind.length > 0 && `${target.cluster} lacks new records of ${joinTruncated(behind.map(({ name }) => name))}`,
+    ])
+    const hasCopied =
+      all.some(({ got }) => got > 0) || valueOr(mirror.heartbeat, 0) > valueOr(before.mirror.heartbeat, 0)
+    const runs = mirror.control === 'connect' || (mirror.settings !== null && hasMirrorWorkers(now, which))
+    const sign = (hasCopied && 'copies') || (runs ? 'runs' : 'none')
+    const activity = lack === undefined ? sign : String(sumBy(behind, ({ got }) => got))
+    if (activity !== last.activity) last = { activity, since: getPair(now).endedAt }
+    const waited = getPair(now).endedAt - last.since
+    if (lack === undefined && waited >= WATCH_MS[sign]) return { hasCopied }
+    if (waited >= STALL_TIMEOUT_MS) return { problem: `no progress for ${formatDuration(STALL_TIMEOUT_MS)}: ${lack}` }
+    const done = sumBy(all, ({ got, due }) => Math.min(got, due))
+    const measure = { done, total: sumBy(all, ({ due }) => due), unit: 'records' }
+    if (all.length > 0) world.reportProgress({ detail: lack ?? 'watching that it copies no record twice', measure })
+  }
+}

@@ -1,0 +1,147 @@
+import { walkBatches } from '../../model/batches/batch.ts'
+import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../../model/pair/mirror.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { KIB } from '../../units.ts'
+import { type LogAnchor, locateAnchor, readAnchor } from './anchors.ts'
+import { describeExistingLogs, findMissingRecords } from './compare.ts'
+import {
+  clampOffset,
+  describeMirrorLogs,
+  findOffsetSince,
+  listTopicPartitions,
+  type MirrorLink,
+  type MirrorLog,
+  type MirrorOffset,
+  type MirrorSide,
+  readCommitted,
+  requireMirrorLog,
+  unreadableLogError,
+} from './records.ts'
+
+/** The records of a partition of the source that never reached the target. */
+export interface StrandedRecords extends TopicPartition {
+  /** The last stable offset of the source. */
+  readonly end: bigint
+  readonly count: number
+  /** The committed records from `from` on and before `to`. */
+  readonly ranges: readonly { readonly from: bigint; readonly to: bigint }[]
+  /** false: some of them may be on the target too, or the count is that of offsets. None is left out. */
+  readonly exact: boolean
+  /** The source ends before the records that the mirror had copied from it. */
+  readonly sourceLostRecords: boolean
+}
+
+const findStrandedInLog = async (
+  link: MirrorLink,
+  log: MirrorLog,
+  copy: MirrorLog,
+  tail: LogAnchor | null,
+  copied: bigint | undefined,
+  signal: AbortSignal,
+): Promise<Pick<StrandedRecords, 'count' | 'ranges' | 'exact'>> => {
+  const { source, target } = link
+  const stored = copied === undefined || copied >= log.highWatermark ? log.start : clampOffset(copied + 1n, log)
+  const options = copy.appendTime ? { ignoreTime: true, from: clampOffset(stored - 16n, log) } : { ignoreTime: false }
+  // Equal records that were copied twice would count twice. The comparison below counts them.
+  const anchor = tail && { ...tail, marks: tail.marks.map((mark) => ({ ...mark, nth: 1 })) }
+  const match = anchor === null ? 'absent' : await locateAnchor(source, log, anchor, options, signal)
+  // New records on the target may have compacted the last copied ones.
+  const from = typeof match === 'string' || (copy.compacted && stored > match.offset) ? stored : match.offset
+  const hasExpired = typeof match === 'string' && copy.start > 0n
+  let [count, earliest] = [0, Number.POSITIVE_INFINITY]
+  for await (const records of readCommitted(source, log, from, log.end, signal))
+    for (const { timestamp } of records) [count, earliest] = [count + 1, Math.min(earliest, Number(timestamp))]
+  if (count === 0) return { count, ranges: [], exact: true }
+  // An empty copy may not exist at all.
+  if (copy.appendTime || copy.end === 0n)
+    return { count, ranges: [{ from, to: log.end }], exact: copy.end === 0n && (copied ?? -1n) < 0n }
+  // Both from the same time on, so that equal records before `from` do not count for later ones.
+  const missing = await findMissingRecords(
+    link,
+    { ...log, start: await findOffsetSince(source, log, earliest, signal) },
+    { ...copy, start: await findOffsetSince(target, copy, earliest, signal) },
+    { ignoreTime: false },
+    signal,
+  )
+  const records = missing.records.filter(({ offset }) => offset >= from)
+  const ranges: { readonly from: bigint; to: bigint }[] = []
+  for (const [at, { offset, index }] of records.entries()) {
+    const last = ranges.at(-1)
+    if (last !== undefined && records[at - 1]?.index === index - 1) last.to = offset + 1n
+    else ranges.push({ from: offset, to: offset + 1n })
+  }
+  const rest = missing.stoppedAt === null || missing.stoppedAt > from ? missing.stoppedAt : from
+  if (rest === null) return { count: records.length, ranges, exact: missing.isSure && !hasExpired }
+  return {
+    count: records.length + Number(log.end - rest),
+    ranges: [...ranges, { from: rest, to: log.end }],
+    exact: false,
+  }
+}
+
+/** A failover sets LogAppendTime only after the cut. So the last batch before it tells, and not the topic's setting. */
+const hasKeptTimestamps = async (side: MirrorSide, copy: MirrorLog, signal: AbortSignal): Promise<boolean> => {
+  if (copy.end === copy.start) return false
+  const fetched = await side.backup.fetchRaw(copy, copy.end - 1n, { maxBytes: KIB, rack: null }, signal)
+  const [batch] = walkBatches(fetched.batches)
+  fetched.release()
+  return batch?.logAppendTime === false
+}
+
+interface StrandedQuery {
+  /** The ends of the target when the mirror was stopped. */
+  readonly cut: readonly MirrorOffset[]
+  /** From `readSourceOffsets` at that time. They only shorten the search. */
+  readonly sourceOffsets: readonly MirrorOffset[]
+}
+
+/**
+ * A row for each partition of the source that is in the cut, or that the mirror should have copied. Throws
+ * `partition-unreadable` (exit 7), also for an open transaction: it may yet commit, and it hides the records after it.
+ */
+export const findStranded = async (
+  link: MirrorLink,
+  { cut, sourceOffsets }: StrandedQuery,
+  signal: AbortSignal,
+): Promise<readonly StrandedRecords[]> => {
+  const { source, target, route, settings } = link
+  const inCut = new Set(cut.map(({ topic }) => toSourceTopic(route, topic)))
+  const { topics } = await source.backup.topics(null, signal)
+  const partitions = listTopicPartitions(
+    topics.filter(({ name }) => inCut.has(name) || isTopicMirrored(route, settings, name)),
+  )
+  const [logs, copies] = await Promise.all([
+    describeMirrorLogs(source, partitions, signal),
+    describeExistingLogs(target, cut, signal),
+  ])
+  const [ends, copiedUpTo] = [cut, sourceOffsets].map((rows) => new PartitionMap(rows.map((row) => [row, row.offset])))
+  const rows = await mapConcurrently(partitions, 4, async (at) => {
+    const log = requireMirrorLog(logs, at)
+    if (log.end < log.highWatermark) throw unreadableLogError(at, 'a transaction is still open')
+    const place = { topic: toTargetTopic(route, at.topic), partition: at.partition }
+    const [end, copied] = [ends?.get(place), copiedUpTo?.get(at)]
+    // The mirror had not created it yet, or it was deleted since.
+    const isAbsent = copies.get(place) === undefined
+    const whole = isAbsent ? { ...log, ...place, start: 0n, end: 0n } : requireMirrorLog(copies, place)
+    const before = { ...whole, end: clampOffset(end ?? 0n, whole) }
+    const copy = { ...before, appendTime: whole.appendTime && !(await hasKeptTimestamps(target, before, signal)) }
+    const tail = await readAnchor(target, copy, copy.end, { thorough: true }, signal)
+    const found = await findStrandedInLog(link, log, copy, tail, end === undefined ? undefined : copied, signal)
+    const hasExpired = log.start > 0n && log.start === log.end
+    const sourceLostRecords =
+      (copied ?? -1n) >= log.highWatermark ||
+      (tail !== null &&
+        !copy.appendTime &&
+        !hasExpired &&
+        (await findOffsetSince(source, log, tail.latest, signal)) >= log.end)
+    return { ...at, end: log.end, ...found, sourceLostRecords }
+  })
+  const gone = cut.flatMap(({ topic, partition }) => {
+    const at = { topic: toSourceTopic(route, topic) ?? '', partition }
+    if (at.topic === '' || logs.get(at) !== undefined) return []
+    return { ...at, end: 0n, count: 0, ranges: [], exact: true, sourceLostRecords: copiedUpTo?.get(at) !== undefined }
+  })
+  return [...rows, ...gone]
+}

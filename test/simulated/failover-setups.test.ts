@@ -1,0 +1,129 @@
+// Mirrors that are not the lab's, and mirrors that do not do what their settings say.
+import { expect, it } from 'vitest'
+import { createGrantApprover } from '../../src/engine/approval.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import { known, unknown } from '../../src/model/known.ts'
+import { seconds } from '../../src/units.ts'
+import { failBack, failOver, openPair, RECOVERED } from './failover-setup.ts'
+import type { SimPair } from './pair.ts'
+import { appendRecord, REPLAY_FILTER, readLog } from './pair-mirror.ts'
+
+const NO_HEARTBEATS = { 'emit.heartbeats.enabled': 'false' }
+const before = (step: string, change: () => unknown) => ({
+  onEvent: (event: RunEvent) => event.type === 'step.started' && event.step === step && change(),
+})
+const commit = ({ a }: SimPair, group: string, topic: string, offset: bigint) => {
+  const found = a.groups.get(group) ?? { state: 'Empty', protocolType: 'consumer', offsets: new Map() }
+  a.groups.set(group, found)
+  found.offsets.set(`${topic}-0`, { topic, partition: 0, offset, leaderEpoch: -1, metadata: '' })
+}
+const dropRecord = (pair: SimPair) => {
+  pair.forward.drops = 'dropped'
+  for (const value of ['dropped', 'copied']) appendRecord(pair.a, 'orders', 0, 'key', value)
+}
+
+it('refuses before the fence while a group has still to read a record that the mirror left out', async () => {
+  const pair = await openPair()
+  dropRecord(pair)
+  expect((await pair.run('failover-planned')).why).toMatch(/drained refuses.*orders-0: \d+ records? from offset/)
+  expect(pair.canWrite('a')).toBe(true)
+  pair.consume('audit')
+  expect(await pair.run('failover-planned')).toMatchObject({ ...RECOVERED, rpoRecords: 0 })
+})
+
+it('does not switch if the mirror leaves a record out after the first comparison; if forced, it counts the loss', async () => {
+  const pair = await openPair()
+  const { why } = await pair.run(
+    'failover-planned',
+    before('fence-source', () => dropRecord(pair)),
+  )
+  expect([why, pair.canWrite('b')]).toEqual([expect.stringContaining('orders-0: 1 record from'), false])
+  const approver = createGrantApprover(
+    { allow: ['change', 'stop', 'lose-data'], confirm: 'shop', acceptLoss: ['orders-0'] },
+    'shop',
+  )
+  const forced = await pair.resume('failover-planned', { force: ['drained'], overrides: { approver } })
+  expect(forced, forced?.why).toMatchObject({ exit: 'breached', rpoRecords: 1 })
+})
+
+it.each([
+  ['ignores its seeds', { setOffsets: () => {} }, /east has got more records than west had/],
+  ['copies nothing', { isFrozen: true }, /no progress for 4 min: east lacks new records/],
+])('stops a mirror that %s', async (_, fault, why) => {
+  const pair = await openPair({ mirror: 'connect' })
+  Object.assign(pair.reverse, fault)
+  const result = await pair.run(
+    'failover-planned',
+    before('verify-move', () => pair.produce('b')),
+  )
+  expect([result.why, result.outcome, pair.reverse.state]).toEqual([expect.stringMatching(why), 'failed', 'STOPPED'])
+})
+
+it('seeds nothing while the process of a paused mirror runs', async () => {
+  const { pair } = await failOver({ mirror: 'manual' })
+  Object.assign(pair.forward.service ?? {}, { ready: true, replicas: 1 })
+  await pair.returnPrimary()
+  expect((await pair.run('failback')).why).toContain('group a-mm2 has members on west')
+  expect([pair.canWrite('b'), readLog(pair.a, 'mm2-offsets.b.internal')]).toEqual([true, []])
+})
+
+it('does not give up a primary whose records still arrive without heartbeats', async () => {
+  const pair = await openPair({ mirror: 'connect', forward: NO_HEARTBEATS })
+  pair.a.hooks.hangs = () => true
+  expect((await pair.run('failover', { unfenced: true })).why).toContain('still copies orders, prices from east')
+  pair.isCutOff = true
+  expect(await pair.run('failover', { unfenced: true })).toMatchObject(RECOVERED)
+})
+
+it('fails back for the first time with offset syncs on the target', async () => {
+  const forward = { ...NO_HEARTBEATS, 'offset-syncs.topic.location': 'target' }
+  const { pair } = await failOver({ forward, reverse: { ...forward, ...REPLAY_FILTER } })
+  await failBack(pair)
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
+})
+
+it('takes a position in the copy of the other direction back to its original', async () => {
+  const pair = await openPair({ mirror: 'connect', policy: 'default' })
+  pair.reverse.setState('RUNNING')
+  for (let at = 0; at < 20; at += 1)
+    for (const side of [pair.a, pair.b]) appendRecord(side, 'events', 0, 'key', `${at}`)
+  await pair.wait(seconds(2))
+  commit(pair, 'both', 'events', 20n)
+  commit(pair, 'both', 'b.events', 15n)
+  commit(pair, 'local', 'events', 20n)
+  const { report } = await pair.run('failover-planned')
+  expect(pair.b.groups.get('both')?.offsets.get('events-0')?.offset).toBe(15n)
+  expect(Object.fromEntries(report?.groups.map(({ name, reread }) => [name, reread]) ?? [])).toMatchObject({
+    both: 0,
+    local: 20,
+  })
+})
+
+it.each([
+  ['failover', true],
+  ['failover-planned', false],
+] as const)('names Streams applications and renamed topics in a %s', async (kind, isInexact) => {
+  const pair = await openPair()
+  for (const topic of ['billing-sums-changelog', 'device-heartbeats']) appendRecord(pair.a, topic, 0, 'key', 'value')
+  await pair.wait(seconds(2))
+  if (kind === 'failover') await pair.losePrimary()
+  const { report, verdict } = await pair.run(kind)
+  expect(report?.open.join()).toMatch(/read both a.device-heartbeats and device-heartbeats.*state.dir/)
+  expect(JSON.stringify(verdict.coverage).includes('application-reset --application-id billing')).toBe(isInexact)
+})
+
+it.each([
+  ['stays behind', known(1n, 'ListOffsets'), 'consumers are stuck: a transaction is open in orders-0'],
+  ['cannot be read', unknown<bigint>('denied', 'ListOffsets'), 'kdr cannot read orders-0: denied'],
+])('does not verify a move while a last stable offset %s', async (_, offset, text) => {
+  const pair = await openPair()
+  const { kafka } = pair.sims.b.ports
+  const { offsets: read } = kafka
+  const offsets: typeof read = async (query, ...rest) =>
+    (await read(query, ...rest)).map((row) =>
+      query.kind === 'last-stable' && row.topic === 'orders' ? { ...row, offset } : row,
+    )
+  const hang = () => [Object.assign(kafka, { offsets }), Object.assign(pair, { isProducing: false })]
+  const { exit, why } = await pair.run('failover-planned', before('verify-stable-offsets', hang))
+  expect([exit === 'ok', why]).toEqual([false, expect.stringContaining(text)])
+})

@@ -33,7 +33,7 @@ import {
   resolveOnPair,
   startReadDeadline,
 } from './context.ts'
-import { type ComparedPartition, compareUnread, describeLacking } from './unread.ts'
+import { compareUnread, describeLacking, type UnreadComparison } from './unread.ts'
 
 const NO_TARGET = async () => ({ target: null })
 
@@ -120,7 +120,7 @@ export interface MoveCut {
   /** Of a planned move: where the mirrored partitions end on the source. */
   readonly sourceEnds: readonly Omit<PartitionCut, 'copied'>[]
   /** Of a planned move: what the groups have still to read. Empty if this run has not compared it. */
-  readonly compared: readonly ComparedPartition[]
+  readonly compared: readonly UnreadComparison[]
 }
 
 export const listWatchedCut = ({ partitions, watched }: MoveCut): readonly PartitionCut[] => {
@@ -149,7 +149,7 @@ export const listWatchedTopics = (move: PairMove, now: Survey, copied: readonly 
 /** A task on Connect was seen to run for 64 s after its connector was reported as stopped. */
 const QUIET_TIMEOUT_MS = seconds(90)
 
-export const recordCut = (move: PairMove, getCompared: () => readonly ComparedPartition[]): Decision<MoveCut> =>
+export const recordCut = (move: PairMove, getCompared: () => readonly UnreadComparison[]): Decision<MoveCut> =>
   decide<MoveCut>({
     id: 'record-cut',
     title: 'Measure that the mirror has stopped, and note where each log ends',

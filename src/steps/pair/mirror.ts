@@ -47,7 +47,7 @@ import {
   updatePairRecord,
 } from './context.ts'
 import { liftFence } from './fence.ts'
-import { type WatchedPartition, watchMirror } from './watch-mirror.ts'
+import { type SeededPartition, watchMirror } from './watch-mirror.ts'
 
 interface MirrorTarget {
   /** null: the operator does it by hand. */
@@ -332,7 +332,7 @@ const listWatchedPartitions = (move: PairMove, now: Survey, which: MirrorSideNam
     ...(record.unplanned ? [] : record.cut).map((row) => [row, (row.copied ?? -1n) + 1n] as const),
     ...returned.map((row) => [row, row.end] as const),
   ])
-  return listFirstOffsets(now, which, record).flatMap((row): WatchedPartition[] => {
+  return listFirstOffsets(now, which, record).flatMap((row): SeededPartition[] => {
     const name = toTargetTopic(mirror.route, row.topic)
     const copy = listTopicsOf(destination).get(name)?.partitions[row.partition]
     // A registry writes to its topic whenever it starts.

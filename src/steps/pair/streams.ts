@@ -27,7 +27,8 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
       what: `the Kafka Streams application ${owner?.group ?? `of ${topics.join(', ')}`}`,
       why:
         `it may count records twice or not at all. To rebuild it, stop it and run on ${to.cluster}: ` +
-        `kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} --input-topics TOPICS`,
+        `kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} ` +
+        '--input-topics TOPICS --bootstrap-server BROKERS',
     }))
 }
 

@@ -20,7 +20,7 @@ import { hours, minutes, plural, seconds } from '../../units.ts'
 import { isMoveProjected, type PairMove, resolveOnPair } from './context.ts'
 
 /** The target has the records of this partition of the source from `from` on and before `to`. */
-export interface ComparedPartition extends TopicPartition {
+export interface UnreadComparison extends TopicPartition {
   readonly from: bigint
   readonly to: bigint
   /** The end of the log. */
@@ -51,8 +51,8 @@ export const compareUnread = async (
   { incoming: { source, target } }: PairMove,
   now: Survey,
   world: ReadWorld,
-  before: readonly ComparedPartition[],
-): Promise<readonly ComparedPartition[]> => {
+  before: readonly UnreadComparison[],
+): Promise<readonly UnreadComparison[]> => {
   const signal = createSharedSignal(world.clock.deadline(hours(24)))
   const pair = getPair(now)
   const { cut, stranded } = getPairRecord(now)
@@ -69,7 +69,7 @@ export const compareUnread = async (
   const leftOut = new PartitionMap(settled.map((row) => [row, row.ranges]))
   const measure = { done: 0, total: partitions.length, unit: 'partitions' }
   const onRead = () => world.reportProgress({ detail: 'comparing', measure: { ...measure } })
-  const compare = async (at: TopicPartition): Promise<ComparedPartition> => {
+  const compare = async (at: TopicPartition): Promise<UnreadComparison> => {
     const [log, last] = [requireMirrorLog(logs, at), compared.get(at)]
     // Without a group, the last record and its marker show that the mirror copies this log unchanged.
     const from = minOffset(findFirstUnread(at, log.highWatermark) ?? last?.from ?? log.end - 2n, log.end)
@@ -88,7 +88,7 @@ export const compareUnread = async (
   )
 }
 
-export const describeLacking = (rows: readonly ComparedPartition[]): string =>
+export const describeLacking = (rows: readonly UnreadComparison[]): string =>
   joinTruncated(rows.flatMap((row) => (row.problem === null ? [] : `${formatPartition(row)}: ${row.problem}`)))
 
 /** How long kdr waits for a record that may still be on its way. */
@@ -96,7 +96,7 @@ const COPY_TIMEOUT_MS = minutes(1)
 
 interface EarlyComparison {
   /** Records that were written during the comparison are no problem yet. */
-  readonly partitions: readonly ComparedPartition[]
+  readonly partitions: readonly UnreadComparison[]
 }
 
 export const compareBeforeFence = (move: PairMove): Decision<EarlyComparison> =>
@@ -109,7 +109,7 @@ export const compareBeforeFence = (move: PairMove): Decision<EarlyComparison> =>
       if (hasSwitched(now) || isMoveProjected(now)) return { target: { partitions: [] } }
       let rows = await compareUnread(move, now, world, [])
       const goals = new PartitionMap(rows.map((row) => [row, row.end]))
-      const countLeft = (row: ComparedPartition) =>
+      const countLeft = (row: UnreadComparison) =>
         row.missing === null ? 1 : Math.max(0, Number((goals.get(row) ?? 0n) - row.to))
       // At least one more round takes what has arrived during the first, which may have been long.
       for (let since = world.clock.monotonic(); world.clock.monotonic() - since < COPY_TIMEOUT_MS; ) {
@@ -129,7 +129,7 @@ export const compareBeforeFence = (move: PairMove): Decision<EarlyComparison> =>
     },
   })
 
-export const unreadCopiedGuard = (getCompared: () => readonly ComparedPartition[]): Guard<unknown> => ({
+export const unreadCopiedGuard = (getCompared: () => readonly UnreadComparison[]): Guard<unknown> => ({
   name: 'drained',
   check: (now) => {
     const names = getCompared()

@@ -18,7 +18,7 @@ import { formatDuration, minutes, seconds } from '../../units.ts'
 import { PAIR_ASPECTS, type PairMove } from './context.ts'
 
 /** The mirror copies this partition from `first` on at the earliest. Its copy ended at `base` before the start. */
-export interface WatchedPartition extends TopicPartition {
+export interface SeededPartition extends TopicPartition {
   readonly first: bigint
   readonly base: bigint
 }
@@ -26,7 +26,7 @@ export interface WatchedPartition extends TopicPartition {
 /** A partition is behind until its copy has what the source had in the survey `start`. */
 const measureCopies = async (
   link: MirrorLink,
-  rows: readonly WatchedPartition[],
+  rows: readonly SeededPartition[],
   start: Survey,
   signal: AbortSignal,
 ) => {
@@ -72,7 +72,7 @@ export const watchMirror = async (
   world: ReadWorld,
   move: PairMove,
   which: MirrorSideName,
-  { start, rows }: { readonly start: Survey; readonly rows: readonly WatchedPartition[] },
+  { start, rows }: { readonly start: Survey; readonly rows: readonly SeededPartition[] },
   signal: AbortSignal,
 ): Promise<{ readonly hasCopied: boolean } | { readonly problem: string }> => {
   const { source, target } = move[which]

@@ -371,7 +371,8 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
     title: `Start the mirror ${nameDirection(direction)}`,
     why: `${direction.target.cluster} needs every record that ${direction.source.cluster} takes.`,
     effect: 'change',
-    recheckOnResume: true,
+    // A later step stops it, and a resumed run may have more to drain.
+    ...(which === 'incoming' && { recheckOnResume: true }),
     aspects: PAIR_ASPECTS,
     guards: [noLoopGuard(which)],
     budget: { ...MIRROR_BUDGET, deadline: minutes(10) },

@@ -74,9 +74,9 @@ export const judgeRestoreConsistency = async (
     inconsistent: applications.map(({ what }) => what),
     mergedAway: sumBy(rewound, ({ isMerged, skippedRecords }) => (isMerged ? skippedRecords : 0)),
     notRestored: compact([
-      ...listOpenState([...restored], applications, 'it may be newer than the backup'),
       ...rewound.map(describeRewind),
       unchecked.length > 0 && describeOlderArchive(unchecked),
+      ...listOpenState([...restored], applications, 'it may be newer than the backup'),
     ]),
   }
 }

@@ -77,7 +77,10 @@ const renamesTopics: SetupRule = ({ settings, opposite }) =>
   settings?.policy === 'default' &&
   opposite?.policy !== 'default' && { because: 'the reverse mirror has the default policy', instead: IDENTITY_FIX }
 
-export const sharesSyncs = ({ settings, opposite }: Pick<MirrorSetup, 'settings' | 'opposite'>) =>
+export const sharesSyncs = ({
+  settings,
+  opposite,
+}: Pick<MirrorSetup, 'settings' | 'opposite'>): UnsupportedSetup | false =>
   settings !== null &&
   opposite?.syncsOnTarget === !settings.syncsOnTarget && {
     because: 'both directions share one topic of offset syncs, which sets groups beyond the log',

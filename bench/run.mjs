@@ -13,6 +13,7 @@ import { stopped } from './measure.mjs'
 import { backup } from './parts/backup.mjs'
 import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
+import { failover } from './parts/failover.mjs'
 import { growth } from './parts/growth.mjs'
 import { limits } from './parts/limits.mjs'
 import { manifest } from './parts/manifest.mjs'
@@ -31,6 +32,7 @@ const PARTS = {
   growth: () => growth,
   diagnose: () => diagnose,
   recover: () => recover,
+  failover: () => failover,
   restore,
   backup,
   limits,

@@ -34,6 +34,7 @@ const copiesFence: SetupRule = ({ fence, settings }) =>
   settings?.copiesSizeLimit !== false && {
     because: 'the mirror may copy the fence, and its task then fails',
     instead: "add max.message.bytes to the mirror's config.properties.exclude, or fence by ACLs",
+    isDoubt: settings === null,
   }
 
 /** The limit also refuses the marker that ends a transaction, and the coordinator does not try again. */
@@ -44,6 +45,7 @@ const fencesMarkers: SetupRule = ({ fence, transactional }) =>
       ? `the fence size would leave the transactions in ${joinTruncated(transactional.value)} hanging`
       : `the fence size leaves transactions hanging, and kdr cannot read the producers: ${transactional.why}`,
     instead: "set the pair's fence to acl or stop",
+    isDoubt: !transactional.known,
   }
 
 /** A connector writes to the cluster of its worker, and ignores `target.cluster.bootstrap.servers` for that. */
@@ -67,8 +69,8 @@ const hasSeveralConnectors: SetupRule = ({ control, settings }) =>
 
 const IDENTITY_FIX = 'give both directions their aliases, and IdentityReplicationPolicy as replication.policy.class'
 
-const lacksAlias: SetupRule = ({ settings }) =>
-  settings?.hasAlias === false && {
+const lacksAlias: SetupRule = ({ settings, opposite }) =>
+  (settings ?? opposite)?.hasAlias === false && {
     because: 'a mirror with an empty source.cluster.alias would not find its seeds',
     instead: IDENTITY_FIX,
   }

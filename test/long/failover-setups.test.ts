@@ -3,7 +3,7 @@ import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
 import { promisify } from 'node:util'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { type Alias, MIRROR_TIMEOUT_MS, type OwnPair, openLedger, openOwnPair } from '../lab/own-pair.ts'
 import { newDeadline } from '../real/waiting.ts'
@@ -99,7 +99,7 @@ it('an empty alias and separator: a planned move, and no failback', async () => 
   expect((await pair.move('failback', {}, 5)).why).toContain('empty source.cluster.alias')
 })
 
-it('a reverse mirror that does not find its seeds is stopped', async () => {
+it('a move is taken back; in the next one, a reverse mirror that does not find its seeds is stopped', async () => {
   const pair = await openOwnPair('4')
   await pair.create('a', 'orders')
   await pair.write('a', 'orders', listValues('east', 100))
@@ -108,6 +108,11 @@ it('a reverse mirror that does not find its seeds is stopped', async () => {
     reverse: 'a.offset.storage.topic=mm2-own.internal',
   })
   await pair.waitForRecords('b', 'orders', 100)
+  await pair.move('failover --planned', { 'step.acted stop-mirror': () => pair.write('a', 'orders', ['late']) }, 6)
+  const onVerified = vi.fn()
+  await pair.move('failback', { 'step.settled verify-stable-offsets': onVerified })
+  expect(onVerified).toHaveBeenCalled()
+  expect(await pair.read('b', 'orders')).toEqual([...listValues('east', 100), 'late'])
   expect((await pair.move('failover --planned', {}, 1)).why).toMatch(/more records .* in orders-0.*stopped the mirror/)
   expect(await pair.sides.a.uids()).toMatchObject({ 'mirror-back': null })
 })

@@ -75,9 +75,13 @@ it('does not give up a primary whose records still arrive without heartbeats', a
   expect(await pair.run('failover', { unfenced: true })).toMatchObject(RECOVERED)
 })
 
-it('fails back for the first time with offset syncs on the target', async () => {
-  const forward = { ...NO_HEARTBEATS, 'offset-syncs.topic.location': 'target' }
-  const { pair } = await failOver({ forward, reverse: { ...forward, ...REPLAY_FILTER } })
+it('fails back for the first time with offset syncs on the target, and the fence size', async () => {
+  const forward = {
+    ...NO_HEARTBEATS,
+    'offset-syncs.topic.location': 'target',
+    'config.properties.exclude': 'max.message.bytes',
+  }
+  const { pair } = await failOver({ fence: { kind: 'size' }, forward, reverse: { ...forward, ...REPLAY_FILTER } })
   await failBack(pair)
   expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0 })
 })
@@ -126,4 +130,16 @@ it.each([
   const hang = () => [Object.assign(kafka, { offsets }), Object.assign(pair, { isProducing: false })]
   const { exit, why } = await pair.run('failover-planned', before('verify-stable-offsets', hang))
   expect([exit === 'ok', why]).toEqual([false, expect.stringContaining(text)])
+})
+
+it('does not fence by size where a producer has used transactions', async () => {
+  const pair = await openPair({
+    fence: { kind: 'size' },
+    forward: { 'config.properties.exclude': 'max.message.bytes' },
+  })
+  appendRecord(pair.a, '__transaction_state', 0, 'shop', 'state')
+  const producers = known([{ openSince: null, coordinatorEpoch: 0 }], 'DescribeProducers')
+  Object.assign(pair.sims.a.ports.kafka, { producers: async () => [{ topic: 'orders', partition: 0, producers }] })
+  const { exit, why } = await pair.run('failover-planned')
+  expect([exit, why]).toEqual(['refused', expect.stringContaining('transactions in orders hanging')])
 })

@@ -208,9 +208,9 @@ export const listUncopiedPartitions = (now: Survey): readonly string[] => {
 export const canDrainGuard = buildPairGuard('drained', (now) => {
   const { incoming, outgoing, source, settings, from, isPlanned } = getPair(now)
   if (!isPlanned) return null
-  const unsupported = findUnsupported(now, 'incoming', 'drain')
-  if (unsupported !== null)
-    return buildRefusal('drained', unsupported.because, [nameMirror(incoming)], unsupported.instead)
+  const found = findUnsupported(now, 'incoming', 'drain')
+  const refuse = found?.isDoubt ? buildUnknownRefusal : buildRefusal
+  if (found !== null) return refuse('drained', found.because, [nameMirror(incoming)], found.instead)
   const moved = new Set(listMovedTopics(now))
   const leftBehind = getPairRecord(now).cut.filter(
     (row) =>

@@ -92,7 +92,7 @@ export const sharesSyncs = ({
 const copiesReplayed: SetupRule = ({ settings, target }) =>
   settings?.dropsReplayed !== true && {
     because: `the reverse mirror ${settings === null ? 'may' : 'would'} copy the replayed records back to ${target}`,
-    instead: `give it a Filter with the predicate HasHeaderKey ${REPLAYED_HEADER} (docs/mirrors.md), or use --no-replay`,
+    instead: `add a Filter with the predicate HasHeaderKey ${REPLAYED_HEADER} (docs/mirrors.md), or use --no-replay`,
     isDoubt: settings === null,
   }
 

@@ -143,3 +143,24 @@ it('does not fence by size where a producer has used transactions', async () => 
   const { exit, why } = await pair.run('failover-planned')
   expect([exit, why]).toEqual(['refused', expect.stringContaining('transactions in orders hanging')])
 })
+
+it('refuses before the fence if the last record is missing, although every group has read it', async () => {
+  const pair = await openPair()
+  pair.isProducing = false
+  pair.forward.drops = 'dropped'
+  appendRecord(pair.a, 'orders', 0, 'key', 'dropped')
+  for (const group of ['billing', 'audit'] as const) pair.consume(group)
+  expect((await pair.run('failover-planned')).why).toContain('orders-0: 1 record from')
+  expect(pair.canWrite('a')).toBe(true)
+})
+
+it('finds what a mirror has doubled while kdr was killed', async () => {
+  const pair = await openPair({ mirror: 'connect' })
+  const { reverse } = pair
+  const start = (state: typeof reverse.state) => Object.assign(reverse, { state }).state === 'RUNNING' && pair.kill()
+  Object.assign(reverse, { setOffsets: () => {}, setState: start })
+  await pair.run('failover-planned').catch(() => {})
+  reverse.tick(() => {})
+  expect((await pair.resume('failover-planned'))?.why).toContain('east has got more records')
+  expect(reverse.state).toBe('STOPPED')
+})

@@ -167,7 +167,7 @@ export const mirrorStoppedGuard = (which: MirrorSideName, getCut: () => readonly
 const nameWorkersGroup = ({ settings, route }: MirrorView): string =>
   settings?.dedicated?.group ?? `${route.source}-mm2`
 
-/** Whether a process of a dedicated mirror runs, also with paused connectors; null: kdr sees no group of its workers. */
+/** Whether a process of a dedicated mirror runs, also with paused connectors; null: kdr sees no workers' group. */
 export const hasMirrorWorkers = (now: Survey, which: MirrorSideName): boolean | null => {
   const { mirror, destination } = getMirrorSides(now, which)
   const group = listGroupsOf(destination).get(nameWorkersGroup(mirror))
@@ -186,7 +186,7 @@ export const seedsReadGuard = (which: MirrorSideName, isDue: (now: Survey) => bo
     if (!groups.known)
       return buildUnknownRefusal('mirror-stopped', `the groups could not be read: ${groups.why}`, [target])
     if (!hasMirrorWorkers(now, which)) return null
-    const because = `a MirrorMaker process still runs, and would ignore its seeds: group ${group} has members on ${target}`
+    const because = `MirrorMaker still runs, and would ignore its seeds: group ${group} has members on ${target}`
     return buildUnknownRefusal('mirror-stopped', because, [nameMirror(mirror)], 'end every process of that mirror')
   })
 

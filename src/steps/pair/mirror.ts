@@ -406,7 +406,7 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
           : `start the mirror ${nameDirection(direction)} (${target.place.address})`,
       changes: compact([
         move.settings.fence.kind === 'size' && `${direction.target.cluster} is no longer fenced: the mirror must write`,
-        'kdr watches both clusters, and stops the mirror if it copies too much or nothing',
+        'kdr stops the mirror if it copies too much or nothing; if kdr itself is stopped, the mirror runs on',
       ]),
       commands: listMirrorCommands(direction, target, 'resume'),
     }),

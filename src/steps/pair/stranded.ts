@@ -120,6 +120,8 @@ export const findStrandedRecords = (move: PairMove): Decision<StrandedFindings> 
       }
       const now = await surveyUntil(world, isQuiet, { aspects: PAIR_ASPECTS, timeout: TRANSACTION_TIMEOUT_MS })
       if (!now.contents.known) return { unknown: now.contents.why }
+      const [unstable] = await listUnstablePartitions(world, now)
+      if (unstable !== undefined) return { unknown: unstable.text }
       const signal = createSharedSignal(world.clock.deadline(hours(2)))
       const query = {
         cut: cut.map(({ topic, partition, end }) => ({ topic, partition, offset: end })),

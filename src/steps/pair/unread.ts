@@ -34,15 +34,15 @@ export interface UnreadComparison extends TopicPartition {
   readonly problem: string | null
 }
 
-/** A group without an offset in one partition of its topic has all of that to read. null: no group reads the topic. */
+/** A group without an offset in one partition of its topic has all of that to read. */
 const createFirstUnreadLookup = (source: Survey) => {
   const groups = Array.from(listGroupsOf(source).values(), ({ offsets }) => ({
     offsets,
     topics: new Set(Array.from(offsets, ([{ topic }]) => topic)),
   }))
-  return (at: TopicPartition, end: bigint): bigint | null => {
+  return (at: TopicPartition, end: bigint): bigint => {
     const all = groups.filter(({ topics }) => topics.has(at.topic)).map(({ offsets }) => offsets.get(at)?.offset ?? 0n)
-    return all.length === 0 ? null : all.reduce((first, each) => minOffset(first, each > end ? 0n : each), end)
+    return all.reduce((first, each) => minOffset(first, each > end ? 0n : each), end)
   }
 }
 
@@ -71,8 +71,8 @@ export const compareUnread = async (
   const onRead = () => world.reportProgress({ detail: 'comparing', measure: { ...measure } })
   const compare = async (at: TopicPartition): Promise<UnreadComparison> => {
     const [log, last] = [requireMirrorLog(logs, at), compared.get(at)]
-    // Without a group, the last record and its marker show that the mirror copies this log unchanged.
-    const from = minOffset(findFirstUnread(at, log.highWatermark) ?? last?.from ?? log.end - 2n, log.end)
+    // At least the last record, which a marker may follow: it shows that the mirror copies this log unchanged.
+    const from = minOffset(findFirstUnread(at, log.highWatermark), last?.end ? last.from : log.end - 2n)
     const next = last !== undefined && last.from <= from && last.to <= log.end ? maxOffset(from, last.to) : from
     const query = { from: next, mirroredBefore: cutEnds.get(at) ?? 0n, leftOut: leftOut.get(at) ?? [], onRead }
     const found = await findUncopied(link, log, requireMirrorLog(copies, toCopy(at)), query, signal)
@@ -81,7 +81,7 @@ export const compareUnread = async (
     return { ...at, from, end: log.end, ...found, isAmbiguous: found.isAmbiguous || !!last?.isAmbiguous, problem }
   }
   const unread = { from: 0n, to: 0n, end: 0n, isGap: false, isAmbiguous: false }
-  return mapConcurrently(partitions, 8, (at) =>
+  return mapConcurrently(partitions, 4, (at) =>
     compare(at).catch(
       onKdrError(signal, ({ message }) => ({ ...at, ...unread, ...compared.get(at), missing: null, problem: message })),
     ),
@@ -136,9 +136,9 @@ export const unreadCopiedGuard = (getCompared: () => readonly UnreadComparison[]
       .filter(({ missing }) => missing !== 0)
       .map(formatPartition)
     if (names.length === 0 || hasSwitched(now)) return null
-    const { from, to } = getPair(now)
+    const { to } = getPair(now)
     const because = `kdr does not find these records on ${to.cluster}: ${describeLacking(getCompared())}`
-    const instead = `check the mirror's log and transforms, or let the groups read them on ${from.cluster}; then start a new run`
+    const instead = "check the mirror's log and transforms, or let the groups read them; then start a new run"
     return buildRefusal('drained', because, names, instead, { force: forceAsLoss(names) })
   },
 })

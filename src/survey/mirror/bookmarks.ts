@@ -98,8 +98,8 @@ const MAX_COUNTED_OFFSETS = 20_000n
 const NEAR_START_OFFSETS = 1000n
 
 /**
- * Where the copy has the records from `offset` on, if it ends with exactly those; else null. This needs no record before
- * the offset, which Kafka Streams deletes in its repartition topics.
+ * Where the copy has the records from `offset` on, if it ends with exactly those; else null. This needs no record
+ * before the offset, which Kafka Streams deletes in its repartition topics.
  */
 const countBackFromEnd = async (
   link: MirrorLink,

@@ -236,7 +236,7 @@ export const findMissingRecords = async (
   }
 }
 
-/** A mirror may copy a record twice, and aborted ones. Leaves out those of these records that the original has at all. */
+/** A mirror may copy a record twice, and aborted ones. Returns the records that the original does not have at all. */
 const dropSecondCopies = async (
   side: MirrorSide,
   original: MirrorLog,

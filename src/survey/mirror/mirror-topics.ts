@@ -32,7 +32,7 @@ interface KeyedRecord {
   readonly at: Instant
 }
 
-/** The last record of each key, in the order of the log. `onReplaced` sees the earlier ones that compaction has left. */
+/** The last record of each key, in log order. `onReplaced` sees the earlier ones that compaction has left. */
 const readLatestByKey = async (
   side: MirrorSide,
   topics: readonly TopicMetadata[],

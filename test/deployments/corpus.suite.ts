@@ -101,7 +101,11 @@ const followNext = async (running: RunningDeployment, flags: readonly string[]):
   expect(next?.[0], diagnosis.out + diagnosis.err).toBe('recover')
   for (let commands = 0; next !== null && (changesCluster(next) || next[0] === 'diagnose'); commands += 1) {
     expect(commands, `still not recovered: next is kdr ${next.join(' ')}`).toBeLessThan(MAX_COMMANDS)
-    next = readNextCommand(expectExit(await runKdr(running, addAnswers(running, next)), 0, `kdr ${next.join(' ')}`))
+    let result = await runKdr(running, addAnswers(running, next))
+    // kdr recreates an ordered StatefulSet, without its pods and claims, and asks for that before any change.
+    if (running.hasOrderedPods && /^Next: .* add --non-interactive --allow delete$/m.test(result.out))
+      result = await runKdr(running, [...next, ...grantRecovery(running.cluster, 'delete')])
+    next = readNextCommand(expectExit(result, 0, `kdr ${next.join(' ')}`))
   }
 }
 
@@ -134,6 +138,7 @@ export const testDeployment = <Running extends RunningDeployment>(
     for (const { name, needsBackup, includesRepair, cause } of disasters)
       it(name, async ({ onTestFinished }) => {
         state = 'broken'
+        if (written.length === 0) await expectHealthy(running)
         const values = Array.from({ length: RECORDS_PER_DISASTER }, (_, at) => `record-${written.length + at}`)
         await running.produce(values)
         written = [...written, ...values]

@@ -18,6 +18,7 @@ export interface RunningDeployment {
   readonly flags: readonly string[]
   /** The value of `--confirm`. */
   readonly cluster: string
+  readonly hasOrderedPods?: boolean
   /** Added to the diagnosis of a complete loss, because only the user knows it: `--deployment FILE`. */
   readonly rebuildFlags: readonly string[]
   /** Runs kdr without a configuration, and with no more permissions than a user has. */

@@ -141,6 +141,7 @@ const openNamespace = (setup: NamespaceSetup) => {
   const deployment: RunningDeployment = {
     flags: ['--namespace', namespace, ...(setup.isChart ? ['--kafka-user', CHART_LOGIN.username] : [])],
     cluster: `as-kdr-recovery/${namespace}`,
+    hasOrderedPods: !setup.isChart,
     rebuildFlags: ['--deployment', manifests],
     kdr: async (args) =>
       sandbox.kdr(args, { env: { KUBECONFIG: await writeAccountKubeconfig(admin, 'kdr-recovery', sandbox.home) } }),
@@ -203,8 +204,9 @@ export type RunningNamespace = ReturnType<typeof openNamespace>
 export const startNamespace = async (setup: NamespaceSetup): Promise<RunningNamespace> => {
   const running = openNamespace(setup)
   await running.install().catch(async (error: unknown) => {
+    const pods = running.kubectl('get', 'pods,events')
     await running.remove()
-    throw error
+    throw new Error(`the deployment did not start:\n${pods}`, { cause: error })
   })
   return running
 }

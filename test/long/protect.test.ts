@@ -108,9 +108,9 @@ describe.each(['folder', 's3'])('in a store of the kind %s', (kind) => {
     await produce(500)
     const protect = await startProtect()
     await protect.catchUp()
-    // At this rate it holds the lock of the store for minutes.
+    // At this rate it holds the lock of the store for minutes. Each further topic would delay its first progress.
     const slow = await new Promise<{ readonly child: ChildProcess; readonly ended: Promise<KdrResult> }>((resolve) => {
-      const ended = kdr('backup create --full --rate 1KiB --output ndjson', (child) => {
+      const ended = kdr('backup create --full --topic orders --rate 4KiB --output ndjson', (child) => {
         child.stdout?.once('data', () => resolve({ child, ended }))
       })
     })

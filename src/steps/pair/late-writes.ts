@@ -1,5 +1,7 @@
 // Finds the records that producers have written to the primary beside the reverse mirror: only a fence of ACLs keeps
 // them out, and no super user. Such records are not on the standby, and groups go on behind them.
+
+import { maxOffset } from '../../backup/offsets.ts'
 import { compact } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -46,6 +48,8 @@ export const listCopiedBack = (
 export interface LateWrites extends UnmirroredRecords {
   /** null: kdr has seen that there are none. */
   readonly problem: string | null
+  /** The standby has deleted the originals of their first copies, by retention or for Kafka Streams. */
+  readonly trimmed: readonly string[]
 }
 
 const compareCopiedBack = async (
@@ -57,8 +61,10 @@ const compareCopiedBack = async (
   const logs = await describeMirrorLogs(primary.ports, ranges, signal)
   const originals = await describeMirrorLogs(standby.ports, ranges, signal)
   const startAt = (log: MirrorLog, offset: bigint) => ({ ...log, start: clampOffset(offset, log) })
-  const found = await mapConcurrently(ranges, 4, async ({ from, to, seed, ...at }) => {
-    const log = { ...startAt(requireMirrorLog(logs, at), from), end: to }
+  const countDeleted = (range: CopiedBackRange) => maxOffset(0n, requireMirrorLog(originals, range).start - range.seed)
+  const found = await mapConcurrently(ranges, 4, async (range) => {
+    const { from, to, seed, ...at } = range
+    const log = { ...startAt(requireMirrorLog(logs, at), from + countDeleted(range)), end: to }
     const offsets = await findForeignOffsets(link, log, startAt(requireMirrorLog(originals, at), seed), signal)
     const [first] = offsets
     if (first === undefined) return null
@@ -71,7 +77,8 @@ const compareCopiedBack = async (
   const problem =
     `producers have written to ${primary.cluster} beside the reverse mirror: ${joinTruncated(late, 20)}. ` +
     `${standby.cluster} lacks them, and groups may have SKIPPED them`
-  return { partitions, exact: true, problem: late.length === 0 ? null : problem }
+  const trimmed = ranges.filter((range) => countDeleted(range) > 0n).map(formatPartition)
+  return { partitions, trimmed, exact: true, problem: late.length === 0 ? null : problem }
 }
 
 /** After the switch, so that no producer waits for it; before the forward mirror changes the standby. */
@@ -81,10 +88,12 @@ export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
     title: `Check that only the mirror has written to ${move.incoming.target.cluster}`,
     why: 'A record that a producer wrote between the copies is not replayed, and groups go on behind it.',
     budget: { expected: seconds(5), deadline: minutes(35) },
+    migrate: (journalled) => ({ trimmed: [], ...journalled }),
     resolve: resolveOnPair<LateWrites>(async (now, world) => {
       const ranges = isCancelling(now) || isMoveProjected(now) ? [] : getPairRecord(now).copiedBack
       const target = await compareCopiedBack(move, ranges, startReadDeadline(world)).catch((error: unknown) => ({
         partitions: [],
+        trimmed: [],
         exact: false,
         problem: `kdr could not compare the records that were copied back: ${errorMessage(error)}`,
       }))
@@ -102,5 +111,9 @@ export const judgeLateWrites = (late: Decision<LateWrites>): Step =>
     budget: SHORT_BUDGET,
     resolve: async () => ({ target: late.value() }),
     summary: ({ problem }) => (problem === null ? 'none has' : 'NOT VERIFIED'),
+    coverage: (_, { trimmed }) =>
+      trimmed.length === 0
+        ? { extent: 'all', what: 'the records that were copied back' }
+        : { extent: 'nothing', what: `the copies in ${joinTruncated(trimmed)} whose originals are deleted` },
     loss: (_, { problem }) => (problem === null ? known(0, 'both logs') : unknown(problem, 'both logs')),
   })

@@ -112,6 +112,7 @@ export const watchMirror = async (
     if (waited >= STALL_TIMEOUT_MS) return { problem: `no progress for ${formatDuration(STALL_TIMEOUT_MS)}: ${lack}` }
     const done = sumBy(all, ({ got, due }) => Math.min(got, due))
     const measure = { done, total: sumBy(all, ({ due }) => due), unit: 'records' }
-    if (all.length > 0) world.reportProgress({ detail: lack ?? 'watching that it copies no record twice', measure })
+    const detail = lack ?? 'watching that it copies no record twice'
+    if (waited === 0) world.reportProgress({ detail, ...(behind.length > 0 && { measure }) })
   }
 }

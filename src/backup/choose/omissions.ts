@@ -42,6 +42,8 @@ interface TopicLife extends TopicExtent {
   readonly key: string
   readonly last: BackupManifest
   readonly at: Instant
+  /** Without the chain's full backup, the records before `start` count too: that backup may be thawed or found. */
+  readonly hasRecords: boolean
 }
 
 /** null: the manifest cannot be read. */
@@ -85,7 +87,8 @@ const listTopicLives = async (
     for (const [key, extent] of extents ?? []) {
       const seen = { ...extent, key, last, at, index }
       const known = lives.get(key) ?? seen
-      lives.set(key, { ...(known.index > index ? known : seen), start: Math.min(known.start, seen.start) })
+      const [later, start] = [known.index > index ? known : seen, Math.min(known.start, seen.start)]
+      lives.set(key, { ...later, start, hasRecords: later.end > (chain[0]?.backup.type === 'full' ? start : 0) })
     }
     return extents
   }
@@ -204,7 +207,7 @@ export const findOmittedTopics = async (
     // A restore into a rebuilt cluster gives every topic a new id.
     const wasRestored = (life: TopicLife) =>
       life.last.cluster_id !== latest.cluster_id && (current?.end ?? 0) >= life.end
-    const earlier = same.filter((life) => life.key !== current?.key && life.end > life.start && !wasRestored(life))
+    const earlier = same.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
     const [gone] = earlier
     if (gone === undefined) continue
     if (now.leftOut.has(topic)) leftOut.push(gone)

@@ -11,7 +11,10 @@ import { listRecords, makeCheapKeys, ProtectProcess } from '../../../helpers/pro
 import { appendBatch } from '../../../helpers/protected-store.ts'
 
 const { KDR_SEED, KDR_SEEDS = '6' } = process.env
-const SEEDS = KDR_SEED === undefined ? Array.from({ length: Number(KDR_SEEDS) }, (_, at) => at + 1) : [Number(KDR_SEED)]
+/** A topic is deleted whose records are only in a lost, and in an archived full backup. */
+const RARE_SEEDS = [39, 336]
+const FIRST_SEEDS = Array.from({ length: Number(KDR_SEEDS) }, (_, at) => at + 1)
+const SEEDS = KDR_SEED === undefined ? [...new Set([...FIRST_SEEDS, ...RARE_SEEDS])] : [Number(KDR_SEED)]
 const KEEP_DAYS = 30
 const SEASONS = 3
 const STEPS_PER_SEASON = 4

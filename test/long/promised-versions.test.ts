@@ -1,10 +1,9 @@
 // The oldest releases that kdr promises, and the newest one. Each runs in a lab of the same mode, through KAFKA_HOME.
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs'
-import { homedir } from 'node:os'
+import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import { execa } from 'execa'
 import { afterAll, describe, expect, it, vi } from 'vitest'
-import { ensureKafkaJars } from '../../src/lab/kafka-runtime.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { minutes } from '../../src/units.ts'
@@ -14,15 +13,18 @@ import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 import { openProcessTestLab } from '../real/process-lab.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
-const CACHE = path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr')
-
-/** The links have the version in their names that the lab asks for. */
-const linkJars = async (version: string, lab: LabVersion, home: string): Promise<void> => {
-  const task = { progress: () => {}, signal: newDeadline(minutes(10)) }
-  const jars = await ensureKafkaJars({ ...KAFKA_RELEASES[lab], version }, CACHE, null, task)
-  mkdirSync(path.join(home, 'libs'))
-  for (const name of readdirSync(jars))
-    symlinkSync(path.join(jars, name), path.join(home, 'libs', name.replace(version, KAFKA_RELEASES[lab].version)))
+/** Only what a broker needs. The client's jar gets the version in its name that the lab asks for. */
+const fetchKafka = async (version: string, lab: LabVersion, home: string): Promise<void> => {
+  const render = (coordinates: string) =>
+    coordinates.replace(/(.*):(.*):(.*)/, '<groupId>$1</groupId><artifactId>$2</artifactId><version>$3</version>')
+  const dependencies = [`org.apache.kafka:kafka_2.13:${version}`, KAFKA_RELEASES[lab].logging]
+    .map((each) => `<dependency>${render(each)}</dependency>`)
+    .join('')
+  const project = `<modelVersion>4.0.0</modelVersion>${render('kdr:test:1')}<dependencies>${dependencies}</dependencies>`
+  writeFileSync(path.join(home, 'pom.xml'), `<project>${project}</project>`)
+  await execa('mvn', ['-q', '-B', 'dependency:copy-dependencies', '-DoutputDirectory=libs'], { cwd: home })
+  const toJar = (named: string) => path.join(home, 'libs', `kafka-clients-${named}.jar`)
+  renameSync(toJar(version), toJar(KAFKA_RELEASES[lab].version))
 }
 
 describe.each([
@@ -33,7 +35,7 @@ describe.each([
   const { home, clear } = createSandbox()
   afterAll(clear)
   const getLab = useLab(async () => {
-    await linkJars(version, labVersion, home)
+    await fetchKafka(version, labVersion, home)
     vi.stubEnv('KAFKA_HOME', home)
     return openProcessTestLab('promised', labVersion)
   })

@@ -108,7 +108,7 @@ export async function* listParentCandidates(
   const { store, cache = createCatalogCache() } = ports
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
-  const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} is corrupted: ${why}`]))
+  const damage = new Map(listing.damaged.map(({ name, why }) => [name, `${name} cannot be used: ${why}`]))
   const own = listing.backups.filter((one) => one.cluster_id === clusterId && !isSavedCopy(one))
   const ends = compact(Array.from(groupBy(own.toReversed(), (one) => one.chain.id).values(), ([last]) => last))
   const open = ends.filter((last) => !hasEnded(last, ends))

@@ -127,7 +127,7 @@ const checkConnectVisible = ({ connect }: Survey): readonly DoctorFinding[] => {
       return [check.unknown(`kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
   return workers.length === 0
     ? []
-    : [check.pass(toEvidence(workers.length, 'worker'), `${workers.length} workers answer`)]
+    : [check.pass(toEvidence(workers.length, 'worker'), plural(workers.length, 'worker answers', 'workers answer'))]
 }
 
 export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] => [

@@ -136,7 +136,7 @@ describe('list', () => {
     const { code, out, err } = await kdr(['backup', 'list', '--store', folder])
     expect(code).toBe(0)
     expect(err.replace(/\s+/g, ' ')).toMatch(
-      /corrupted: .*not JSON.*not listed, because kdr did not write them: full_backup_20260101/,
+      /cannot be used: .*not JSON.*not listed, because kdr did not write them: full_backup_20260101/,
     )
     expect(out).toMatch(/CORRUPT/)
   })

@@ -6,6 +6,7 @@ import { promisify } from 'node:util'
 import { expect, it, vi } from 'vitest'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import { type Alias, MIRROR_TIMEOUT_MS, type OwnPair, openLedger, openOwnPair } from '../lab/own-pair.ts'
+import { expectExit } from '../real/kdr-run.ts'
 import { newDeadline } from '../real/waiting.ts'
 
 const DEFAULT_POLICY = 'replication.policy.class=org.apache.kafka.connect.mirror.DefaultReplicationPolicy'
@@ -17,6 +18,13 @@ const readSetupCheck = async ({ kdr }: OwnPair, cluster: string) => {
   const { checks } = JSON.parse((await kdr('readiness', '--cluster', cluster, '--output', 'json')).out)
   const { result, evidence } = checks.find(({ id }: { id: string }) => id === 'mirror-setup')
   return `${result}: ${evidence}`
+}
+
+/** An unplanned failover takes ACLs and topic settings from a backup. */
+const backUp = async ({ sandbox, kdr }: OwnPair) => {
+  const store = path.join(sandbox.home, 'backups')
+  expectExit(await kdr('backup', 'create', '--cluster', 'own', '--store', store), 0)
+  return store
 }
 
 const commit = ({ sides }: OwnPair, topic: string, offset: bigint) =>
@@ -61,8 +69,7 @@ it('a manual MirrorMaker 3.9 without heartbeats, with offset syncs on the target
   execFileSync(pair.tool('a', 'kafka-console-producer'), producer, { input: 'line\n' })
   await pair.startDedicated('manual', 'stop', toBoth(NO_HEARTBEATS, 'offset-syncs.topic.location=target'))
   await pair.waitForRecords('b', 'stamped', 1000)
-  const store = path.join(pair.sandbox.home, 'backups')
-  expect(await pair.kdr('backup', 'create', '--cluster', 'own', '--store', store)).toMatchObject({ code: 0 })
+  const store = await backUp(pair)
   await pair.lab('break', 'kill-mirror')
   await pair.write('a', 'stamped', repeat(100))
   await pair.lab('break', 'kill-primary')
@@ -130,6 +137,8 @@ it('a Kafka Streams application counts exactly after planned moves, and after th
       { cwd: pair.sandbox.home },
     )
   for (const topic of ['clicks', 'totals']) await pair.create('a', topic)
+  await pair.write('a', 'totals', ['0'])
+  const store = await backUp(pair)
   await pair.startDedicated('service', 'stop')
   let clicks = 0
   const click = async (side: Alias) => {
@@ -161,7 +170,7 @@ it('a Kafka Streams application counts exactly after planned moves, and after th
   }
   await pair.waitForRecords('b', 'clicks', clicks)
   await pair.lab('break', 'kill-primary')
-  const { verdict } = await pair.move('failover')
+  const { verdict } = await pair.move(`failover --store ${store}`)
   const [, flags = ''] = /kafka-streams-application-reset (.*BROKERS)/.exec(JSON.stringify(verdict?.coverage)) ?? []
   const args = flags.replace('TOPICS', 'clicks').replace('BROKERS', pair.sides.b.endpoints.join()).split(' ')
   expect(await once(pair.java('org.apache.kafka.tools.StreamsResetter', args), 'exit')).toEqual([0, null])

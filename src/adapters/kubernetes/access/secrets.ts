@@ -24,7 +24,7 @@ export const readSecretData = async (
 
 const adviseUser = (names: readonly string[]): string =>
   names.length === 1
-    ? kdr('diagnose', '--kafka-user', ...names)
+    ? kdr('diagnose', '--kafka-user', names.join())
     : `add --kafka-user NAME, or set kafka.user; ${formatUsers(names)}`
 
 /** `subject`: what needs the login. kdr reads no user's password unasked, even if there is only one. */

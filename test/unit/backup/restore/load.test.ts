@@ -140,7 +140,7 @@ describe('many small partitions', () => {
       }
     })
     await load(simulation, partitions)
-    expect(held).toEqual({ now: 0, most: 12 })
+    expect(held).toEqual({ now: 0, most: 8 })
     expect(new Set(await endsOf(simulation, 40))).toEqual(new Set([2n]))
   })
 

@@ -4,6 +4,7 @@ import { runDrill } from '../../src/drill/drill.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { mapKnown } from '../../src/model/known.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from './harness.ts'
 import type { MisbehaviourOptions } from './misbehaviour.ts'
@@ -35,6 +36,29 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     expect(listViolations(simulation)).toEqual([])
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'stop')).toEqual([])
   })
+
+  it.each(['kill-two', 'isr-apart'] as const)(
+    '%s: ends with the repair of a broker that cannot stay up',
+    async (fault) => {
+      const simulation = openSimulation({ mode, topics: fault === 'kill-two' ? [ORDERS] : [ORDERS, PAIRS] })
+      const broken = (await simulation.faults.inject(fault, {}, never)).at(-1)
+      const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
+      const repair = {
+        cause: 'memory',
+        because: 'OOMKilled',
+        advice: 'raise its limit',
+        command: 'kubectl set',
+      } as const
+      const observe: typeof deps.observe = async (...asked) => {
+        const now = await deps.observe(...asked)
+        const members = mapKnown(now.members, (all) =>
+          all.map((node) => (node.name === broken ? { ...node, repair } : node)),
+        )
+        return { ...now, members }
+      }
+      expect(await executeRun({ ...deps, observe })).toMatchObject({ hint: 'raise its limit: kubectl set' })
+    },
+  )
 
   it('previews itself to the last step and touches nothing', async () => {
     const simulation = openSimulation({ mode })

@@ -167,6 +167,10 @@ const KIND_BY_REPAIR = { machine: 'node', memory: 'oom', heap: 'oom', probe: 'lo
 
 export const formatManualRepair = ({ advice, command }: ManualRepair): string => `${advice}: ${command}`
 
+/** For the first of these brokers that the platform cannot keep running; undefined: there is none. */
+export const adviseManualRepair = (now: Survey, brokers: readonly number[]): string | undefined =>
+  brokers.flatMap((id) => findManualRepair(findBrokerNode(now, id)) ?? []).map(formatManualRepair)[0]
+
 const classifyByRepair = ({ node }: Pick<FailureFacts, 'node'>): BrokerFailure | null => {
   const repair = findManualRepair(node)
   return (

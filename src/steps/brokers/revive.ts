@@ -1,5 +1,6 @@
 // Brings dead brokers back in place, in the order that their partitions need: the plan of that order, and the steps for
 // each broker.
+
 import {
   type Decision,
   decide,
@@ -9,6 +10,7 @@ import {
   type RunbookPart,
   type Step,
 } from '../../engine/step.ts'
+import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
@@ -164,12 +166,9 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       const blocked = `not back yet: ${brokers.join('; ')}`
       // kdr can make that repair itself.
       if (world.diagnose(now).next[1] === 'disk-full') return { blocked }
-      return {
-        blocked,
-        hint:
-          'repair it and resume the run; ' +
-          `if it will never come back, start a new run with --gone ${left.map(({ broker }) => broker).join(',')}`,
-      }
+      const ids = left.map(({ broker }) => broker)
+      const byHand = `repair it and resume the run; if it will never come back, start a new run with --gone ${ids.join()}`
+      return { blocked, hint: adviseManualRepair(now, ids) ?? byHand }
     },
     preview: ({ brokers }) => `repair first: ${brokers.join('; ')}`,
     expect: (now) =>

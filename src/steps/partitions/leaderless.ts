@@ -15,6 +15,7 @@ import {
   inspect,
   type Step,
 } from '../../engine/step.ts'
+import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
 import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -189,10 +190,12 @@ export const requirePartitionLeaders = (
       if (all.length === 0) return { nothing: 'all of them have a leader now' }
       const stuck = describeUnelectable(all)
       if (isProjected(now)) return { target: { stuck } }
+      const { dead, gone } = inputs.outage.value()
+      const expected = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
       if (stuck.length > 0)
         return {
           blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`,
-          hint: REQUIRE_LEADER_TEXTS[id].hint,
+          hint: adviseManualRepair(now, expected) ?? REQUIRE_LEADER_TEXTS[id].hint,
         }
       const names = joinTruncatedBy(all, getVerdictName)
       return {

@@ -30,10 +30,10 @@ const setPodSpec = (running: RunningNamespace, spec: object): void =>
     JSON.stringify({ spec: { updateStrategy: { type: 'OnDelete', rollingUpdate: null }, template: { spec } } }),
   )
 
-/** The diagnosis names the cause. Returns the result of its `Next:`. */
+/** The diagnosis names the cause. Returns the result of its `Next:`: multi-broker, if the broker was alone in an ISR. */
 const recoverAsAdvised = async (running: RunningNamespace, cause: RegExp, ...effects: readonly 'delete'[]) => {
   const namesCause = ({ out }: { readonly out: string }) =>
-    cause.test(out.replaceAll(/\s+/g, ' ')) && /^Next: +kdr recover single-broker/m.test(out)
+    cause.test(out.replaceAll(/\s+/g, ' ')) && /^Next: +kdr recover (single|multi)-broker/m.test(out)
   const diagnosis = await diagnoseUntil(running, [], namesCause)
   expect(namesCause(diagnosis), diagnosis.out + diagnosis.err).toBe(true)
   const next = /^Next: +kdr (.+)$/m.exec(diagnosis.out)?.[1]?.split(' ') ?? []
@@ -41,7 +41,7 @@ const recoverAsAdvised = async (running: RunningNamespace, cause: RegExp, ...eff
 }
 
 const repairAsAdvised = async (running: RunningNamespace, cause: RegExp): Promise<void> => {
-  const { out, err } = expectExit(await recoverAsAdvised(running, cause), [5, 7])
+  const { out, err } = expectExit(await recoverAsAdvised(running, cause), [5, 6, 7])
   const command = /^Next:[\s\S]*?(kubectl .*)$/m.exec(`${out}\n${err}`)?.[1]
   expect(command, out + err).toBeDefined()
   running.runAsAdmin(command ?? '')

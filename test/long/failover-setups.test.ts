@@ -21,9 +21,9 @@ const readSetupCheck = async ({ kdr }: OwnPair, cluster: string) => {
 }
 
 /** An unplanned failover takes ACLs and topic settings from a backup. */
-const backUp = async ({ sandbox, kdr }: OwnPair) => {
+const backUp = async ({ sandbox }: OwnPair) => {
   const store = path.join(sandbox.home, 'backups')
-  expectExit(await kdr('backup', 'create', '--cluster', 'own', '--store', store), 0)
+  expectExit(await sandbox.kdr(['backup', 'create', '--cluster', 'own', '--store', store]), 0)
   return store
 }
 

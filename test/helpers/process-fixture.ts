@@ -7,8 +7,8 @@ import { type ProcessNode, type ProcessState, writeProcessState } from '../../sr
 
 const FAKE_SERVER_SCRIPT = `
 const [mode] = process.argv.slice(2)
-console.log('up', mode, process.env.KAFKA_OPTS ?? 'clean')
 process.on('SIGTERM', () => { if (mode !== 'stubborn') { console.log('bye'); process.exit(143) } })
+console.log('up', mode, process.env.KAFKA_OPTS ?? 'clean')
 if (mode === 'dies') { console.log('FATAL no such luck'); process.exit(1) }
 if (mode === 'oom') { console.log('Terminating due to java.lang.OutOfMemoryError: Java heap space'); setTimeout(() => process.exit(3), 300) }
 setInterval(() => {}, 1000)

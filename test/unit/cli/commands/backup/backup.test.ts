@@ -436,7 +436,7 @@ it.each([
   ['backup list', 'no backup store was named'],
   ['backup create --full --incremental', 'cannot be used with'],
   ['backup create --rate fast', 'Write bytes a second'],
-  ['backup create --shard 1/3 --rack a,b', '--rack names 2 racks for 3 shards'],
+  ['backup create --shard 1/3 --rack a,b', '--rack lists 2 racks for 3 shards'],
   ['backup create --compression lzma', 'Allowed choices are auto, none, gzip, zstd'],
   ['backup restore latest everything', 'Allowed choices are metadata, data, all'],
   ['backup restore latest all --to-time yesterday', 'Write a time as'],

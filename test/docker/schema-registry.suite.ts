@@ -5,7 +5,6 @@ import type { LabVersion } from '../../src/model/lab.ts'
 import {
   expectDiagnosis,
   expectRegistryRecovery,
-  type RegistryScope,
   type RegistryTestLab,
   testRegistryRecovery,
   waitForScenarios,
@@ -103,7 +102,7 @@ const createConnectContainer = async (lab: DockerTestLab) => {
   })
 }
 
-const testContainerFaults = (getLab: () => DockerRegistryLab, scope: RegistryScope): void => {
+const testContainerFaults = (getLab: () => DockerRegistryLab): void => {
   it('names a broker, the registry and Connect in the order of their repair, and allows only the broker first', async () => {
     const lab = getLab()
     const connect = await createConnectContainer(lab)
@@ -124,7 +123,7 @@ const testContainerFaults = (getLab: () => DockerRegistryLab, scope: RegistrySco
   })
 
   const network = () => getLab().engine.docker.getNetwork(getNetworkName(getLab()))
-  it.skipIf(scope === 'essentials').each([
+  it.each([
     [
       'paused',
       (service: string) => getLab().container(service).pause(),
@@ -156,10 +155,10 @@ const testContainerFaults = (getLab: () => DockerRegistryLab, scope: RegistrySco
   })
 }
 
-export const describeDockerRegistry = (kafka: LabVersion, scope: RegistryScope) =>
+export const describeDockerRegistry = (kafka: LabVersion) =>
   describe(`Kafka ${kafka} in Docker`, () => {
     const sandbox = createDockerSandbox()
     afterAll(() => sandbox.clear())
     const getLab = useLab(() => openDrilledLab(sandbox, kafka))
-    testRegistryRecovery(getLab, scope, () => testContainerFaults(getLab, scope))
+    testRegistryRecovery(getLab, () => testContainerFaults(getLab))
   })

@@ -2,12 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { deleteLabSchemasTopic } from '../../src/lab/inject-fault.ts'
 import { registerSampleSchemas, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
-import {
-  openRegistryClient,
-  type RegistryScope,
-  type RegistryTestLab,
-  testRegistryRecovery,
-} from '../lab/schema-registry.suite.ts'
+import { openRegistryClient, type RegistryTestLab, testRegistryRecovery } from '../lab/schema-registry.suite.ts'
 import { stopQuorum, useLab } from '../lab/test-lab.ts'
 import { createOrdersTopic } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
@@ -76,16 +71,16 @@ const openRegistryDeployment = async (mode: QuorumMode): Promise<RegistryTestLab
   }
 }
 
-export const describeKubernetesRegistry = (mode: QuorumMode, scope: RegistryScope) =>
+export const describeKubernetesRegistry = (mode: QuorumMode) =>
   describe(`Kafka with ${mode} on Kubernetes`, () => {
     const getLab = useLab(() => openRegistryDeployment(mode))
-    testRegistryRecovery(getLab, scope)
+    testRegistryRecovery(getLab)
 
     it('accepts writes through its Service again', async () => {
       expect(await openRegistryClient(getLab()).mode(SERVICE_URL, null, newDeadline())).toBe('READWRITE')
     })
 
-    it.skipIf(scope === 'essentials')('drills a registry that is scaled to 0', async () => {
+    it('drills a registry that is scaled to 0', async () => {
       const { sandbox, deployment, ledger } = getLab()
       await ledger.stop()
       await ledger.remove(newDeadline())

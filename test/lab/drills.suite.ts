@@ -66,8 +66,11 @@ export const testRebuildDrills = (getTarget: () => DrillTarget): void => {
 }
 
 /** For a KRaft cluster with separate controllers. */
-export const testLostControllerDrills = (getTarget: () => DrillTarget): void => {
-  it.each(['lose-controllers', 'wipe-controller-majority', 'reformat-controllers'])(
+export const testLostControllerDrills = (
+  getTarget: () => DrillTarget,
+  faults = ['lose-controllers', 'wipe-controller-majority', 'reformat-controllers'],
+): void => {
+  it.each(faults)(
     '%s: the quorum is rebuilt under load, without a lost record',
     (fault) => expectDrillRecovers(getTarget(), 'zookeeper', { lost: 0, unread: {} }, '--fault', fault),
     TEST_TIMEOUT_MS,

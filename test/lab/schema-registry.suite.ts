@@ -36,9 +36,6 @@ export interface RegistryTestLab extends TestLab {
   loseQuorum(): Promise<unknown>
 }
 
-/** `essentials` leaves out the slow tests in which Kafka fails too. */
-export type RegistryScope = 'essentials' | 'everything'
-
 export const IMPORT_STEPS = ['enter-import', 'import-schemas', 'leave-import']
 const CANARY_SUBJECT = '__kdr_canary_test'
 
@@ -258,16 +255,12 @@ const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
 }
 
 /** `testPlatform` adds the tests of one platform, which run while the ledger still writes. */
-export const testRegistryRecovery = (
-  getLab: () => RegistryTestLab,
-  scope: RegistryScope,
-  testPlatform?: () => void,
-): void => {
+export const testRegistryRecovery = (getLab: () => RegistryTestLab, testPlatform?: () => void): void => {
   describe('Schema Registry', { timeout: 900_000 }, () => {
     testExport(getLab)
     testStoppedInstances(getLab)
     testLostTopic(getLab)
-    describe.skipIf(scope === 'essentials')('when Kafka fails too', () => testKafkaFailures(getLab))
+    describe('when Kafka fails too', () => testKafkaFailures(getLab))
     testPlatform?.()
     it('has lost no acknowledged record', async () => {
       await waitForHealthyLab(getLab())

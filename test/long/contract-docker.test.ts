@@ -1,8 +1,8 @@
-// The contracts of the platform, its faults and a rebuild in Docker, on ZooKeeper and KRaft.
+// The contracts of the platform, its faults and a rebuild in Docker, on KRaft.
 import { describe } from 'vitest'
 import { describeDockerContracts } from '../contract/docker.contract.ts'
 import { shareDockerLab } from '../docker/shared-lab.ts'
 
-describe.each(['3.5', '4'] as const)('lab of Kafka %s', (kafka) => {
-  describeDockerContracts(shareDockerLab(kafka, ['schema-registry', 'application'], `contract-docker-${kafka}`))
+describe('lab of Kafka 4', () => {
+  describeDockerContracts(shareDockerLab('4', ['schema-registry', 'application'], 'contract-docker-4'))
 })

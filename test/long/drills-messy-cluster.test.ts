@@ -1,15 +1,12 @@
-// The drill of every scenario on clusters that look like production after some years, on ZooKeeper and KRaft.
+// The drill of every scenario on a cluster that looks like production after some years. test/real has KRaft.
 import { afterAll, beforeAll, describe } from 'vitest'
-import type { LabVersion } from '../../src/model/lab.ts'
 import { testDrills } from '../lab/drills.suite.ts'
 import { createSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 
-const VERSIONS: readonly LabVersion[] = ['3.5', '3.9', '4']
-
-describe.each(VERSIONS)('a messy cluster of Kafka %s', (kafka) => {
+describe('a messy cluster of Kafka 3.5', () => {
   const sandbox = createSandbox()
-  const name = `messy-${kafka}`
+  const name = 'messy'
   beforeAll(async () => {
     const result = await sandbox.kdr([
       'lab',
@@ -17,7 +14,7 @@ describe.each(VERSIONS)('a messy cluster of Kafka %s', (kafka) => {
       '--profile',
       'messy',
       '--kafka',
-      kafka,
+      '3.5',
       '--name',
       name,
       '--with',

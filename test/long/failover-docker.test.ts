@@ -9,4 +9,5 @@ afterAll(() => sandbox.clear())
 it('fails over and back in Docker, after a frozen link', async () => {
   const report = await runFailoverDrill(sandbox, ['--platform', 'docker', '--fault', 'freeze-link'])
   expect(report).toMatchObject({ platform: 'docker', standby: { missing: 0, duplicated: 0 } })
+  expect(report.stranded).toBeGreaterThan(1000)
 })

@@ -8,17 +8,16 @@ import { expectExit, flattenOutput, grantRecovery } from '../real/kdr-run.ts'
 const sandbox = createSandbox()
 afterAll(() => sandbox.clear())
 
-it.each(['freeze-link', 'kill-mirror', 'fail-mirror-task'])('brings back what %s has stranded', async (fault) => {
-  const { stranded } = await runFailoverDrill(sandbox, ['--fault', fault])
-  expect(stranded).toBeGreaterThan(1000)
+// The frozen link: failover-docker.
+it.each([
+  '--fault kill-mirror --brokers 3',
+  '--fault fail-mirror-task --kafka 3.9',
+  '--fault fail-mirror-task --mirror connect',
+])('fails over, and brings back the stranded records: %s', async (flags) => {
+  const report = await runFailoverDrill(sandbox, flags.split(' '))
+  expect(report).toMatchObject({ standby: { missing: 0, duplicated: 0 } })
+  expect(report.stranded).toBeGreaterThan(1000)
 })
-
-it.each(['--mirror connect', '--mirror connect --fault fail-mirror-task', '--kafka 3.9', '--brokers 3'])(
-  'fails over and back with %s',
-  async (flags) => {
-    expect(await runFailoverDrill(sandbox, flags.split(' '))).toMatchObject({ standby: { missing: 0, duplicated: 0 } })
-  },
-)
 
 it('reads no record twice in a planned switchover and on the way back', async () => {
   expect(await runFailoverDrill(sandbox, ['--planned'])).toMatchObject({

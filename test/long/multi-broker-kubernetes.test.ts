@@ -5,10 +5,10 @@ import { expectExit } from '../real/kdr-run.ts'
 
 const TIMEOUT_MS = 900_000
 
-describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes', (kind) => {
+describe('multi-broker on ZooKeeper in Kubernetes', () => {
   let deployment: KafkaDeployment
   beforeAll(async () => {
-    deployment = await openKafkaDeployment(kind)
+    deployment = await openKafkaDeployment('zookeeper')
   })
   afterAll(() => deployment?.close())
 

@@ -1,8 +1,8 @@
-// The quorum suite in Docker, on ZooKeeper and KRaft.
+// The quorum suite in Docker, on ZooKeeper.
 import { describe } from 'vitest'
 import { describeDockerQuorum } from '../docker/quorum.suite.ts'
 import { shareDockerLab } from '../docker/shared-lab.ts'
 
-describe.each(['3.5', '4'] as const)('lab of Kafka %s', (kafka) => {
-  describeDockerQuorum(shareDockerLab(kafka, [], `quorum-docker-${kafka}`))
+describe('lab of Kafka 3.5', () => {
+  describeDockerQuorum(shareDockerLab('3.5', [], 'quorum-docker-3.5'))
 })

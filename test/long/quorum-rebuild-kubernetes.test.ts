@@ -1,4 +1,4 @@
-// Controllers on Kubernetes lose their volume claims under load, and kdr rebuilds their quorum. Each drill deploys a
+// Controllers on Kubernetes lose their volume claims under load, and kdr rebuilds their quorum. The drill deploys a
 // namespace of its own.
 import { afterAll, describe } from 'vitest'
 import { KUBECONFIG } from '../kubernetes/harness.ts'
@@ -9,5 +9,8 @@ describe('Kafka 4 on Kubernetes', () => {
   const own = createSandbox()
   const sandbox: KdrSandbox = { ...own, kdr: (args) => own.kdr(args, { env: { KUBECONFIG } }) }
   afterAll(() => own.clear())
-  testLostControllerDrills(() => ({ sandbox, flags: ['--platform', 'kubernetes', '--kafka', '4'] }))
+  testLostControllerDrills(
+    () => ({ sandbox, flags: ['--platform', 'kubernetes', '--kafka', '4'] }),
+    ['lose-controllers'],
+  )
 })

@@ -30,7 +30,9 @@ import { expectExit, expectRecovered, flattenOutput, grantRecovery } from '../re
 import { openProcessTestLab, type ProcessTestLab } from '../real/process-lab.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
-describe.each(['3.9', '4'] as const)('fixed voters of Kafka %s', (kafka) => {
+// Kafka 4: quorum-rebuild-docker.
+describe('fixed voters of Kafka 3.9', () => {
+  const kafka = '3.9'
   const name = `rebuild-${kafka.replace('.', '')}`
   let lab: Awaited<ReturnType<typeof startProcessLab>>
   beforeAll(async () => {

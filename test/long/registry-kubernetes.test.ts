@@ -1,5 +1,4 @@
-// The Schema Registry suite on Kubernetes, on ZooKeeper and KRaft.
+// The Schema Registry suite on Kubernetes, on ZooKeeper.
 import { describeKubernetesRegistry } from '../kubernetes/schema-registry.suite.ts'
 
-describeKubernetesRegistry('zookeeper', 'everything')
-describeKubernetesRegistry('kraft', 'essentials')
+describeKubernetesRegistry('zookeeper')

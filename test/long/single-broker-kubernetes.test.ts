@@ -110,18 +110,15 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
   })
 }
 
-describe.each([
-  ['zookeeper', 500],
-  ['kraft', 300],
-] as const)('Kafka with %s on Kubernetes', (mode, minRecords) => {
-  const getLab = useLab(() => openKubernetesTestLab(mode))
+// The kubelet behaves the same with either quorum.
+describe('Kafka with ZooKeeper on Kubernetes', () => {
+  const getLab = useLab(() => openKubernetesTestLab('zookeeper'))
   const testPodFaults = (): void => {
     it('has scaled the StatefulSet up again', () => {
       expect(getLab().deployment.kubectl('get', 'statefulset', 'kafka', '-o', 'jsonpath={.spec.replicas}')).toBe('3')
     })
 
-    // It is slow, and the kubelet behaves the same with either quorum.
-    describe.skipIf(mode === 'kraft')('in CrashLoopBackOff', () => testCrashLoop(() => getLab().deployment))
+    describe('in CrashLoopBackOff', () => testCrashLoop(() => getLab().deployment))
 
     it('recovers a pod that was deleted by force, and replaces no other pod or volume claim', async () => {
       const { deployment } = getLab()
@@ -132,5 +129,5 @@ describe.each([
       expect({ ...deployment.uids(), 'Pod kafka-2': '' }).toEqual({ ...before, 'Pod kafka-2': '' })
     })
   }
-  testSingleBrokerRecovery(getLab, { minRecords, testPlatform: testPodFaults })
+  testSingleBrokerRecovery(getLab, { minRecords: 500, testPlatform: testPodFaults })
 })

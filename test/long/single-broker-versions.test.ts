@@ -1,4 +1,4 @@
-// The single-broker suite on every version of Kafka, as processes.
+// The single-broker suite on ZooKeeper and KRaft, as processes.
 import { describeProcessSingleBroker } from '../real/single-broker.suite.ts'
 
-for (const kafka of ['3.5', '3.9', '4'] as const) describeProcessSingleBroker(kafka)
+for (const kafka of ['3.5', '4'] as const) describeProcessSingleBroker(kafka)

@@ -21,8 +21,7 @@ const { Kafka, logLevel } = createRequire(import.meta.url)('kafkajs') as typeof 
 const MB = 1_000_000
 const DAY_MS = 86_400_000
 
-/** `thorough` adds the tests that take too long for CI. */
-export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } = {}): void => {
+export const describeBackupEdgeCases = (kafka: LabVersion): void => {
   describe(`edge cases of backups on Kafka ${kafka}`, () => {
     const name = `traps${kafka.replace('.', '')}`
     let lab: ProcessLab
@@ -335,10 +334,7 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       expectExit(result, 0)
       expect(await producer.readValues('last.alone')).toEqual(await producer.readValues('alone'))
     }
-    it.skipIf(!thorough)(
-      'names the dead broker of a single replica within ten seconds, waits for it, and continues',
-      testOnlyReplica,
-    )
+    it('names the dead broker of a single replica within ten seconds, waits for it, and continues', testOnlyReplica)
 
     describe('names an unreachable broker within ten seconds, and fails', () => {
       const sockets = new Set<Socket>()

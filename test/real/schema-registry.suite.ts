@@ -113,7 +113,7 @@ export const describeProcessRegistry = (kafka: LabVersion) =>
       await registerSampleSchemas(openRegistryClient(lab), lab.clients.kafka, `http://${lab.address}`, newDeadline())
       return lab
     })
-    testRegistryRecovery(getLab, 'everything', () => testProcessFaults(getLab))
+    testRegistryRecovery(getLab, () => testProcessFaults(getLab))
 
     it('restores beside a schema that was registered after the loss', async () => {
       const lab = getLab()

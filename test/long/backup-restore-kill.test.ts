@@ -3,4 +3,4 @@ import { describeBackupKills } from '../real/backup-kill.suite.ts'
 
 const KILLS = process.env['KDR_KILLS'] === 'all' ? 20 : 5
 
-for (const kafka of ['3.5', '4'] as const) describeBackupKills(kafka, { creates: KILLS, restores: KILLS, broker: true })
+describeBackupKills('4', { creates: KILLS, restores: KILLS, broker: true })

@@ -2,8 +2,8 @@
 ARG BASE
 FROM ${BASE} AS shared
 USER 0
-COPY share-classes link-tools /usr/bin/
-RUN share-classes && mkdir -p /etc/kafka/secrets
+COPY link-tools /usr/bin/
+RUN mkdir -p /etc/kafka/secrets
 COPY kcat /opt/kcat
 ENTRYPOINT []
 USER 1000

@@ -116,7 +116,7 @@ export const spec = defineCommand({
     "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",
     'kdr backup restore latest all --cluster new --non-interactive --allow change --output json',
     'kdr backup restore latest all --cluster new --shard 1/4',
-    'kdr backup restore latest all --cluster new --in-cluster --workers 4 --image registry.example/kdr:0.2.0',
+    'kdr backup restore latest all --cluster new --in-cluster --workers 4 --image registry.example/kdr:0.3.0',
   ],
   formats: STREAMING_FORMATS,
 })

@@ -2,6 +2,7 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
+import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { expect, it, vi } from 'vitest'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
@@ -173,6 +174,10 @@ it('a Kafka Streams application counts exactly after planned moves, and after th
   const { verdict } = await pair.move(`failover --store ${store}`)
   const [, flags = ''] = /kafka-streams-application-reset (.*BROKERS)/.exec(JSON.stringify(verdict?.coverage)) ?? []
   const args = flags.replace('TOPICS', 'clicks').replace('BROKERS', pair.sides.b.endpoints.join()).split(' ')
-  expect(await once(pair.java('org.apache.kafka.tools.StreamsResetter', args), 'exit')).toEqual([0, null])
+  expect((await pair.read('b', 'clicks')).length).toBe(clicks)
+  const reset = pair.java('org.apache.kafka.tools.StreamsResetter', args)
+  const [output, [code]] = await Promise.all([text(reset.stdout), once(reset, 'exit')])
+  expect(code, output).toBe(0)
+  expect(output).toContain('count-n-changelog')
   await count('b')
 })

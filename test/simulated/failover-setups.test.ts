@@ -116,6 +116,15 @@ it.each([
   expect(JSON.stringify(verdict.coverage).includes('application-reset --application-id billing')).toBe(isInexact)
 })
 
+it('says what is missing in the reset of a Streams application whose group it does not know', async () => {
+  const pair = await openPair()
+  appendRecord(pair.a, 'unseen-sums-changelog', 0, 'key', 'value')
+  await pair.wait(seconds(2))
+  await pair.losePrimary()
+  const { verdict } = await pair.run('failover')
+  expect(JSON.stringify(verdict.coverage)).toMatch(/of unseen-sums-changelog.*-id ID .*with its application.id as ID/)
+})
+
 it.each([
   ['stays behind', known(1n, 'ListOffsets'), 'consumers are stuck: a transaction is open in orders-0'],
   ['cannot be read', unknown<bigint>('denied', 'ListOffsets'), 'kdr cannot read orders-0: denied'],

@@ -4,6 +4,7 @@ import { isChangelogTopic, isRepartitionTopic } from '../../backup/topic-selecti
 import { groupBy, unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { RereadForecast } from '../../survey/mirror/positions.ts'
 import { listOpenState } from '../restore/consistency.ts'
@@ -20,7 +21,10 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
   const own = unique([...moved, ...listTopicsOf(source).keys()]).filter(
     (topic) => !topic.startsWith('__') && (isChangelogTopic(topic) || isRepartitionTopic(topic)),
   )
-  const longestFirst = groups.toSorted((a, b) => b.group.length - a.group.length)
+  // A group without a bookmark or checkpoint has no forecast, but it may have run on the target before.
+  const existing = now.rights.known ? (valueOr(now.rights.value.groups, null)?.keys() ?? []) : []
+  const candidates = [...groups, ...Array.from(existing, (group) => ({ group, reread: 0 }))]
+  const longestFirst = candidates.toSorted((a, b) => b.group.length - a.group.length)
   return [...groupBy(own, (topic) => longestFirst.find(({ group }) => topic.startsWith(`${group}-`)))]
     .filter(([owner, topics]) => !isExact || (owner?.reread ?? 0) > 0 || !topics.every(isWhole))
     .map(([owner, topics]) => ({
@@ -28,7 +32,8 @@ export const listInexactApplications = (now: Survey, groups: readonly Pick<Rerea
       why:
         `it may count records twice or not at all. To rebuild it, stop it and run on ${to.cluster}: ` +
         `kafka-streams-application-reset --application-id ${shellQuote(owner?.group ?? 'ID')} ` +
-        '--input-topics TOPICS --bootstrap-server BROKERS',
+        '--input-topics TOPICS --bootstrap-server BROKERS' +
+        (owner === undefined ? ', with its application.id as ID' : ''),
     }))
 }
 

@@ -5,9 +5,13 @@ import type { DockerEngine } from '../../adapters/docker/engine.ts'
 import { type ProgramEnv, runProgram } from '../../adapters/system/programs.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import { seconds } from '../../units.ts'
 import type { LabTask } from '../kafka-runtime.ts'
 import type { DockerLabFile } from './lab-file.ts'
 import { listProjectResources } from './project.ts'
+
+/** After Ctrl-C, compose may finish. The engine completes the requests of a killed one, maybe after the clean-up. */
+const INTERRUPT_GRACE_MS = seconds(20)
 
 /** `docker compose`, `docker-compose`, or the command in KDR_DOCKER_COMPOSE. Throws `compose-missing`. */
 export const requireCompose = async (): Promise<readonly string[]> => {
@@ -37,10 +41,15 @@ export const runCompose = async (
   const [program = '', ...first] = compose
   signal.throwIfAborted()
   const env = { ...buildComposeEnv(process.env, engine.endpoint), ...variables }
+  const delayed = new AbortController()
+  const abortLater = () => setTimeout(() => delayed.abort(), INTERRUPT_GRACE_MS).unref()
+  signal.addEventListener('abort', abortLater)
   const { code, error, stdout, stderr } = await runProgram(program, [...first, '-p', lab.project, ...args], {
     env,
-    signal,
-  })
+    signal: delayed.signal,
+    // ssh may need the terminal for a passphrase.
+    detached: engine.endpoint.kind !== 'ssh',
+  }).finally(() => signal.removeEventListener('abort', abortLater))
   signal.throwIfAborted()
   if (code === 0) return stdout.toString('utf8')
   const lines = stderr.split('\n').map((line) => line.trim())

@@ -159,7 +159,10 @@ describe('the rebuild of a compose project', () => {
       'running',
       'running',
     ])
-    expect((await applications()).map(({ replicas }) => replicas)).toEqual([2])
+    expect(await applications()).toMatchObject([
+      { name: 'billing', replicas: 2 },
+      { name: 'create-topics', finished: true },
+    ])
     // Its own disks have no topics; these shells make one at once, as a cluster that was used since would have it.
     const used = await builder().plan([], newDeadline())
     expect(used).toMatchObject({ changes: [], digest: plan.digest })

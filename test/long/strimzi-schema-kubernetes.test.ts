@@ -1,19 +1,19 @@
 // What a real API server says about a saved resource before a rebuild. The stand-in for Strimzi has no schemas, so the
 // test defines a kind of its own.
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { parse } from 'yaml'
 import { openKubeClient } from '../../src/adapters/kubernetes/client.ts'
+import { createKubeObject } from '../../src/adapters/kubernetes/objects.ts'
 import { listSchemaErrors } from '../../src/adapters/kubernetes/strimzi/convert.ts'
 import { getKubernetesSettings, kubectl } from '../kubernetes/harness.ts'
-import { applyYaml } from '../kubernetes/service-accounts.ts'
 import { newDeadline } from '../real/waiting.ts'
 
 const CRD = 'logins.schema.kdr.test'
 const client = openKubeClient(getKubernetesSettings('kdr-test-gone'))
 
 beforeAll(async () => {
-  await applyYaml(
-    client,
-    `
+  // As plain JSON: the models of the client library drop `enum`.
+  const definition = parse(`
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: { name: ${CRD} }
@@ -29,8 +29,8 @@ spec:
         openAPIV3Schema:
           type: object
           properties: { spec: { type: object, properties: { type: { type: string, enum: [tls] } } } }
-`,
-  )
+`)
+  await createKubeObject(client, definition, newDeadline())
   kubectl('wait', '--for=condition=Established', `crd/${CRD}`)
 })
 afterAll(() => void kubectl('delete', 'crd', CRD))

@@ -63,7 +63,7 @@ const testContainerFaults = (getLab: () => DockerTestLab): void => {
     await waitForHealthyLab(lab)
     expect(await lab.injectFault(fault, broker)).toEqual([lab.nodeName('broker', broker)])
     const diagnosis = await runDiagnose(lab)
-    expect(diagnosis).toMatchObject({ verdict: 'single-broker', brokers: [broker] })
+    expect(diagnosis, JSON.stringify(diagnosis)).toMatchObject({ verdict: 'single-broker', brokers: [broker] })
     const acknowledged = lab.ledger.acknowledged()
     const events = await expectRecovery(lab, 'single-broker')
     expect(JSON.stringify([diagnosis, events])).toMatch(text)

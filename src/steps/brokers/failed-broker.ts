@@ -52,6 +52,19 @@ export interface FailedBrokerCriteria {
   readonly serving?: (now: Survey) => readonly number[]
 }
 
+/** A broker that is down may show only in the replica lists. Without them, kdr cannot say that it does not exist. */
+export const explainUnlistedBrokers = (
+  { partitions }: Survey,
+  named: readonly number[],
+  listed: readonly number[],
+): StepResolution<never> =>
+  partitions.known
+    ? { blocked: `there is no broker ${joinTruncated(named)}: the brokers are ${joinTruncated(listed, 20)}` }
+    : {
+        unknown: `kdr cannot find broker ${joinTruncated(named)}, and cannot read the replica lists: ${partitions.why}`,
+        hint: adviseOnUnknown(partitions),
+      }
+
 /** The broker that the operator named, or the only one that is not up. kdr never guesses. */
 export const resolveFailedBroker = (
   now: Survey,
@@ -65,8 +78,7 @@ export const resolveFailedBroker = (
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const ids = now.brokers.value.map((broker) => broker.id)
-  if (requested !== null && !ids.includes(requested))
-    return { blocked: `there is no broker ${requested}: the brokers are ${ids.join(', ')}` }
+  if (requested !== null && !ids.includes(requested)) return explainUnlistedBrokers(now, [requested], ids)
   const notUp = ids.map((id) => ({ id, ...getBrokerStatus(now, id) })).filter(({ status }) => status !== 'up')
   // A broker without a node cannot be started. It does not stop the recovery of another one.
   const runnable = notUp.filter(({ id }) => !isBrokerWithoutNode(now, id))

@@ -19,7 +19,13 @@ import {
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { decideIncident, type IncidentDecision, surveyUntil } from '../polling.ts'
-import { explainIdlessNodes, type FailedBroker, findCoordinationProblem, toFailedBrokers } from './failed-broker.ts'
+import {
+  explainIdlessNodes,
+  explainUnlistedBrokers,
+  type FailedBroker,
+  findCoordinationProblem,
+  toFailedBrokers,
+} from './failed-broker.ts'
 
 export interface BrokerOutage {
   readonly dead: readonly FailedBroker[]
@@ -41,10 +47,7 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const ids = now.brokers.value.map(({ id }) => id)
   const nonexistent = gone.filter((id) => !ids.includes(id))
-  if (nonexistent.length > 0)
-    return {
-      blocked: `there is no broker ${joinTruncated(nonexistent)}: the brokers are ${joinTruncated(ids, 20)}`,
-    }
+  if (nonexistent.length > 0) return explainUnlistedBrokers(now, nonexistent, ids)
   const unrun = ids.filter((id) => isBrokerWithoutNode(now, id))
   const statuses = ids.filter((id) => !unrun.includes(id)).map((id) => ({ id, ...getBrokerStatus(now, id) }))
   const unreadable = statuses.find(({ status }) => status === 'unknown')

@@ -1,11 +1,12 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
 import { describe, expect, it } from 'vitest'
 import type { Step, WriteStep } from '../../../../src/engine/step.ts'
+import { unknown } from '../../../../src/model/known.ts'
 import { unfoldLogLine } from '../../../../src/model/log-lines.ts'
-import type { Survey } from '../../../../src/model/survey.ts'
+import type { Diagnosis, Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
-import type { FailedBroker } from '../../../../src/steps/brokers/failed-broker.ts'
+import { type FailedBroker, resolveFailedBroker } from '../../../../src/steps/brokers/failed-broker.ts'
 import {
   checkBrokerRejoined,
   findRepairQuestion,
@@ -190,5 +191,13 @@ describe('its old registration', () => {
         changeNode(stopped, 'kafka2', { configured: asKnown({ 'zookeeper.session.timeout.ms': '300000' }) }),
       ),
     ).toBe(604_000)
+  })
+})
+
+it('denies that a broker exists only if it has read the replica lists', () => {
+  const resolve = (now: Survey) => resolveFailedBroker(now, { verdict: 'unknown' } as Diagnosis, { broker: 4 })
+  expect(resolve(makeHealthySurvey())).toEqual({ blocked: 'there is no broker 4: the brokers are 1, 2, 3' })
+  expect(resolve({ ...makeHealthySurvey(), partitions: unknown('timed out', 'Metadata') })).toMatchObject({
+    unknown: 'kdr cannot find broker 4, and cannot read the replica lists: timed out',
   })
 })

@@ -59,6 +59,7 @@ const CI = [
     ...NEEDS_KAFKA,
     files: take(
       'real/failover-drill',
+      'contract/real-kafka-4',
       'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-transactions-4|backup-stores|released-4)',
       'real/(manual|installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),

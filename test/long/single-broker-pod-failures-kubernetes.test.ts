@@ -147,7 +147,14 @@ describe('failures that keep kafka-2 from running', () => {
     await waitUntil('the pod shows it', async () => shown(deployment), 120_000)
     const before = deployment.uids()
     expect(await deployment.diagnosis()).toMatchObject({ verdict: 'single-broker', brokers: [3] })
-    const dry = await deployment.recover('--dry-run')
+    // While the kubelet makes its next attempt, the broker is only starting.
+    const previewBetweenAttempts = async () => {
+      const status = readWaitingReason(deployment)
+      if (status.includes('"state":{"running"')) return null
+      const result = await deployment.recover('--dry-run')
+      return readWaitingReason(deployment) === status ? result : null
+    }
+    const dry = await waitUntil('a dry run between two starts', previewBetweenAttempts, 300_000)
     expectExit(dry, restartable ? 0 : 5)
     expect(joinLines(dry.out)).toMatch(names)
     expect(joinLines(dry.out)).toMatch(advises)

@@ -18,7 +18,7 @@ describe.runIf(process.platform === 'linux')('memory', () => {
   afterAll(() => backups?.clear())
 
   /** Peak in MiB, as the kernel keeps it: asked until the process has ended. */
-  const peak = async (args: readonly string[]): Promise<number> => {
+  const peak = async (store: string, args: readonly string[]): Promise<number> => {
     let most = 0
     let timer: ReturnType<typeof setInterval> | undefined
     const started = ({ pid }: { readonly pid?: number | undefined }) => {
@@ -30,7 +30,7 @@ describe.runIf(process.platform === 'linux')('memory', () => {
         }
       }, 50)
     }
-    const result = await backups.backup([...args, '--cluster', name, '--store', backups.store, '--output', 'json'], {
+    const result = await backups.backup([...args, '--cluster', name, '--store', store, '--output', 'json'], {
       started,
     })
     clearInterval(timer)
@@ -44,9 +44,11 @@ describe.runIf(process.platform === 'linux')('memory', () => {
     ['lz4', 8],
   ])('%s, %i GB', async (codec, size) => {
     const topic = `load-${codec}-${size}`
+    // A restore of `latest` is incomplete while the store has other topics.
+    const store = `${backups.store}-${topic}`
     await backups.corpus.run('load', bootstrap, topic, codec, '6', String(size * GB), '1024')
-    expect(await peak(['create', '--topic', topic])).toBeLessThan(MAX_MEMORY_MIB)
-    expect(await peak(['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(
+    expect(await peak(store, ['create', '--topic', topic])).toBeLessThan(MAX_MEMORY_MIB)
+    expect(await peak(store, ['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(
       MAX_MEMORY_MIB,
     )
     await backups.corpus.run('drop', bootstrap, topic)

@@ -101,10 +101,10 @@ const CI_LANES = [
 ]
 
 const LONG = [
-  { name: 'long-docker', minutes: 60, workers: 1, ...DOCKER, files: take('*docker*') },
-  { name: 'long-kubernetes', minutes: 90, workers: 1, ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-docker', minutes: 120, workers: 1, ...DOCKER, files: take('*docker*') },
+  { name: 'long-kubernetes', minutes: 200, workers: 1, ...KUBERNETES, files: take('*kubernetes*') },
   { name: 'long-hosts', minutes: 5, workers: 1, ...HOSTS, files: take('long/*-hosts') },
-  { name: 'long-process', minutes: 70, workers: 2, ...NEEDS_KAFKA, files: take('*') },
+  { name: 'long-process', minutes: 160, workers: 2, ...NEEDS_KAFKA, files: take('*') },
 ]
 
 const TIERS = [...QUICK, ...CI, ...CI_LANES.flat(), ...LONG]

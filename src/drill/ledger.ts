@@ -183,6 +183,7 @@ export const openLedger = async (
   ports: LedgerPorts,
   brokers: readonly number[],
   signal: AbortSignal,
+  writeInterval: Millis = WRITE_INTERVAL_MS,
 ): Promise<DrillLedger> => {
   const { clock, probe } = ports
   const topic = `${LEDGER_TOPIC_PREFIX}${clock.randomHex(6)}`
@@ -224,7 +225,7 @@ export const openLedger = async (
         )
         acknowledged.add(id)
         times.set(id, clock.now())
-        await clock.sleep(WRITE_INTERVAL_MS)
+        await clock.sleep(writeInterval)
       } catch {
         unanswered.add(id)
         await clock.sleep(ERROR_BACKOFF_MS)

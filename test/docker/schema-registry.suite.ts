@@ -9,14 +9,7 @@ import {
   testRegistryRecovery,
   waitForScenarios,
 } from '../lab/schema-registry.suite.ts'
-import {
-  expectRecovery,
-  expectRefusal,
-  getLabQuorumRole,
-  runDiagnose,
-  useLab,
-  waitForHealthyLab,
-} from '../lab/test-lab.ts'
+import { expectRecovery, expectRefusal, runDiagnose, useLab, waitForHealthyLab } from '../lab/test-lab.ts'
 import type { KdrSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 import { waitUntil } from '../real/waiting.ts'
@@ -70,9 +63,6 @@ const openDrilledLab = async (sandbox: KdrSandbox, kafka: LabVersion): Promise<D
     fullSubject: 'kdr-drill-customer',
     workloads,
     listUrls: () => services.map((service) => `http://${service}:8081`),
-    loseQuorum: async () => {
-      for (const id of [1, 2]) await lab.container(`${getLabQuorumRole(lab)}-${id}`).kill({ signal: 'SIGKILL' })
-    },
   }
 }
 

@@ -19,12 +19,11 @@ export interface LabBucket {
   close(): Promise<void>
 }
 
-/** Also creates the Secret that lets pods of these namespaces into the bucket. */
-export const openLabBucket = async (
-  { sandbox, namespace }: Pick<KafkaDeployment, 'sandbox' | 'namespace'>,
-  more: readonly string[] = [],
-): Promise<LabBucket> => {
-  const namespaces = [namespace, ...more]
+/** Also creates the Secret that lets pods of the namespace into the bucket. */
+export const openLabBucket = async ({
+  sandbox,
+  namespace,
+}: Pick<KafkaDeployment, 'sandbox' | 'namespace'>): Promise<LabBucket> => {
   const through = [
     'nsenter',
     '-t',
@@ -60,25 +59,22 @@ export const openLabBucket = async (
   )
   const file = path.join(sandbox.home, 'bucket.yaml')
   const backup = { store: `s3://${await server.bucket('backups')}/prod`, s3: { endpoint, region: 'us-east-1' } }
-  const makeClusterConfig = (name: string) => ({
-    platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace: name } },
+  const cluster = {
+    platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace } },
     stability: { interval: '5s' },
     backup,
-  })
-  writeFileSync(
-    file,
-    JSON.stringify({ clusters: Object.fromEntries(namespaces.map((name) => [name, makeClusterConfig(name)])) }),
-  )
+  }
+  writeFileSync(file, JSON.stringify({ clusters: { [namespace]: cluster } }))
   const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = S3_ENVIRONMENT
   const secrets = [
     `--from-literal=AWS_ACCESS_KEY_ID=${AWS_ACCESS_KEY_ID}`,
     `--from-literal=AWS_SECRET_ACCESS_KEY=${AWS_SECRET_ACCESS_KEY}`,
   ]
   const deleteSecrets = (): void => {
-    for (const each of namespaces) kubectl('-n', each, 'delete', 'secret', 'kdr', '--ignore-not-found')
+    kubectl('-n', namespace, 'delete', 'secret', 'kdr', '--ignore-not-found')
   }
   deleteSecrets()
-  for (const each of namespaces) kubectl('-n', each, 'create', 'secret', 'generic', 'kdr', ...secrets)
+  kubectl('-n', namespace, 'create', 'secret', 'generic', 'kdr', ...secrets)
   return {
     clusterOf: (name) => ['--config', file, '--cluster', name],
     run: { through, env: { ...S3_ENVIRONMENT, AWS_EC2_METADATA_DISABLED: 'true' } },

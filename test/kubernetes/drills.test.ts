@@ -1,9 +1,9 @@
-// What a user types first on Kubernetes: one command that deploys, breaks and recovers a cluster; and on what it has
-// deployed, registries included, every other scenario and the platform contract. With ZooKeeper: npm run test:long.
+// What a user types first on Kubernetes: one command that deploys, breaks and recovers a cluster. On that cluster follow
+// a removed partition folder, the platform contract, lost controllers and a full disk.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { testDrills } from '../lab/drills.suite.ts'
+import { testDrills, testLostControllerDrills } from '../lab/drills.suite.ts'
 import { createSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 import { describeKubernetesContract } from './contract.suite.ts'
@@ -12,7 +12,7 @@ import { KUBECONFIG, kubectl } from './harness.ts'
 
 const SETUP_TIMEOUT_MS = 15 * 60_000
 
-describe('every scenario on Kubernetes with KRaft', () => {
+describe('drills on Kubernetes with KRaft', () => {
   const sandbox = createSandbox()
   const config = path.join(sandbox.home, 'kdr.yaml')
   const env = { KUBECONFIG }
@@ -37,12 +37,12 @@ describe('every scenario on Kubernetes with KRaft', () => {
   })
 
   const getTarget = () => ({ sandbox, flags: ['--platform', 'kubernetes', '--config', config, '--cluster', namespace] })
-  testDrills(getTarget, ['single-broker', 'zookeeper', 'multi-broker'])
 
   describeKubernetesEmptiedReplica('kraft', () => ({ sandbox, namespace, config }))
 
   describeKubernetesContract('kraft', () => namespace)
 
+  testLostControllerDrills(getTarget, ['lose-controllers'])
   // Last, because it leaves one broker on a disk in memory.
   testDrills(getTarget, ['disk-full'])
 

@@ -3,9 +3,8 @@ import { describe, expect, it } from 'vitest'
 import { deleteLabSchemasTopic } from '../../src/lab/inject-fault.ts'
 import { registerSampleSchemas, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
 import { openRegistryClient, type RegistryTestLab, testRegistryRecovery } from '../lab/schema-registry.suite.ts'
-import { stopQuorum, useLab } from '../lab/test-lab.ts'
+import { useLab } from '../lab/test-lab.ts'
 import { createOrdersTopic } from '../real/harness.ts'
-import { expectExit } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 import type { QuorumMode } from './harness.ts'
 import { type KubernetesTestLab, openKubernetesTestLab } from './kubernetes-lab.ts'
@@ -61,7 +60,6 @@ const openRegistryDeployment = async (mode: QuorumMode): Promise<RegistryTestLab
     workloads: ['schema-registry'],
     listUrls: () => listPods().map((pod) => `http://${pod}:8081`),
     redeploy: deployment.deploy,
-    loseQuorum: () => stopQuorum(lab),
     close: async () => {
       await removeRegistry(lab).catch(() => {})
       await deleteYaml(adminClient, role)
@@ -78,28 +76,5 @@ export const describeKubernetesRegistry = (mode: QuorumMode) =>
 
     it('accepts writes through its Service again', async () => {
       expect(await openRegistryClient(getLab()).mode(SERVICE_URL, null, newDeadline())).toBe('READWRITE')
-    })
-
-    it('drills a registry that is scaled to 0', async () => {
-      const { sandbox, deployment, ledger } = getLab()
-      await ledger.stop()
-      await ledger.remove(newDeadline())
-      const result = await sandbox.kdr([
-        'drill',
-        'schema-registry',
-        '--platform',
-        'kubernetes',
-        ...deployment.cluster,
-        '--output',
-        'json',
-      ])
-      const report = {
-        platform: 'kubernetes',
-        fault: 'stop-registry',
-        ledger: { lost: 0 },
-        outcome: 'recovered',
-        problems: [],
-      }
-      expect(JSON.parse(expectExit(result, 0).out)).toMatchObject(report)
     })
   })

@@ -1,7 +1,6 @@
 // Drills every scenario, one after another, on one cluster.
 import { expect, it } from 'vitest'
 import { canMountTmpfs } from '../../src/lab/disk-faults.ts'
-import { FAULTS_BY_PLATFORM } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import type { KdrSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
@@ -17,9 +16,6 @@ const TEST_TIMEOUT_MS = 15 * 60_000
 /** A complete loss also loses the records after the last backup, and takes minutes longer. */
 const IN_PLACE_SCENARIOS = SCENARIOS.filter(({ rebuilds }) => rebuilds !== true)
 const IN_PLACE_SCENARIO_IDS = IN_PLACE_SCENARIOS.map(({ id }) => id)
-export const CONTAINER_SCENARIO_IDS = IN_PLACE_SCENARIOS.filter(({ drill }) =>
-  FAULTS_BY_PLATFORM.docker.includes(drill.usual),
-).map(({ id }) => id)
 const REBUILD_SCENARIO_IDS = SCENARIOS.filter(({ rebuilds }) => rebuilds === true).map(({ id }) => id)
 
 /** Only root can give a process a disk to fill. */

@@ -18,6 +18,7 @@ import {
   expectRecovery,
   expectRefusal,
   runDiagnose,
+  stopQuorum,
   type TestLab,
   waitForHealthyLab,
 } from './test-lab.ts'
@@ -33,7 +34,6 @@ export interface RegistryTestLab extends TestLab {
   listUrls(): readonly string[]
   /** Brings back the instances that kdr does not: it scales a Deployment to 1 only. */
   redeploy?(): void
-  loseQuorum(): Promise<unknown>
 }
 
 export const IMPORT_STEPS = ['enter-import', 'import-schemas', 'leave-import']
@@ -215,7 +215,10 @@ const testLostTopic = (getLab: () => RegistryTestLab): void => {
     const keys = await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'full'))
     expect(keys.slice(0, 2)).toEqual(['replay-schemas', 'probe-registry'])
   })
+}
 
+/** These depend on no platform, so they run on processes only. */
+export const testImportAndKafkaFailures = (getLab: () => RegistryTestLab): void => {
   it('imports the old ids and versions from a manifest without records', async () => {
     const lab = getLab()
     await loseSchemas(lab)
@@ -223,21 +226,18 @@ const testLostTopic = (getLab: () => RegistryTestLab): void => {
       expect.arrayContaining(IMPORT_STEPS),
     )
   })
-}
 
-const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
   it('refuses a restart while its topic has no leader, and names the Kafka recovery', async () => {
     const lab = getLab()
-    const staysDown = lab.platform !== 'kubernetes'
     await lab.injectFault('schemas-leaderless')
-    if (staysDown) await lab.injectFault('kill-registry')
+    await lab.injectFault('kill-registry')
     await waitUntil('_schemas has no leader', async () =>
       (await lab.clients.rows()).some(({ topic, leader }) => topic === '_schemas' && leader < 0),
     )
     await expectDiagnosis(lab, 'single-broker', 'schema-registry')
     expect(await expectRefusal(lab, 'schema-registry')).toContain('kdr recover single-broker')
     await expectRecovery(lab, 'single-broker')
-    if (staysDown) await expectRecovery(lab, 'schema-registry')
+    await expectRecovery(lab, 'schema-registry')
     await waitForHealthyLab(lab)
     await expectAllVersions(lab)
   })
@@ -245,7 +245,7 @@ const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
   it('refuses a restart while the quorum is lost, and recovers after the quorum', async () => {
     const lab = getLab()
     await waitForHealthyLab(lab)
-    await lab.loseQuorum()
+    await stopQuorum(lab)
     await lab.injectFault('stop-registry')
     await expectDiagnosis(lab, 'zookeeper', 'schema-registry')
     expect(await expectRefusal(lab, 'schema-registry')).toContain(formatQuorumCommand(lab.mode))
@@ -260,7 +260,6 @@ export const testRegistryRecovery = (getLab: () => RegistryTestLab, testPlatform
     testExport(getLab)
     testStoppedInstances(getLab)
     testLostTopic(getLab)
-    describe('when Kafka fails too', () => testKafkaFailures(getLab))
     testPlatform?.()
     it('has lost no acknowledged record', async () => {
       await waitForHealthyLab(getLab())

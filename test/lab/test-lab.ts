@@ -48,6 +48,9 @@ export interface TestLab {
 
 export const NODE_IDS = [1, 2, 3] as const
 
+/** Slower than a drill: this ledger writes during a whole file of tests, beside other labs. */
+const LEDGER_INTERVAL_MS = 500
+
 /** Opens the lab before the tests of the current `describe`, and closes it after them. */
 export const useLab = <Lab extends TestLab>(open: () => Promise<Lab>): (() => Lab) => {
   let lab: Lab
@@ -61,7 +64,8 @@ export const useLab = <Lab extends TestLab>(open: () => Promise<Lab>): (() => La
 export const openTestLedger = (
   { ports, kafka }: LabClients,
   brokers: readonly number[] = NODE_IDS,
-): Promise<DrillLedger> => openLedger({ clock: ports.clock, kafka, probe: kafka }, brokers, newDeadline())
+): Promise<DrillLedger> =>
+  openLedger({ clock: ports.clock, kafka, probe: kafka }, brokers, newDeadline(), LEDGER_INTERVAL_MS)
 
 /** Faults through `kdr lab break`, for the labs that `kdr lab up` starts. */
 export const createLabFaults = (

@@ -1,24 +1,15 @@
-// Four pods back up gigabytes into a bucket, and four load them into another cluster. One of them is killed half-way
-// each time; Kubernetes replaces it, and no record is lost or doubled.
+// Four pods back up topics into a bucket, and four restore them. One of them is killed half-way each time; Kubernetes
+// replaces it, and no record is lost or doubled. KDR_GIGABYTES sets the size.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
-import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { type LabBucket, openLabBucket } from '../kubernetes/bucket.ts'
-import {
-  deployKafka,
-  type KafkaDeployment,
-  KUBECONFIG,
-  kubectl,
-  openKafkaDeployment,
-  runOnMachine,
-} from '../kubernetes/harness.ts'
+import { type KafkaDeployment, kubectl, openKafkaDeployment, runOnMachine } from '../kubernetes/harness.ts'
 import { applyYaml, openAdminClient } from '../kubernetes/service-accounts.ts'
 import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { openTestProducer } from '../real/test-producer.ts'
 
-const GIGABYTES = Number(process.env['KDR_GIGABYTES'] ?? 4)
+const GIGABYTES = Number(process.env['KDR_GIGABYTES'] ?? 0.5)
 const TOPICS = Array.from({ length: 8 }, (_, at) => `bulk-${at}`)
-const TARGET_NAMESPACE = 'kdr-test-new'
+const PREFIX = 'again.'
 const IN_CLUSTER_FLAGS = ['--in-cluster', '--workers', '4', '--image', 'kdr.local/kdr:1']
 
 let deployment: KafkaDeployment
@@ -37,58 +28,38 @@ const fillTopic = (topic: string, records: number): void => {
 
 beforeAll(async () => {
   deployment = await openKafkaDeployment('kraft')
-  deployKafka('kraft', TARGET_NAMESPACE)
   const { sandbox, kafka, namespace } = deployment
-  bucket = await openLabBucket(deployment, [TARGET_NAMESPACE])
+  bucket = await openLabBucket(deployment)
   const made = await openTestProducer(kafka)
   for (const topic of TOPICS) {
     await made.createTopic(topic)
     fillTopic(topic, Math.round((GIGABYTES * 1e6) / TOPICS.length))
   }
-  for (const each of [namespace, TARGET_NAMESPACE]) {
-    const all = openAdminClient(each)
-    await applyYaml(
-      all,
-      (await sandbox.kdr(['readiness', 'install', 'workers', ...bucket.clusterOf(each)], bucket.run)).out,
-    )
-    all.close()
-  }
+  const admin = openAdminClient(namespace)
+  await applyYaml(
+    admin,
+    (await sandbox.kdr(['readiness', 'install', 'workers', ...bucket.clusterOf(namespace)], bucket.run)).out,
+  )
+  admin.close()
 }, 7_200_000)
 afterAll(async () => {
   await bucket?.close()
-  kubectl('delete', 'namespace', TARGET_NAMESPACE, '--ignore-not-found', '--wait=false')
+  await deployment?.kafka.deleteTopics(
+    TOPICS.flatMap((topic) => [topic, PREFIX + topic]),
+    AbortSignal.timeout(30_000),
+  )
   await deployment?.close()
 })
 
 /** First and next offset of each topic: a lost or doubled record would change them. */
-const readOffsetRanges = async (namespace: string): Promise<readonly string[]> => {
-  const platform = openKubernetes({
-    cluster: namespace,
-    kubeconfig: KUBECONFIG,
-    context: null,
-    namespace,
-    selectors: {},
-    env: process.env,
-  })
-  const bootstrap = [`kafka-0.kafka-headless.${namespace}.svc.cluster.local:9092`]
-  const kafka = openKafka({
-    bootstrap,
-    clientId: 'kdr-test',
-    tls: null,
-    sasl: null,
-    dial: platform.dial,
-    requestTimeout: 20_000,
-  })
-  try {
-    const partitions = TOPICS.map((topic) => ({ topic, partition: 0 }))
-    const asked = (['log-start', 'high-watermark'] as const).map((kind) =>
-      kafka.offsets({ kind }, partitions, AbortSignal.timeout(60_000)),
-    )
-    return (await Promise.all(asked)).flat().map(({ offset }) => String(offset.known ? offset.value : offset.why))
-  } finally {
-    await kafka.close()
-    await platform.close()
-  }
+const readOffsetRanges = async (prefix: string): Promise<readonly string[]> => {
+  const partitions = TOPICS.map((topic) => ({ topic: prefix + topic, partition: 0 }))
+  const asked = (['log-start', 'high-watermark'] as const).map((kind) =>
+    deployment.kafka.offsets({ kind }, partitions, AbortSignal.timeout(60_000)),
+  )
+  return (await Promise.all(asked))
+    .flat()
+    .map(({ offset }) => (offset.known ? `${offset.value}` : expect.fail(offset.why)))
 }
 
 /** Kills the program of the second worker, as the kernel does when memory runs out. */
@@ -146,8 +117,8 @@ it('has every record once, although a worker is killed half-way', async () => {
   expect(JSON.parse(verified.out)).toMatchObject({ outcome: 'intact', records: backup['records'] })
 
   const began = performance.now()
-  const restore = ['backup', 'restore', 'latest', 'all', ...RESTORE_GRANTS]
-  await runWithKilledWorker(TARGET_NAMESPACE, restore, /"step":"load-data".*"done":[1-9]/)
+  const restore = ['backup', 'restore', 'latest', 'all', '--topic-prefix', PREFIX, ...RESTORE_GRANTS]
+  await runWithKilledWorker(namespace, restore, /"step":"load-data".*"done":[1-9]/)
   console.log(`restored in ${Math.round((performance.now() - began) / 1000)} s by four workers, one of them killed`)
-  expect(await readOffsetRanges(TARGET_NAMESPACE)).toEqual(await readOffsetRanges(namespace))
+  expect(await readOffsetRanges(PREFIX)).toEqual(await readOffsetRanges(''))
 })

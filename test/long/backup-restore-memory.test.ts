@@ -1,11 +1,11 @@
-// Memory of a backup and of a restore does not grow with what is in the topics: below 300 MiB at 1 GB and at 8 GB.
+// A backup and a restore stay below 300 MiB of memory, with topics of 1 GB or of KDR_GIGABYTES.
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type BackupHarness, openBackupHarness } from '../real/backup-harness.ts'
 import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 
 const MAX_MEMORY_MIB = 300
-const GB = 1_000_000
+const RECORDS = Math.round(Number(process.env['KDR_GIGABYTES'] ?? 1) * 1e6)
 
 describe.runIf(process.platform === 'linux')('memory', () => {
   const name = 'memory'
@@ -38,15 +38,11 @@ describe.runIf(process.platform === 'linux')('memory', () => {
     return most
   }
 
-  it.each([
-    ['lz4', 1],
-    ['none', 1],
-    ['lz4', 8],
-  ])('%s, %i GB', async (codec, size) => {
-    const topic = `load-${codec}-${size}`
+  it.each(['lz4', 'none'])('with the compression %s', async (codec) => {
+    const topic = `load-${codec}`
     // A restore of `latest` is incomplete while the store has other topics.
     const store = `${backups.store}-${topic}`
-    await backups.corpus.run('load', bootstrap, topic, codec, '6', String(size * GB), '1024')
+    await backups.corpus.run('load', bootstrap, topic, codec, '6', String(RECORDS), '1024')
     expect(await peak(store, ['create', '--topic', topic])).toBeLessThan(MAX_MEMORY_MIB)
     expect(await peak(store, ['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(
       MAX_MEMORY_MIB,

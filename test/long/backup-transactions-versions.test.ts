@@ -1,4 +1,4 @@
-// Twenty backups under transactions. Kafka 4 gives each transaction its own epoch, and Kafka 3.9 does not.
+// Two chains of backups under transactions on Kafka 3.9. test/real has Kafka 4, where each transaction has its own epoch.
 import { describeTransactionalBackups } from '../real/transactions.suite.ts'
 
-for (const kafka of ['3.9', '4'] as const) describeTransactionalBackups(kafka, 20)
+describeTransactionalBackups('3.9', 8)

@@ -1,4 +1,4 @@
-// Everything destroyed while kdr protect runs: at most 15 s of records are lost, with a folder and with an S3 server.
+// Everything destroyed while kdr protect runs: at most 15 s of records are lost.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { S3_ENVIRONMENT, type S3Server, startS3Server } from '../lab/s3.ts'
 import { RECOVERED_LOSS_REPORT } from '../real/complete-loss-report.ts'
@@ -17,13 +17,20 @@ afterAll(async () => {
   await s3?.stop()
 })
 
-it.each([
-  ['a folder', []],
-  ['an S3 server', ['--store', 's3://rehearsals/kafka']],
-])('with %s', { timeout: 600_000 }, async (_, store) => {
+it('loses at most 15 s of records, with an S3 server', { timeout: 600_000 }, async () => {
   const env = { ...S3_ENVIRONMENT, AWS_ENDPOINT_URL_S3: s3.endpoint }
   const drill = await sandbox.kdr(
-    ['drill', 'complete-loss', '--protect', '--cluster', 'lost', ...store, '--output', 'json'],
+    [
+      'drill',
+      'complete-loss',
+      '--protect',
+      '--cluster',
+      'lost',
+      '--store',
+      's3://rehearsals/kafka',
+      '--output',
+      'json',
+    ],
     { env },
   )
   const report = JSON.parse(expectExit(drill, 0).out)

@@ -1,10 +1,12 @@
-// The drill of every scenario that repairs a cluster in place, in Docker, on KRaft.
+// The drills that no other test runs in Docker: lost controllers, stuck partitions and a full disk.
 import { beforeAll, describe } from 'vitest'
 import { shareDockerLab } from '../docker/shared-lab.ts'
-import { CONTAINER_SCENARIO_IDS, testDrills } from '../lab/drills.suite.ts'
+import { testDrills, testLostControllerDrills } from '../lab/drills.suite.ts'
 
-describe('lab of Kafka 4', () => {
-  const lab = shareDockerLab('4', ['schema-registry'], 'drills-docker-4')
+describe('Kafka 4 in Docker', () => {
+  const lab = shareDockerLab('4', [], 'drills-docker')
   beforeAll(() => lab.up())
-  testDrills(() => ({ sandbox: lab.sandbox, flags: ['--cluster', lab.name] }), CONTAINER_SCENARIO_IDS)
+  const getTarget = () => ({ sandbox: lab.sandbox, flags: ['--cluster', lab.name] })
+  testLostControllerDrills(getTarget, ['lose-controllers'])
+  testDrills(getTarget, ['partitions', 'disk-full'])
 })

@@ -1,4 +1,4 @@
-// A drill on a lab that an earlier drill left up.
+// Drills on a lab that an earlier drill left up.
 import { afterAll, expect, it } from 'vitest'
 import { createSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
@@ -29,5 +29,17 @@ it('uses a lab that is up again, and leaves it up', async () => {
   })
   expect(await sandbox.json(['lab', 'status', '--name', 'drill-process-4'])).toMatchObject({
     members: expect.arrayContaining([expect.objectContaining({ name: 'kafka1', state: 'running' })]),
+  })
+})
+
+it.each([
+  ['topic', 'recreate-topic'],
+  ['topic', 'delete-topic'],
+  ['offsets', 'reset-offsets'],
+])('kdr drill %s --fault %s loses no record', async (scenario, fault) => {
+  expect(await sandbox.json(['drill', scenario, '--fault', fault, '--cluster', 'drill-process-4'])).toMatchObject({
+    problems: [],
+    result: 'PASS',
+    ledger: { lost: 0, duplicated: 0 },
   })
 })

@@ -6,8 +6,9 @@ import { expect, it } from 'vitest'
 import { type Alias, openLedger, openOwnPair } from '../lab/own-pair.ts'
 import { findFreePorts } from '../real/harness.ts'
 
-it.each(['4', '3.9'] as const)('loses and skips nothing with MirrorMaker %s', async (kafka) => {
-  const pair = await openOwnPair(kafka)
+// MirrorMaker 3.9: failover-drills.
+it('loses and skips nothing', async () => {
+  const pair = await openOwnPair('4')
   for (const topic of ['orders', 'payments']) await pair.create('a', topic, 2)
   await pair.startDedicated('service', '{ acl: ["User:app"] }')
   const ledger = openLedger(pair)
@@ -45,6 +46,6 @@ it.each(['4', '3.9'] as const)('loses and skips nothing with MirrorMaker %s', as
   expect((await move('failback', 'a'))?.stranded?.replayed).toBeGreaterThan(1000)
 
   const audit = await ledger.expectWhole()
-  console.log(`MirrorMaker ${kafka}: ${JSON.stringify({ ...audit, forecast })}`)
+  console.log(JSON.stringify({ ...audit, forecast }))
   expect(audit.reread).toBeLessThanOrEqual(forecast)
 })

@@ -30,7 +30,7 @@ import { expectExit, expectRecovered, flattenOutput, grantRecovery } from '../re
 import { openProcessTestLab, type ProcessTestLab } from '../real/process-lab.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
-// Kafka 4: quorum-rebuild-docker.
+// Kafka 4: drills-docker.
 describe('fixed voters of Kafka 3.9', () => {
   const kafka = '3.9'
   const name = `rebuild-${kafka.replace('.', '')}`

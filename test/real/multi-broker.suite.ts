@@ -15,7 +15,8 @@ const THROTTLE_KEYS = ['leader.replication.throttled.rate', 'follower.replicatio
 export const describeProcessMultiBroker = (kafka: LabVersion) =>
   describe(`processes of Kafka ${kafka}`, () => {
     const getLab = useLab(() => openProcessTestLab(`multi-${kafka}`, kafka))
-    testMultiBrokerRecovery(getLab)
+    // ZooKeeper: multi-broker-docker.
+    if (kafka === '4') testMultiBrokerRecovery(getLab)
 
     const readRows = async (topic: string) => (await getLab().clients.rows()).filter((row) => row.topic === topic)
     const listBrokers = async () => (await getLab().clients.kafka.metadata(newDeadline())).brokers.map(({ id }) => id)

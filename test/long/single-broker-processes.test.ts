@@ -1,13 +1,12 @@
 // The single-broker suite on processes, and their own faults: a broker that was just killed, hangs or lost its disk,
 // and a second kdr.
 import { readFileSync } from 'node:fs'
-import { describe, expect, it } from 'vitest'
-import type { LabVersion } from '../../src/model/lab.ts'
+import { expect, it } from 'vitest'
 import { testSingleBrokerRecovery } from '../lab/single-broker.suite.ts'
 import { expectRecovery, expectRefusal, runDiagnose, runRecover, useLab } from '../lab/test-lab.ts'
-import { expectExit, grantRecovery, type NdjsonEvent } from './kdr-run.ts'
-import { openProcessTestLab, type ProcessTestLab } from './process-lab.ts'
-import { waitUntil } from './waiting.ts'
+import { expectExit, grantRecovery, type NdjsonEvent } from '../real/kdr-run.ts'
+import { openProcessTestLab, type ProcessTestLab } from '../real/process-lab.ts'
+import { waitUntil } from '../real/waiting.ts'
 
 const listIntentSteps = (events: readonly NdjsonEvent[]) =>
   events.filter(({ type }) => type === 'step.intent').map(({ step }) => step)
@@ -68,8 +67,6 @@ const testProcessFaults = (getLab: () => ProcessTestLab): void => {
   })
 }
 
-export const describeProcessSingleBroker = (kafka: LabVersion) =>
-  describe(`processes of Kafka ${kafka}`, () => {
-    const getLab = useLab(() => openProcessTestLab(`real${kafka.replace('.', '')}`, kafka))
-    testSingleBrokerRecovery(getLab, { minRecords: 500, testPlatform: () => testProcessFaults(getLab) })
-  })
+// KRaft: single-broker-docker.
+const getLab = useLab(() => openProcessTestLab('single', '3.5'))
+testSingleBrokerRecovery(getLab, { minRecords: 500, testPlatform: () => testProcessFaults(getLab) })

@@ -38,17 +38,27 @@ export const KILLED_BROKER: Disaster = {
   cause: (running, { brokers }) => running.kill(brokers.slice(-1)),
 }
 
-export const DISASTERS: readonly Disaster[] = [
-  KILLED_BROKER,
-  { name: 'lost majority', cause: (running, { brokers }) => running.kill(takeMajority(brokers)) },
-  {
-    name: 'lost quorum',
-    // A majority of combined nodes is the disaster before this one, so all of them die here.
-    cause: (running, { brokers, voters }) =>
-      running.kill(voters.some((voter) => brokers.includes(voter)) ? voters : takeMajority(voters)),
-  },
-  { name: 'complete loss', needsBackup: true, cause: (running) => running.destroy() },
-]
+export const LOST_MAJORITY: Disaster = {
+  name: 'lost majority',
+  cause: (running, { brokers }) => running.kill(takeMajority(brokers)),
+}
+
+export const LOST_QUORUM: Disaster = {
+  name: 'lost quorum',
+  // A majority of combined nodes is LOST_MAJORITY, so all of them die here.
+  cause: (running, { brokers, voters }) =>
+    running.kill(voters.some((voter) => brokers.includes(voter)) ? voters : takeMajority(voters)),
+}
+
+export const COMPLETE_LOSS: Disaster = {
+  name: 'complete loss',
+  needsBackup: true,
+  cause: (running) => running.destroy(),
+}
+
+/** By default, each platform has every disaster, and each vendor is rebuilt. KDR_DISASTERS=all plays every pair. */
+export const selectDisasters = (...usual: readonly Disaster[]): readonly Disaster[] =>
+  process.env['KDR_DISASTERS'] === 'all' ? [KILLED_BROKER, LOST_MAJORITY, LOST_QUORUM, COMPLETE_LOSS] : usual
 
 export const runKdr = async (running: RunningDeployment, args: readonly string[]): Promise<KdrResult> => {
   const timeout = TIMEOUT === undefined || args.includes('--timeout') ? [] : ['--timeout', TIMEOUT]
@@ -112,7 +122,7 @@ const followNext = async (running: RunningDeployment, flags: readonly string[]):
 /** A platform may add disasters of its own, which get what its `start` returns. */
 export const testDeployment = <Running extends RunningDeployment>(
   deployment: Omit<Deployment, 'start'> & { start(): Promise<Running> },
-  disasters: readonly Disaster<Running>[] = DISASTERS,
+  disasters: readonly Disaster<Running>[],
 ): void => {
   describe(deployment.name, { timeout: DISASTER_TIMEOUT_MS }, () => {
     let running: Running

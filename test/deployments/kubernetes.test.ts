@@ -3,14 +3,24 @@
 import { expect, it } from 'vitest'
 import { minutes } from '../../src/units.ts'
 import { expectExit } from '../real/kdr-run.ts'
-import { DISASTERS, runKdr, testDeployment } from './corpus.suite.ts'
+import {
+  COMPLETE_LOSS,
+  KILLED_BROKER,
+  LOST_MAJORITY,
+  LOST_QUORUM,
+  runKdr,
+  selectDisasters,
+  testDeployment,
+} from './corpus.suite.ts'
 import { renderChart } from './kubernetes/chart.ts'
 import { buildChartRow, RUNBOOK } from './kubernetes/rows.ts'
-import { USUAL_DISASTERS } from './kubernetes/usual-disasters.ts'
 
-testDeployment(buildChartRow('bitnami-combined', { controllers: 3, brokers: 0 }), [...DISASTERS, ...USUAL_DISASTERS])
-testDeployment(buildChartRow('bitnami-dedicated', { controllers: 3, brokers: 3 }))
-testDeployment(RUNBOOK)
+testDeployment(
+  buildChartRow('bitnami-combined', { controllers: 3, brokers: 0 }),
+  selectDisasters(KILLED_BROKER, COMPLETE_LOSS),
+)
+testDeployment(buildChartRow('bitnami-dedicated', { controllers: 3, brokers: 3 }), selectDisasters(LOST_QUORUM))
+testDeployment(RUNBOOK, selectDisasters(LOST_MAJORITY, COMPLETE_LOSS))
 
 it('names the login, and tells two releases apart', { timeout: minutes(15) }, async ({ onTestFinished }) => {
   const size = { controllers: 1, brokers: 0 }

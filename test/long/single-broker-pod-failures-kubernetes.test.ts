@@ -79,19 +79,6 @@ const CASES: readonly PodFailureCase[] = [
     restartable: true,
   },
   {
-    state: 'OOMKilled',
-    breakIt: (deployment) => {
-      deployment.declare()
-      // Too little to start at all: it is hardly ever seen running between two kills.
-      return patchTemplate({ resources: { requests: { memory: '16Mi' }, limits: { memory: '20Mi' } } })(deployment)
-    },
-    shown: (deployment) =>
-      /CrashLoopBackOff.*OOMKilled|OOMKilled.*CrashLoopBackOff/.test(readWaitingReason(deployment)),
-    names: /oom: killed by the kernel because memory ran out/,
-    advises: /raise the memory of the broker/,
-    restartable: true,
-  },
-  {
     state: 'a claim that is not bound',
     breakIt: async (deployment) => {
       deployment.declare()

@@ -26,7 +26,7 @@ export const openLongResults = (root, files) => {
   }
   return {
     /**
-     * The tiers with their files, the longest wait first. A tier comes again where files of another one lie between.
+     * The tiers with their files, the longest wait first. A tier comes once, because its lab is slow to start.
      * `skipPassed` leaves out the files that have passed at this very commit.
      */
     order: (tiers, { skipPassed }) => {
@@ -37,11 +37,10 @@ export const openLongResults = (root, files) => {
         .flatMap((tier) => tier.files.map((file) => ({ tier, file, row: rows.get(file) })))
         .filter((entry) => !(skipPassed && hasPassed(entry)))
         .sort((a, b) => ranAt(a) - ranAt(b))
-      const ordered = []
-      for (const { tier, file } of queue)
-        if (ordered.at(-1)?.name === tier.name) ordered.at(-1).files.push(file)
-        else ordered.push({ ...tier, files: [file] })
-      return ordered
+      return [...new Set(queue.map(({ tier }) => tier))].map((tier) => ({
+        ...tier,
+        files: queue.filter((entry) => entry.tier === tier).map(({ file }) => file),
+      }))
     },
     record: (file, hasPassed, seconds, at = new Date()) => {
       const result = hasPassed ? 'passed' : 'failed'

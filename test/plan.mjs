@@ -107,6 +107,10 @@ const LONG = [
   { name: 'long-process', minutes: 160, workers: 2, ...NEEDS_KAFKA, files: take('*') },
 ]
 
+/** Tests in containers often wait for a kubelet or a timeout, so the tests of processes run beside them. */
+const toLongLanes = (tiers) =>
+  [tiers.filter(({ lab }) => lab), tiers.filter(({ lab }) => !lab)].filter((lane) => lane.length > 0)
+
 const TIERS = [...QUICK, ...CI, ...CI_LANES.flat(), ...LONG]
 
 /**
@@ -114,7 +118,7 @@ const TIERS = [...QUICK, ...CI, ...CI_LANES.flat(), ...LONG]
  * versions.
  */
 const planLongTests = (subjects) => {
-  if (subjects.length === 0) return { tiers: LONG, lanes: [], nodeVersions: ['22', '24'] }
+  if (subjects.length === 0) return { tiers: [], lanes: toLongLanes(LONG), nodeVersions: ['22', '24'] }
   const unknown = subjects.filter(
     (subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))),
   )
@@ -127,8 +131,8 @@ const planLongTests = (subjects) => {
     return { ...tier, files, minutes: Math.ceil((tier.minutes * files.length) / tier.files.length) }
   })
   return {
-    tiers: tiers.filter(({ files }) => files.length > 0),
-    lanes: [],
+    tiers: [],
+    lanes: toLongLanes(tiers.filter(({ files }) => files.length > 0)),
     nodeVersions: subjects.includes('node') ? ['22', '24'] : [],
   }
 }

@@ -42,22 +42,23 @@ const runFiles = async ({ name, files, workers }, { node = process.execPath, env
   return { hasPassed: addTierReport(name, report, status, seconds), seconds }
 }
 
-const longTiers = planTests(['long']).tiers
+const longTiers = planTests(['long']).lanes.flat()
 const longResults = openLongResults(
   root,
   longTiers.flatMap(({ files }) => files),
 )
 
 /** One process for each file, so that its result is kept when the run is stopped. */
-const runLongFiles = async ({ files, workers }, { env }) => {
+const runLongFiles = async ({ files, workers, cleanUp }, { env, buffered }) => {
   const queue = files.values()
   const work = async () => {
     for (const file of queue) {
       const { hasPassed, seconds } = await runFiles(
         { name: file, files: [file], workers: 1 },
-        { env, buffered: workers > 1 },
+        { env, buffered: buffered || workers > 1 },
       )
       longResults.record(file, hasPassed, seconds)
+      if (file !== files.at(-1)) await cleanUp?.()
     }
   }
   await Promise.all(Array.from({ length: workers }, work))
@@ -94,11 +95,12 @@ const runContractsOnNode = async (major) => {
 const args = process.argv.slice(2)
 const plan = planTests(args)
 await announcePlan(plan, { startsLabs })
-const tiers = args[0] === 'long' ? longResults.order(plan.tiers, { skipPassed: args.length === 1 }) : plan.tiers
-for (const tier of tiers) await runTier(tier)
+for (const tier of plan.tiers) await runTier(tier)
+const lanes =
+  args[0] === 'long' ? plan.lanes.map((lane) => longResults.order(lane, { skipPassed: args.length === 1 })) : plan.lanes
 await Promise.all(
-  plan.lanes.map(async (lane) => {
-    for (const tier of lane) await runTier(tier, true)
+  lanes.map(async (lane) => {
+    for (const tier of lane) await runTier(tier, lanes.length > 1)
   }),
 )
 for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)

@@ -109,4 +109,8 @@ export const NEEDS_KAFKA = { findObstacle: findKafkaObstacle }
 export const NEEDS_CHROMIUM = { findObstacle: findChromiumObstacle }
 export const DOCKER = { findObstacle: findDockerObstacle, lab: dockerLab }
 export const HOSTS = { findObstacle: findHostsObstacle, lab: hostsLab }
-export const KUBERNETES = { findObstacle: findKubernetesObstacle, lab: kubernetesLab }
+export const KUBERNETES = {
+  findObstacle: findKubernetesObstacle,
+  lab: kubernetesLab,
+  cleanUp: () => runLabScript('kubernetes/lab', 'clean').catch((error) => console.error(error.message)),
+}

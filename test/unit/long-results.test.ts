@@ -37,7 +37,7 @@ it('continues a stopped run, and takes the longest wait first after a change', a
   )
 
   writeFileSync(join(root, 'code'), '2')
-  expect(listDue()).toEqual(['b', 'd', 'a', 'c'])
-  open().record('a', true, 3, new Date(3000))
-  expect(listDue()).toEqual(['b', 'dc', 'a'])
+  expect(listDue()).toEqual(['ba', 'dc'])
+  open().record('b', true, 3, new Date(3000))
+  expect(listDue()).toEqual(['dc', 'ab'])
 })

@@ -31,11 +31,14 @@ const spawnVitest = (node, args, env, buffered) =>
   })
 
 /** `buffered`: the tier runs beside another, so its output is printed when it has ended. */
-const runFiles = async ({ name, files, workers }, { node = process.execPath, env = {}, buffered = false }) => {
+const runFiles = async (
+  { name, files, workers, flags = [] },
+  { node = process.execPath, env = {}, buffered = false },
+) => {
   console.log(`\n== ${name} (Node ${spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()})`)
   const start = performance.now()
   const report = path.join(folder, `${name.replaceAll(/[ /]/g, '-')}.json`)
-  const args = [...files, `--maxWorkers=${workers}`, '--reporter=default', '--reporter=./test/report.mjs']
+  const args = [...files, ...flags, `--maxWorkers=${workers}`, '--reporter=default', '--reporter=./test/report.mjs']
   const { status, output } = await spawnVitest(node, args, { ...env, KDR_TEST_REPORT: report }, buffered)
   if (buffered) console.log(`\n== ${name}, its output\n${output}`)
   const seconds = (performance.now() - start) / 1000
@@ -54,7 +57,8 @@ const runLongFiles = async ({ files, workers, cleanUp }, { env, buffered }) => {
   const work = async () => {
     for (const file of queue) {
       const { hasPassed, seconds } = await runFiles(
-        { name: file, files: [file], workers: 1 },
+        // After a failure the lab is broken, and every later test would wait for its timeout.
+        { name: file, files: [file], workers: 1, flags: ['--bail=1'] },
         { env, buffered: buffered || workers > 1 },
       )
       longResults.record(file, hasPassed, seconds)

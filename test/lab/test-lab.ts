@@ -101,13 +101,13 @@ interface TimedDiagnosis {
 }
 
 /**
- * A survey through port-forwards may time out on a busy machine. There it gets three attempts, as kdr itself advises.
+ * A survey through port-forwards or the Docker daemon may time out on a busy machine. There it gets three attempts.
  */
-const retryOnKubernetes = <T>(
+const retryInContainers = <T>(
   { platform }: TestLab,
   run: () => Promise<T>,
   isUnknown: (result: T) => boolean,
-): Promise<T> => (platform === 'kubernetes' ? retryUnknownSurvey(run, isUnknown) : run())
+): Promise<T> => (platform === 'process' ? run() : retryUnknownSurvey(run, isUnknown))
 
 export const retryUnknownSurvey = <T>(run: () => Promise<T>, isUnknown: (result: T) => boolean): Promise<T> =>
   poll(systemClock, run, { until: (result) => !isUnknown(result), every: 0, attempts: 3 })
@@ -116,7 +116,7 @@ export const retryUnknownSurvey = <T>(run: () => Promise<T>, isUnknown: (result:
 export const isUnknownRun = ({ code, out }: KdrResult): boolean => code === 7 && !out.includes('"step.intent"')
 
 export const runDiagnose = (lab: TestLab): Promise<TimedDiagnosis> =>
-  retryOnKubernetes(
+  retryInContainers(
     lab,
     async () => {
       const { out, seconds } = await lab.sandbox.kdr(['diagnose', ...lab.flags, '--output', 'json'])
@@ -127,7 +127,7 @@ export const runDiagnose = (lab: TestLab): Promise<TimedDiagnosis> =>
 
 /** Without grants. */
 export const runRecover = (lab: TestLab, scenario: string, ...flags: readonly string[]): Promise<KdrResult> =>
-  retryOnKubernetes(lab, () => lab.sandbox.kdr(['recover', scenario, ...lab.flags, ...flags]), isUnknownRun)
+  retryInContainers(lab, () => lab.sandbox.kdr(['recover', scenario, ...lab.flags, ...flags]), isUnknownRun)
 
 export const waitForFullIsr = ({ clients }: Pick<TestLab, 'clients'>): Promise<true> =>
   waitUntil('every partition has its full ISR', async () => areAllInSync(await clients.rows()), 120_000)

@@ -1,5 +1,5 @@
 // Logins outlast their tokens, tickets and sessions on a real broker, and a mistake in one names its setting.
-import { existsSync } from 'node:fs'
+import { cpSync, existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
@@ -58,10 +58,12 @@ const asConfig = (name: string, listener: string, sasl: object) => {
   return ['--config', node.keys.write(`${name}.yaml`, JSON.stringify({ clusters })), '--cluster', 'prod']
 }
 
-/** Returns how many seconds it took. Each has a state folder, and so a lock, of its own. */
+/** Returns how many seconds it took. Each has a state folder and a store, and so a lock, of its own. */
 const restoreSlowly = async (name: string, flags: readonly string[], rate: string, env = {}): Promise<number> => {
+  const copy = node.keys.file(`store-${name}`)
+  cpSync(node.keys.file('store'), copy, { recursive: true })
   const began = performance.now()
-  const restore = ['backup', 'restore', 'latest', 'all', ...store, '--topic-prefix', `${name}.`, '--rate', rate]
+  const restore = ['backup', 'restore', 'latest', 'all', '--store', copy, '--topic-prefix', `${name}.`, '--rate', rate]
   const ran = await node.sandbox.kdr([...restore, ...flags, ...RESTORE_GRANTS, '--timeout', '60s'], {
     env: { ...env, XDG_STATE_HOME: node.keys.file(`state-${name}`) },
   })

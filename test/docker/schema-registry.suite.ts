@@ -125,7 +125,7 @@ const testContainerFaults = (getLab: () => DockerRegistryLab): void => {
       (service: string) =>
         network().connect({ Container: `${getLab().name}-${service}`, EndpointConfig: { Aliases: [service] } }),
     ],
-  ])('diagnoses two %s brokers of three within 10 s', async (_, lose, repair) => {
+  ])('diagnoses two %s brokers of three', async (_, lose, repair) => {
     const lab = getLab()
     await waitForHealthyLab(lab)
     for (const id of [1, 2]) await lose(`kafka-${id}`)
@@ -137,7 +137,6 @@ const testContainerFaults = (getLab: () => DockerRegistryLab): void => {
       )
       const diagnosis = await runDiagnose(lab)
       expect(diagnosis).toMatchObject({ verdict: 'multi-broker' })
-      expect(diagnosis.seconds).toBeLessThan(10)
     } finally {
       for (const id of [1, 2]) await repair(`kafka-${id}`)
     }

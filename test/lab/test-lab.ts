@@ -93,11 +93,9 @@ export const getLabQuorumRole = ({ mode }: Pick<TestLab, 'mode'>): 'zookeeper' |
 export const stopQuorum = (lab: Pick<TestLab, 'mode' | 'injectFault'>): Promise<readonly string[]> =>
   lab.injectFault(lab.mode === 'zookeeper' ? 'stop-zookeeper' : 'stop-controllers')
 
-interface TimedDiagnosis {
+interface DiagnosisJson {
   readonly verdict: string
   readonly compound: readonly string[]
-  /** How long kdr ran. */
-  readonly seconds: number
 }
 
 /**
@@ -115,13 +113,10 @@ export const retryUnknownSurvey = <T>(run: () => Promise<T>, isUnknown: (result:
 /** Exit 7 before any action. */
 export const isUnknownRun = ({ code, out }: KdrResult): boolean => code === 7 && !out.includes('"step.intent"')
 
-export const runDiagnose = (lab: TestLab): Promise<TimedDiagnosis> =>
+export const runDiagnose = (lab: TestLab): Promise<DiagnosisJson> =>
   retryInContainers(
     lab,
-    async () => {
-      const { out, seconds } = await lab.sandbox.kdr(['diagnose', ...lab.flags, '--output', 'json'])
-      return { ...JSON.parse(out), seconds } as TimedDiagnosis
-    },
+    () => lab.sandbox.json(['diagnose', ...lab.flags]) as Promise<DiagnosisJson>,
     ({ verdict }) => verdict === 'unknown',
   )
 

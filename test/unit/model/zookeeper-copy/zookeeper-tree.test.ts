@@ -1,4 +1,4 @@
-// Reads the files of a ZooKeeper server. test/real/quorum.suite.ts reads those of a real one.
+// Reads the files of a ZooKeeper server. test/lab/quorum.suite.ts reads those of a real one.
 import { deflateSync, gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
 import { adler32, replayZooKeeperFiles } from '../../../../src/model/formats/zookeeper-data.ts'

@@ -31,6 +31,13 @@ export const observeNode = (now: Survey, name: string) => {
   return node?.state.known === true && node.uid.known ? { node, state: node.state.value, uid: node.uid.value } : null
 }
 
+/** Those that may run, or that the platform may start again. A pod counts until it is gone. */
+export const listNodesToStop = (now: Survey, names: readonly string[]): readonly string[] =>
+  names.filter((name) => {
+    const observed = observeNode(now, name)
+    return observed?.state !== 'stopped' || observed.node.revives === 'always'
+  })
+
 export const unknownNodeState = (name: string) => ({ unknown: `kdr cannot tell whether ${name} runs` })
 
 /** The platform is about to start the node itself. A start by kdr could only disturb that. */

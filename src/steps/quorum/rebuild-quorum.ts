@@ -35,6 +35,7 @@ import {
   getNodeStatefulSet,
   holdNodeDown,
   isAutoRestarting,
+  listNodesToStop,
   observeNode,
   planOperatedStart,
   withNodeStopped,
@@ -108,13 +109,6 @@ const findScaledSets = (now: Survey, names: readonly string[]) => {
 const listNotStopped = (now: Survey, names: readonly string[]): readonly string[] =>
   names.filter((name) => observeNode(now, name)?.state !== 'stopped')
 
-/** Also pods that exit at every start: the kubelet starts them again for as long as they exist. */
-const listToStop = (now: Survey, names: readonly string[]): readonly string[] =>
-  names.filter((name) => {
-    const observed = observeNode(now, name)
-    return observed?.state !== 'stopped' || observed.node.revives === 'always'
-  })
-
 /** A node that the platform restarts again and again may have another incarnation by the time kdr stops it. */
 const MAX_STOP_ROUNDS = 3
 
@@ -135,7 +129,7 @@ const stopNodes = async (world: WriteWorld, { members }: StopTarget, signal: Abo
         .stop({ name, uid: observeNode(now, name)?.uid ?? null }, SHORT_GRACE_STOP_OPTIONS, signal)
         .catch(onCode(undefined, 'member-changed'))
     }
-    await Promise.all(listToStop(now, names).map(stop))
+    await Promise.all(listNodesToStop(now, names).map(stop))
   }
 }
 
@@ -160,7 +154,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
       const planned = compared.value().members
       const sets = listNames(findScaledSets(now, planned))
       const alongside = listKraftNodes(now).filter((node) => sets.includes(getNodeStatefulSet(node)?.name ?? ''))
-      const members = unique([...listToStop(now, planned), ...listNames(alongside)]).sort()
+      const members = unique([...listNodesToStop(now, planned), ...listNames(alongside)]).sort()
       if (members.length === 0) return { nothing: 'no controller runs' }
       return { target: { members, sets, brokers: listBrokersOnNodes(now, members), backup: findBackupCommand(now) } }
     },
@@ -181,7 +175,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
     expect: projectStopped,
     done: (now, { members }) => {
       if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
-      const left = [...listNames(findScaledSets(now, members)), ...listToStop(now, members)]
+      const left = [...listNames(findScaledSets(now, members)), ...listNodesToStop(now, members)]
       return left.length === 0
         ? { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
         : { state: 'not-started', detail: `${joinTruncated(left)} still runs` }
@@ -394,7 +388,10 @@ export const rebuildKraftQuorum = (inputs: QuorumStepInputs) => {
   const parts = [
     compared.step,
     suggestBackup(),
-    pauseOperatorToHold((now) => (isQuorumBack(now) ? [] : listToStop(now, compared.value().members)), inputs.disks),
+    pauseOperatorToHold(
+      (now) => (isQuorumBack(now) ? [] : listNodesToStop(now, compared.value().members)),
+      inputs.disks,
+    ),
     stopForRebuild(compared),
     mountMetadataCopies(reader),
     install,

@@ -13,7 +13,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
-import { isAutoRestarting, observeNode, unknownNodeState } from '../nodes.ts'
+import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState } from '../nodes.ts'
 import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
   type ClusterStopPlan,
@@ -139,7 +139,7 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
         .map(({ name }) => name)
       if (notScaled.length > 0)
         return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
-      const left = members.filter((name) => observeNode(now, name)?.state !== 'stopped')
+      const left = listNodesToStop(now, members)
       if (left.length === 0) return { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
       const measure = { done: members.length - left.length, total: members.length, unit: 'members' }
       return { state: 'under-way', detail: `${joinTruncated(left)} still runs`, measure }

@@ -1,0 +1,15 @@
+// The scale-down before a ZooKeeper snapshot is restored.
+import { expect, it } from 'vitest'
+import { scaleDownStatefulSets } from '../../../../src/steps/quorum/scale-down.ts'
+import { planClusterStop } from '../../../../src/steps/quorum/stop-cluster.ts'
+import { asKnown, changeNode, makeHealthySurvey, withKilledBroker } from '../../../helpers/survey.ts'
+
+it.each([
+  ['Terminating', 'under-way', 'always'],
+  ['ScaledDown', 'done', 'never'],
+] as const)('with an ended broker whose pod is %s, it is %s', (reason, state, revives) => {
+  const waiting = asKnown({ reason, message: '' })
+  const now = changeNode(withKilledBroker(makeHealthySurvey(), 3), 'kafka3', { waiting, revives })
+  const step = scaleDownStatefulSets(planClusterStop())
+  expect(step.done(now, { sets: [], members: ['kafka3'], running: [] }).state).toBe(state)
+})

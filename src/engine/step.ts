@@ -119,8 +119,14 @@ interface StepDefinition<T> {
   readonly done: (now: Survey, target: T) => StepProgress
   /** Pure: the target for the next survey of the wait, for a claim that must hold in all of them. */
   readonly track?: (now: Survey, target: T) => T
-  /** `scalesWithCluster`: the deadline is for a small cluster, see `computeStepTimeout`. */
-  readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly scalesWithCluster?: true }
+  readonly budget: {
+    readonly expected: Millis
+    readonly deadline: Millis
+    /** The deadline is for a small cluster, see `computeStepTimeout`. */
+    readonly scalesWithCluster?: true
+    /** Replaces the deadline in the wait for `done`, if the action may take days but its result must show soon. */
+    readonly settleTimeout?: Millis
+  }
   /** A step that reads has found nothing that the operator must know: only `-v` shows its result. */
   readonly isRoutine?: (target: T) => boolean
   /** How long this target may take, if its own settings allow more than the budget's deadline. */

@@ -194,7 +194,8 @@ export const settleStep = async (
 ): Promise<void> => {
   const { journal, deps, world } = context
   const { clock } = deps.ports
-  const deadline = Math.max(computeStepTimeout(context, step), step.minTimeout?.(target) ?? 0)
+  const timeout = step.budget.settleTimeout ?? computeStepTimeout(context, step)
+  const deadline = Math.max(timeout, step.minTimeout?.(target) ?? 0)
   let tracked = target
   const result = await waitUntilDone({
     clock,

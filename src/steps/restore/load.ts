@@ -6,7 +6,7 @@ import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoin
 import { loadPartitions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import type { PartitionToLoad } from '../../backup/restore/sender.ts'
+import { LOAD_STALL_TIMEOUT_MS, type PartitionToLoad } from '../../backup/restore/sender.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -131,7 +131,7 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     recheckOnResume: 'even-if-closed',
     aspects: ['contents'],
     guards: [noForeignRecordsGuard(restore)],
-    budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS },
+    budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: LOAD_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(restore, (now) => {
       const left = listPartitionsBeforeBaseOffset(restore, now)
       if (left.length === 0) return { nothing: 'every partition is already at its offset' }
@@ -194,7 +194,7 @@ export const loadRecords = (restore: RestoreContext): Step =>
     effect: 'change',
     aspects: ['contents'],
     guards: [noForeignRecordsGuard(restore)],
-    budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS },
+    budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: LOAD_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(restore, (now) => {
       const { partitions } = restore.plan.value()
       const left = partitions.filter((plan) => countUnloadedRecords(now, plan) > 0n)

@@ -1,0 +1,25 @@
+// Brokers that die during a restore. The restore has the cluster's lock, so it must end before they can be recovered.
+import { expect, it } from 'vitest'
+import { executeRun } from '../../src/engine/runner.ts'
+import { minutes } from '../../src/units.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, openSourceCluster, signal } from './restore-setup.ts'
+
+it('gives up within minutes if the brokers die right after the last record', async () => {
+  const store = createMemoryStore()
+  const name = await backUpSimulation(await openSourceCluster(), store)
+  const target = openSimulation({ topics: [] })
+  const { deps, events } = composeRestore(target, store, { name })
+  const running = [1, 2, 3]
+  const observe: typeof deps.observe = async (...args) => {
+    if (events.some((event) => event.type === 'step.acted' && event.step === 'load-data'))
+      for (const broker of running.splice(0)) await target.faults.inject('kill-broker', { broker }, signal)
+    return deps.observe(...args)
+  }
+  expect(await executeRun({ ...deps, observe })).toMatchObject({
+    outcome: 'unknown',
+    why: expect.stringContaining('not done within 5 min'),
+  })
+  expect(target.clock.monotonic()).toBeLessThan(minutes(10))
+})

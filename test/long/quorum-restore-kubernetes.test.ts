@@ -12,7 +12,7 @@ import {
 } from '../kubernetes/harness.ts'
 import { expectNoRecordLost } from '../lab/test-lab.ts'
 import type { KdrResult } from '../real/harness.ts'
-import { expectExit, expectFullPreview, expectRecovered, grantRecovery } from '../real/kdr-run.ts'
+import { expectExit, expectFullPreview, expectRecovered, grantRecovery, parseEvents } from '../real/kdr-run.ts'
 import { waitUntil } from '../real/waiting.ts'
 
 const KILL_PRELOAD = path.join(import.meta.dirname, '..', 'real', 'kill-at.mjs')
@@ -61,10 +61,16 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
   }
 
   /** Returns the actions and the evidence files of the run, in their order. */
-  const expectRestored = (result: KdrResult): readonly string[] =>
-    expectRecovered(result)
+  const expectRestored = (result: KdrResult): readonly string[] => {
+    const events = result.code === 9 ? parseEvents(result) : expectRecovered(result)
+    // The ledger writes while the brokers stop, and pods start by ordinal, so Kafka may cut records that only a leader
+    // had. kdr cannot know their acks. The last test shows that none was acknowledged.
+    if (result.code === 9)
+      expect(events.at(-1)?.['why']).toMatch(/^kdr cannot tell whether records were lost: __kdr_ledger_\S+ lost its last/)
+    return events
       .filter(({ type }) => type === 'step.intent' || type === 'evidence.kept')
       .map(({ key, file }) => String(key ?? file))
+  }
 
   const STARTS = [
     ...[0, 1, 2].map((ordinal) => `start-member[zookeeper-${ordinal}]`),

@@ -66,7 +66,9 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
     // The ledger writes while the brokers stop, and pods start by ordinal, so Kafka may cut records that only a leader
     // had. kdr cannot know their acks. The last test shows that none was acknowledged.
     if (result.code === 9)
-      expect(events.at(-1)?.['why']).toMatch(/^kdr cannot tell whether records were lost: __kdr_ledger_\S+ lost its last/)
+      expect(events.at(-1)?.['why']).toMatch(
+        /^kdr cannot tell whether records were lost: __kdr_ledger_\S+ lost its last/,
+      )
     return events
       .filter(({ type }) => type === 'step.intent' || type === 'evidence.kept')
       .map(({ key, file }) => String(key ?? file))

@@ -261,6 +261,8 @@ export interface ClusterNode {
    * they do not.
    */
   readonly addressTaken?: Millis
+  /** Each start gives it any free address, perhaps the last one of another node. */
+  readonly maySwapAddress?: true
   readonly volumes: readonly NodeVolume[]
   /** The settings in its file or environment that judgement needs; omitted if none could be read. */
   readonly configured?: Known<NodeSettings>

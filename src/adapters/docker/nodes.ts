@@ -275,6 +275,7 @@ const readContainerNode = async (
     configured: getConfiguredSettings(container),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
     ...(staleDns === 0 ? {} : { addressTaken: staleDns }),
+    ...(hasFixedAddress(container) ? {} : { maySwapAddress: true }),
     owner: known(findSwarmOwner(container), 'container labels'),
   }
 }

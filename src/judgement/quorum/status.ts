@@ -16,7 +16,7 @@ import {
   MAX_VOTER_SILENCE_MS,
   type ZooKeeperView,
 } from '../../model/quorum.ts'
-import type { Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import {
   type CheckOutcome,
   failCheck,
@@ -28,6 +28,7 @@ import {
   unknownCheck,
 } from '../findings.ts'
 import { findUnreadWorkload, getZooKeeperView } from '../survey-views.ts'
+import { getStartPriority } from './address-swap.ts'
 import {
   explainForgetfulQuorum,
   type ForeignEnsemble,
@@ -251,13 +252,16 @@ const DISK_START_ORDER: readonly QuorumDiskState[] = ['intact', 'unknown', 'blan
 const compareZxids = (a: QuorumNode, b: QuorumNode): number => Number((b.zxid ?? -1n) - (a.zxid ?? -1n))
 
 /** First the nodes that have data, then those that may have some, then the empty ones. */
-const sortForStart = (nodes: readonly QuorumNode[]): readonly QuorumNode[] =>
+const sortForStart = (now: Survey, nodes: readonly QuorumNode[]): readonly QuorumNode[] =>
   [...nodes].sort(
     (a, b) =>
       DISK_START_ORDER.indexOf(a.disk) - DISK_START_ORDER.indexOf(b.disk) ||
       Number(a.lacksMachine === true) - Number(b.lacksMachine === true) ||
       Number(b.state === 'running') - Number(a.state === 'running') ||
-      compareZxids(a, b),
+      compareZxids(a, b) ||
+      (a.disk === 'intact'
+        ? getStartPriority(findNodeByName(now, b.name)) - getStartPriority(findNodeByName(now, a.name))
+        : 0),
   )
 
 /** The latest known transaction on the disks that have data. */
@@ -381,7 +385,10 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
       unknown: `kdr cannot tell whether ${joinTruncatedNames(unreadable)} runs`,
       hint: adviseDoctor(),
     }
-  const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
+  const broken = sortForStart(
+    now,
+    quorum.members.filter(({ serves }) => serves !== true),
+  )
   if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
   const stalled = getZooKeeperView(now)?.stalled
   if (broken.length === 0 && stalled !== undefined)

@@ -13,6 +13,7 @@ import {
   quorumStartGuards,
   quorumStopGuards,
 } from '../../judgement/guards/start-stop.ts'
+import { adviseOnAddressSwap, needsHeadStart } from '../../judgement/quorum/address-swap.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { findQuorumRepair } from '../../judgement/quorum/repairs.ts'
 import {
@@ -110,6 +111,8 @@ const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNo
   )
   if (observed?.state !== 'running' || left.length === 0 || !quorum.known || quorum.value.held === true)
     return checkNodeInQuorum(now, member)
+  if (findQuorumNode(now, member)?.serves === null && needsHeadStart(now, observed.node))
+    return { state: 'under-way', detail: `${member} runs and does not answer yet` }
   const next = joinTruncated(left.map(({ name }) => name))
   return { state: 'done', detail: `${member} runs; kdr starts ${next} next, then waits for all of them` }
 }
@@ -145,7 +148,11 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   if (own === undefined && observed.state === 'running')
     return { state: 'done', detail: `${name} serves without a vote` }
   if (own?.serves === true) return { state: 'under-way', detail: `${name} takes part but is not in sync yet` }
-  return { state: 'under-way', detail: `${name} is ${observed.state} and does not serve yet` }
+  const advice = held === true && own?.serves === false && adviseOnAddressSwap(now, observed.node)
+  return {
+    state: 'under-way',
+    detail: compact([`${name} is ${observed.state} and does not serve yet`, advice]).join('. '),
+  }
 }
 
 /**

@@ -9,6 +9,7 @@ import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { Effect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
+import { known, unknown } from '../../src/model/known.ts'
 import { listManifestRecords, replaySchemaRecords } from '../../src/model/schemas/records.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
@@ -16,6 +17,7 @@ import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { exportSchemas } from '../../src/survey/export-schemas.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
+import { projectRegistry } from '../../src/survey/projection.ts'
 import { registryRunbook } from '../helpers/runbooks.ts'
 import { formatSchemaVersions, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
@@ -359,6 +361,25 @@ describe('what a registry recovery refuses', () => {
     const result = await executeRun(deps(simulation))
     expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('host.name') })
     expect(kdr(simulation, 'start', 'stop')).toEqual([])
+  })
+
+  it('the same URL advertised twice, while a rebalance hides it', async () => {
+    const own = deps(openSimulation({ registries: 2, sameUrl: true }))
+    let hiddenUntil: number | null = null
+    const observe: typeof own.observe = async (...args) => {
+      const now = await own.observe(...args)
+      hiddenUntil ??= now.takenAt + 10_000
+      if (now.takenAt > hiddenUntil) return now
+      return projectRegistry(now, (view) => ({
+        ...view,
+        identities: unknown('rebalancing', 'DescribeGroups'),
+        leader: known(null, 'DescribeGroups'),
+      }))
+    }
+    expect(await executeRun({ ...own, observe })).toMatchObject({
+      exit: 'refused',
+      hint: expect.stringContaining('host.name'),
+    })
   })
 
   it('another manifest than the one the run began with', async () => {

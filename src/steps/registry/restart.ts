@@ -71,6 +71,14 @@ export const checkRegistryDependencies = (): Step =>
     summary: () => REGISTRY_DEPENDENCIES,
   })
 
+const DUPLICATE_URL_FIX =
+  'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners ' +
+  '(SCHEMA_REGISTRY_LISTENERS), then restart them'
+
+/** Instances with the same URL rejoin their group again and again, and a rebalance hides their URLs. */
+const hidesUrls = (view: RegistryView | null): boolean =>
+  view !== null && !view.identities.known && view.instances.some(({ reads }) => isKnownTrue(reads))
+
 export const checkAdvertisedUrls = (): Step =>
   inspect<{ readonly urls: readonly string[] }>({
     id: 'check-urls',
@@ -80,7 +88,11 @@ export const checkAdvertisedUrls = (): Step =>
     // After a change to one of them the group rebalances for some seconds.
     budget: { expected: seconds(5), deadline: minutes(2) },
     resolve: async (world) => {
-      const now = await world.survey()
+      const now = await poll(world.clock, () => world.survey(), {
+        until: (survey) => !hidesUrls(getRegistryView(survey)),
+        every: seconds(1),
+        timeout: seconds(30),
+      })
       const view = getRegistryView(now)
       if (view === null) return { unknown: 'the registry could not be read' }
       const [duplicate] = listDuplicateUrls(now)
@@ -90,9 +102,7 @@ export const checkAdvertisedUrls = (): Step =>
         blocked:
           `more than one instance advertises ${duplicate}: ` +
           'these instances cannot elect a leader, and a restart does not help',
-        hint:
-          'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners ' +
-          '(SCHEMA_REGISTRY_LISTENERS), then restart them',
+        hint: DUPLICATE_URL_FIX,
       }
     },
     preview: ({ urls }) => `advertised URLs: ${urls.join(', ') || 'none, because no instance is in the group'}`,
@@ -107,7 +117,11 @@ export const checkAdvertisedUrls = (): Step =>
       const detail = view.identities.value.map(({ url }) => url).join(', ') || 'no instance is in the group'
       return duplicate === undefined
         ? { state: 'done', detail }
-        : { state: 'under-way', detail, fatalReason: `more than one instance advertises ${duplicate}` }
+        : {
+            state: 'under-way',
+            detail,
+            fatalReason: `more than one instance advertises ${duplicate}: ${DUPLICATE_URL_FIX}`,
+          }
     },
   })
 

@@ -91,5 +91,6 @@ it('does not take missing permissions on Apache Kafka for a service', { timeout:
   const doctor = await sandbox.kdr(['doctor', ...login])
   expect(doctor.code).not.toBe(0)
   expect(flattenOutput(doctor)).toContain('DESCRIBE')
+  expect(flattenOutput(doctor)).not.toContain('which node is missing')
   expect(flattenOutput(doctor).match(/skipped \w+/g)).toEqual(['skipped Platform'])
 })

@@ -20,7 +20,7 @@ import {
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { kdr } from '../../../model/kdr-command.ts'
-import { isKnownTrue, type Known, valueOr } from '../../../model/known.ts'
+import { isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../../model/known.ts'
 import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
@@ -183,7 +183,13 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   const view = coordination.value
   const check = defineDoctorCheck('quorum', view.kind === 'zookeeper' ? 'ZooKeeper' : 'Controller quorum', 'required')
   const fix = `${kdr('diagnose')} says which node is missing`
-  if (!view.quorum.known) return check.unknown(view.quorum.why, fix)
+  if (!view.quorum.known)
+    return check.unknown(
+      view.quorum.why,
+      view.kind === 'kraft' && isUnknownBecause(view.quorum, 'refused')
+        ? 'grant this login DESCRIBE on the cluster'
+        : fix,
+    )
   if (!view.quorum.value) return check.fail('lost its quorum', fix)
   const [other, unproven] = [findClusterMismatch(survey, null), findUnfollowedQuorum(survey)]
   if (other !== null) return check.fail(other, `restart no broker: ${kdr('diagnose')} says what to do`)

@@ -26,7 +26,7 @@ export const openLongResults = (root, files) => {
   }
   return {
     /**
-     * The tiers with their files, the longest wait first. A tier comes once, because its lab is slow to start.
+     * The tiers that have files to run, each with the longest wait first.
      * `skipPassed` leaves out the files that have passed at this very commit.
      */
     order: (tiers, { skipPassed }) => {
@@ -37,10 +37,12 @@ export const openLongResults = (root, files) => {
         .flatMap((tier) => tier.files.map((file) => ({ tier, file, row: rows.get(file) })))
         .filter((entry) => !(skipPassed && hasPassed(entry)))
         .sort((a, b) => ranAt(a) - ranAt(b))
-      return [...new Set(queue.map(({ tier }) => tier))].map((tier) => ({
-        ...tier,
-        files: queue.filter((entry) => entry.tier === tier).map(({ file }) => file),
-      }))
+      return tiers
+        .filter((tier) => queue.some((entry) => entry.tier === tier))
+        .map((tier) => ({
+          ...tier,
+          files: queue.filter((entry) => entry.tier === tier).map(({ file }) => file),
+        }))
     },
     record: (file, hasPassed, seconds, at = new Date()) => {
       const result = hasPassed ? 'passed' : 'failed'

@@ -1,4 +1,4 @@
-// Other versions of Node, from the npm package `node`: for the contract suites and the benchmarks.
+// Other versions of Node, from the npm package `node`: for tests and the benchmarks.
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import path from 'node:path'

@@ -29,15 +29,21 @@ const SLOW_FILES = take(
   'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
   'unit/model/memory-heap-growth',
+  'unit/cli/(help|replaced|run/team-runs|commands/backup/verify/in-cluster)',
+  'released/(commands|opens-*)',
   // They write or damage many archives.
+  'unit/backup/(protect/chains|protect/year|read/unlisted-archives)',
   'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|write/write-archive|format/encryption)',
   // They search through random histories or damaged input.
   'unit/backup/(merge/random-histories|merge/merge-archives|create/cut|damaged-parsers)',
   'unit/(adapters/damaged-answers|config/parse-damaged)',
+  'unit/(model/batches/batch-damaged|model/batches/rewrite|survey/mirror/positions|backup/shards/plan-shards-racks)',
   // They wait for real timeouts and worker threads.
   'unit/adapters/(kafka/connection/link-sessions|kafka/connection/tokens|http/client|kubernetes/disks/claims)',
   'unit/backup/(verify/worker-results|shards/worker)',
   // They play hundreds of runs.
+  'unit/(scenarios/diagnose|report/report|report/report-result)',
+  'simulated/(failover|failover-setups|failover-guards|quorum-rebuild|advice|protect|schema-ids|restore-shards)',
   'simulated/(multi-broker|failover-edges|failover-seeds|recover-topic|restore-operators|folders|ordinals)',
   'simulated/(endings|diagnose-screen|running-brokers|impolite-majorities|power-cut)',
   'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions|restore-backup|complete-loss*)',
@@ -50,12 +56,18 @@ const QUICK = [
   { name: 'drill', minutes: 1, workers: 1, ...NEEDS_KAFKA, files: take('real/drill') },
 ]
 
-const CI = [
-  { name: 'slow', minutes: 8, workers: 2, files: SLOW_FILES },
-  {
-    name: 'real',
+/**
+ * The Node of kdr's image, on which kdr takes half the processor time of Node 20. A tier without `nodeVersion` runs on the
+ * Node that started the tests.
+ */
+const FAST_NODE = '24'
+
+const CI = {
+  slow: { minutes: 9, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
+  real: {
     minutes: 14,
     workers: 2,
+    nodeVersion: FAST_NODE,
     ...NEEDS_KAFKA,
     files: take(
       'real/failover-drill',
@@ -64,61 +76,52 @@ const CI = [
       'real/(manual|installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|recover-data|managed-service|client-properties)',
     ),
   },
-  // Beside the Kubernetes lane, these two would starve it and time out themselves.
-  { name: 'hosts', minutes: 6, workers: 1, ...HOSTS, files: take('hosts/*') },
-  { name: 'runbook', minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
-]
+  hosts: { minutes: 5, workers: 1, ...HOSTS, files: take('hosts/*') },
+  runbook: { minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
+  pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
+  docker: { minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
+  contract: { minutes: 3, workers: 1, ...NEEDS_KAFKA, files: take('contract/real-(directory|registry|s3|system)') },
+  kubernetes: {
+    minutes: 10,
+    workers: 1,
+    ...KUBERNETES,
+    files: take('kubernetes/(recovery|image|manifests|permissions|readiness|strimzi)'),
+  },
+}
 
-/** Two lanes beside each other: a real recovery on Docker and Kubernetes, and every image and manifest. */
-const CI_LANES = [
-  [
-    { name: 'pages', minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
-    { name: 'docker', minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
-    {
-      name: 'contract',
-      minutes: 2,
-      workers: 1,
-      ...NEEDS_KAFKA,
-      files: take('contract/real-directory', 'contract/real-registry', 'contract/real-s3', 'contract/real-system'),
-    },
-  ],
-  [
-    {
-      name: 'kubernetes',
-      minutes: 12,
-      workers: 1,
-      ...KUBERNETES,
-      files: take(
-        'kubernetes/recovery',
-        'kubernetes/image',
-        'kubernetes/manifests',
-        'kubernetes/permissions',
-        'kubernetes/readiness',
-        'kubernetes/strimzi',
-      ),
-    },
-  ],
+const toLane = (...names) => names.map((name) => ({ name, ...CI[name] }))
+
+/** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
+const CI_STAGES = [
+  [toLane('slow'), toLane('hosts')],
+  [toLane('real')],
+  [toLane('runbook'), toLane('pages')],
+  [toLane('kubernetes'), toLane('docker', 'contract')],
 ]
 
 const LONG = [
-  { name: 'long-docker', minutes: 120, workers: 1, ...DOCKER, files: take('*docker*') },
-  { name: 'long-kubernetes', minutes: 200, workers: 1, ...KUBERNETES, files: take('*kubernetes*') },
-  { name: 'long-hosts', minutes: 5, workers: 1, ...HOSTS, files: take('long/*-hosts') },
-  { name: 'long-process', minutes: 160, workers: 2, ...NEEDS_KAFKA, files: take('*') },
-]
+  { name: 'long-docker', minutes: 110, ...DOCKER, files: take('*docker*') },
+  { name: 'long-kubernetes', minutes: 240, ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-hosts', minutes: 5, ...HOSTS, files: take('long/*-hosts') },
+  { name: 'long-process', minutes: 420, ...NEEDS_KAFKA, files: take('*') },
+].map((tier) => ({ ...tier, nodeVersion: FAST_NODE }))
 
-/** Tests in containers often wait for a kubelet or a timeout, so the tests of processes run beside them. */
+/** Each lane runs the files of its lab, then those of processes that no other lane has begun. */
 const toLongLanes = (tiers) =>
-  [tiers.filter(({ lab }) => lab), tiers.filter(({ lab }) => !lab)].filter((lane) => lane.length > 0)
+  ['long-kubernetes', 'long-docker', 'long-hosts']
+    .map((own) => tiers.filter(({ name, lab }) => name === own || lab === undefined))
+    .filter((lane) => lane.length > 0)
 
-const TIERS = [...QUICK, ...CI, ...CI_LANES.flat(), ...LONG]
+const NODE_VERSIONS = ['20', '22', '24']
+
+const TIERS = [...QUICK, ...CI_STAGES.flat(2), ...LONG]
 
 /**
  * The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node
  * versions.
  */
 const planLongTests = (subjects) => {
-  if (subjects.length === 0) return { tiers: [], lanes: toLongLanes(LONG), nodeVersions: ['22', '24'] }
+  if (subjects.length === 0) return { stages: [toLongLanes(LONG)], nodeVersions: NODE_VERSIONS }
   const unknown = subjects.filter(
     (subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))),
   )
@@ -131,16 +134,15 @@ const planLongTests = (subjects) => {
     return { ...tier, files, minutes: Math.ceil((tier.minutes * files.length) / tier.files.length) }
   })
   return {
-    tiers: [],
-    lanes: toLongLanes(tiers.filter(({ files }) => files.length > 0)),
-    nodeVersions: subjects.includes('node') ? ['22', '24'] : [],
+    stages: [toLongLanes(tiers.filter(({ files }) => files.length > 0))],
+    nodeVersions: subjects.includes('node') ? NODE_VERSIONS : [],
   }
 }
 
 const RUNS = {
-  quick: { tiers: QUICK, lanes: [] },
-  rest: { tiers: CI, lanes: CI_LANES },
-  all: { tiers: [...QUICK, ...CI], lanes: CI_LANES },
+  quick: { stages: [[QUICK]] },
+  rest: { stages: CI_STAGES },
+  all: { stages: [[QUICK], ...CI_STAGES] },
 }
 
 /**
@@ -156,24 +158,31 @@ export const planTests = (args) => {
     throw new Error(
       `there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), 'long', ...TIERS.map(({ name }) => name)].join(', ')}`,
     )
-  return { tiers: TIERS.filter(({ name }) => args.includes(name)), lanes: [] }
+  return { stages: [[TIERS.filter(({ name }) => args.includes(name))]] }
 }
 
 /** Says before anything runs what will, what will not and why, and about how long it takes. */
-export const announcePlan = async ({ tiers, lanes }, { startsLabs }) => {
-  const chosen = [...tiers, ...lanes.flat()]
+export const announcePlan = async ({ stages }, { startsLabs }) => {
+  const chosen = [...new Set(stages.flat(2))]
   const obstacles = await Promise.all(
     chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))),
   )
   const runnable = chosen.filter((_, at) => obstacles[at] === null)
   const sumMinutes = (list) =>
     list.filter((tier) => runnable.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
-  console.log(
-    `runs: ${runnable.map(({ name }) => name).join(', ')}; about ${sumMinutes(tiers) + Math.max(0, ...lanes.map(sumMinutes))} min on two cores`,
-  )
+  // A tier that is in every lane fills them evenly.
+  const estimateStage = (lanes) => {
+    const isOwn = (tier) => !lanes.every((lane) => lane.includes(tier))
+    const evenShare = Math.ceil(sumMinutes([...new Set(lanes.flat())]) / Math.max(1, lanes.length))
+    return Math.max(evenShare, ...lanes.map((lane) => sumMinutes(lane.filter(isOwn))))
+  }
+  const total = stages.reduce((sum, lanes) => sum + estimateStage(lanes), 0)
+  console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${total} min on two cores`)
   for (const [at, { name }] of chosen.entries())
     if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
-  const leftOut = [...CI, ...CI_LANES.flat()].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
+  const leftOut = CI_STAGES.flat(2)
+    .filter((tier) => !chosen.includes(tier))
+    .map(({ name }) => name)
   if (leftOut.length > 0 && chosen.includes(QUICK[0]))
     console.log(`left out: ${leftOut.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
 }

@@ -1,7 +1,7 @@
 // Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, it starts and stops the labs
 // itself, and a tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
@@ -45,27 +45,27 @@ const runFiles = async (
   return { hasPassed: addTierReport(name, report, status, seconds), seconds }
 }
 
-const longTiers = planTests(['long']).lanes.flat()
+const longTiers = [...new Set(planTests(['long']).stages.flat(2))]
 const longResults = openLongResults(
   root,
   longTiers.flatMap(({ files }) => files),
 )
 
+const startedFiles = new Set()
+
 /** One process for each file, so that its result is kept when the run is stopped. */
-const runLongFiles = async ({ files, workers, cleanUp }, { env, buffered }) => {
-  const queue = files.values()
-  const work = async () => {
-    for (const file of queue) {
-      const { hasPassed, seconds } = await runFiles(
-        // After a failure the lab is broken, and every later test would wait for its timeout.
-        { name: file, files: [file], workers: 1, flags: ['--bail=1'] },
-        { env, buffered: buffered || workers > 1 },
-      )
-      longResults.record(file, hasPassed, seconds)
-      if (file !== files.at(-1)) await cleanUp?.()
-    }
+const runLongFiles = async ({ files, cleanUp }, options) => {
+  for (const file of files) {
+    if (startedFiles.has(file)) continue
+    startedFiles.add(file)
+    // After a failure the lab is broken, and every later test would wait for its timeout.
+    const { hasPassed, seconds } = await runFiles(
+      { name: file, files: [file], workers: 1, flags: ['--bail=1'] },
+      options,
+    )
+    longResults.record(file, hasPassed, seconds)
+    if (file !== files.at(-1)) await cleanUp?.()
   }
-  await Promise.all(Array.from({ length: workers }, work))
 }
 
 const reportNotRun = (name, why) => {
@@ -80,7 +80,9 @@ const runTier = async (tier, buffered = false) => {
   try {
     const obstacle = (await tier.findObstacle?.(env)) ?? null
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
-    await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { env, buffered })
+    // Where npm cannot install that Node, the tier is only slower. Its heading names the version.
+    const node = (tier.nodeVersion && otherNode(tier.nodeVersion)) ?? process.execPath
+    await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { node, env, buffered })
   } finally {
     await lab?.down()
   }
@@ -96,17 +98,34 @@ const runContractsOnNode = async (major) => {
   )
 }
 
+/**
+ * Linux shares the processors between sessions, and each broker of a lab is one. So beside three labs, all tests and
+ * their kdr together would get as much as one broker. Only root may change that.
+ */
+const raiseSessionPriority = () => {
+  const file = '/proc/self/autogroup'
+  if (process.getuid?.() !== 0 || !existsSync(file)) return
+  const nice = /nice (-?\d+)/.exec(readFileSync(file, 'utf8'))?.[1]
+  try {
+    writeFileSync(file, '-8')
+  } catch (error) {
+    return console.log(`the tests run with the usual priority: ${error.code}`)
+  }
+  process.on('exit', () => writeFileSync(file, nice ?? '0'))
+  process.on('SIGINT', () => process.exit(130))
+}
+
 const args = process.argv.slice(2)
 const plan = planTests(args)
 await announcePlan(plan, { startsLabs })
-for (const tier of plan.tiers) await runTier(tier)
-const lanes =
-  args[0] === 'long' ? plan.lanes.map((lane) => longResults.order(lane, { skipPassed: args.length === 1 })) : plan.lanes
-await Promise.all(
-  lanes.map(async (lane) => {
-    for (const tier of lane) await runTier(tier, lanes.length > 1)
-  }),
-)
+if (args[0] === 'long') raiseSessionPriority()
+const orderLane = (lane) => (args[0] === 'long' ? longResults.order(lane, { skipPassed: args.length === 1 }) : lane)
+for (const lanes of plan.stages)
+  await Promise.all(
+    lanes.map(orderLane).map(async (lane) => {
+      for (const tier of lane) await runTier(tier, lanes.length > 1)
+    }),
+  )
 for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
 rmSync(folder, { recursive: true, force: true })
 process.exit(printSummary())

@@ -39,5 +39,5 @@ it('continues a stopped run, and takes the longest wait first after a change', a
   writeFileSync(join(root, 'code'), '2')
   expect(listDue()).toEqual(['ba', 'dc'])
   open().record('b', true, 3, new Date(3000))
-  expect(listDue()).toEqual(['dc', 'ab'])
+  expect(listDue()).toEqual(['ab', 'dc'])
 })

@@ -113,6 +113,7 @@ const NO_CHECKPOINTS: LabProperties = {
   'replica.high.watermark.checkpoint.interval.ms': hours(24),
   'log.flush.offset.checkpoint.interval.ms': hours(24),
   'log.flush.start.offset.checkpoint.interval.ms': hours(24),
+  'log.cleaner.backoff.ms': hours(24),
 }
 
 const exhaustFiles: ProcessFault = async (_, lab, victim) => {

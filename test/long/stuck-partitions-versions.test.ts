@@ -78,7 +78,8 @@ describe.each(['3.5', '4'])('stuck partitions on Kafka %s', (kafka) => {
 
   // With KRaft, the broker sets such a folder aside itself.
   it.runIf(kafka === '3.5')('a replica with another topic id ends the recovery, which names it', async () => {
-    await lab.clients.kafka.createTopic('renewed', [[1, 2, 3]], {}, newDeadline())
+    const topic = { name: 'renewed', partitions: 1, replicationFactor: 3, configs: {} }
+    await lab.clients.kafka.createTopics([topic], newDeadline())
     const file = join(getSandboxLabs(lab.sandbox), name, 'kafka3', 'data', 'renewed-0', 'partition.metadata')
     await waitUntil('the replica exists', async () => existsSync(file))
     expectExit(await lab.sandbox.kdr(['lab', 'break', 'stop-broker', '--broker', '3', '--name', name]), 0)

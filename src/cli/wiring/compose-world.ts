@@ -19,7 +19,7 @@ import { createFileReader } from '../../adapters/system/file-reader.ts'
 import type { TlsSettingNames } from '../../adapters/system/tls.ts'
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, resolveStateDir } from '../../config/load.ts'
-import type { KdrError } from '../../errors.ts'
+import { type KdrError, onCode } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
@@ -200,7 +200,10 @@ const openPlatform = async (
  */
 const ADDRESS_LOOKUP_TIME = { most: 0.6, usual: seconds(0.5) } as const
 
-/** Connects to Kafka only to choose among several listeners. */
+/** For an overloaded platform. Without its answer, a whole run would know neither brokers nor ZooKeeper. */
+const SLOW_LOOKUP_TIMEOUT_MS = seconds(30)
+
+/** Connects to Kafka only to choose among several listeners. `waitsForPlatform`: if no address is configured. */
 export const composeWorld = async (
   chosen: ChosenCluster,
   access: 'read' | 'write',
@@ -211,7 +214,7 @@ export const composeWorld = async (
     options,
     globals: { timeout: timeoutFlag },
   }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal' | 'options'>,
-  getSurveyTimeout = (usual: Millis) => usual,
+  { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false } = {},
 ): Promise<World> => {
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
   const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
@@ -227,14 +230,17 @@ export const composeWorld = async (
     commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
   })
   const clock = systemClock
-  const [began, surveyTimeout] = [
+  const [openedAt, surveyTimeout] = [
     clock.monotonic(),
     timeoutFlag ?? getSurveyTimeout(getDefaultSurveyTimeout(settings.platform.kind)),
   ]
   const lookupTime = surveyTimeout * ADDRESS_LOOKUP_TIME.most
+  const isSlowLookup = waitsForPlatform && settings.bootstrap.length === 0
+  const lookupTimeout = Math.max(lookupTime, isSlowLookup ? SLOW_LOOKUP_TIMEOUT_MS : 0)
   const lookUpAddresses = () =>
-    resolveClusterAddresses({ ...chosen, deployment }, first, lookupTime, interruption.signal)
+    resolveClusterAddresses({ ...chosen, deployment }, first, lookupTimeout, interruption.signal)
   const guessed = await lookUpAddresses()
+  const began = isSlowLookup ? clock.monotonic() : openedAt
   const { dial, listener } = platform
   const note = listener?.current()?.note
   if (note !== undefined && !terminal.quiet) printWrapped(terminal, `note: ${note}`)
@@ -256,6 +262,11 @@ export const composeWorld = async (
       capabilities,
       clientId: 'kdr',
       listener,
+      findBootstrap: (signal) =>
+        resolveClusterAddresses({ ...chosen, deployment }, reader, Math.max(lookupTime, requestTimeout), signal).then(
+          (found) => found.endpoints,
+          onCode([], 'no-bootstrap'),
+        ),
       get tls() {
         return mergeTls(settings.tls, listener?.current()?.tls ?? null)
       },

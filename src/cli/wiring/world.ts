@@ -68,7 +68,8 @@ export const openWorld = async (
   getSurveyTimeout?: (usual: Millis) => Millis,
 ): Promise<World> => {
   const chosen = await resolveChosenCluster(invocation, access)
-  return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, getSurveyTimeout)
+  const timing = { ...(getSurveyTimeout && { getSurveyTimeout }), waitsForPlatform: access === 'write' }
+  return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, timing)
 }
 
 /** Opens the world as `openWorld` does, and closes it after `use`. */

@@ -233,7 +233,8 @@ export class ClusterClient {
         value: map({ answer, by }),
       }
     }
-    for (const endpoints of inChunks(this.endpoints(), MAX_PARALLEL_ENDPOINTS)) {
+    const tried = this.endpoints()
+    for (const endpoints of inChunks(tried, MAX_PARALLEL_ENDPOINTS)) {
       const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
       failures.push(...failed)
       if (responses.length === 0) continue
@@ -246,6 +247,9 @@ export class ClusterClient {
     }
     if (declared || this.endpoints().length === 0) await listener?.refresh(signal)
     if (listener?.current() !== declared) return this.#mapMetadata(topics, map, signal)
+    if (!declared && this.endpoints().length === 0)
+      for (const endpoint of (await this.#settings.findBootstrap?.(signal)) ?? []) this.#advertised.add(endpoint)
+    if (tried.length === 0 && this.endpoints().length > 0) return this.#mapMetadata(topics, map, signal)
     throw noBrokerAnsweredError(await this.#adviseOnTls(failures, signal), declared?.problem)
   }
 

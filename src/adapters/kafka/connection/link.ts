@@ -32,6 +32,8 @@ export interface LinkSettings {
   readonly sasl: SaslCredentials | null
   /** With it, `tls` and `sasl` may change: each new connection reads them again. */
   readonly listener?: ListenerSource | undefined
+  /** Called while no address is known: the platform may have been silent when kdr started. */
+  readonly findBootstrap?: (signal: AbortSignal) => Promise<readonly string[]>
   /** `platform.dial`, which opens every connection. */
   readonly dial: (host: string, port: number, intake?: ReceiveBuffer) => Duplex
   /** Time limit for one request to one broker: a hung broker costs no more than this. */

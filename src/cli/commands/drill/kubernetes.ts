@@ -108,7 +108,9 @@ const openNewNamespace = async (
     await lab.down()
   }
   const open = async (): Promise<DrillCluster> => {
-    const world = await composeWorld({ name: lab.namespace, kind: 'lab', settings }, 'write', invocation)
+    const world = await composeWorld({ name: lab.namespace, kind: 'lab', settings }, 'write', invocation, {
+      waitsForPlatform: true,
+    })
     const drillCluster = await toDrillCluster(world, kafka, invocation)
     const deployment = drillCluster.saveFile(
       'deployment.json',

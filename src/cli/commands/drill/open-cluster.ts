@@ -87,7 +87,7 @@ const openLabCluster = async (invocation: Invocation, name: string): Promise<Dri
     { ...invocation, globals: { ...invocation.globals, cluster: name } },
     await openLabLookup(env),
   )
-  const world = await composeWorld(chosen, 'write', invocation)
+  const world = await composeWorld(chosen, 'write', invocation, { waitsForPlatform: true })
   const lab = findLab(name, getLabsFolder(env))
   if (world.write === null || lab === null)
     throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })

@@ -1,7 +1,7 @@
 // What only the controller knows or does: the KRaft quorum and its voters, leader elections and reassignments.
 // kdr sends each change once. A vote belongs to a disk (KIP-853): kdr removes a lost disk's and adds its replacement's.
 import { omitUndefined } from '../../../collections.ts'
-import { KdrError } from '../../../errors.ts'
+import { hasCode, KdrError } from '../../../errors.ts'
 import { formatPartition, type OngoingReassignment } from '../../../model/partitions.ts'
 import type { QuorumVoter } from '../../../model/quorum.ts'
 import type { QuorumState, TopicPartition } from '../../../ports/kafka.ts'
@@ -100,7 +100,7 @@ export const noQuorumLeaderError = (why: string): KdrError =>
 /**
  * Asks all endpoints. Any broker forwards to the leader; of the controllers, only the leader answers
  * (KafkaRaftClient.handleDescribeQuorumRequest). null where brokers do not know DescribeQuorum, for
- * which they would close the connection. Throws `no-quorum-leader`, `kraft-preview`.
+ * which they would close the connection. Throws `no-quorum-leader`, `kraft-preview`, or Kafka's denial.
  */
 export const readKraftQuorum = async (
   cluster: ClusterClient,
@@ -116,12 +116,14 @@ export const readKraftQuorum = async (
     throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
     return answer
   }
-  const { responses: answers, why } = await requestFromAll(
-    controllers ?? cluster.endpoints(),
-    requestOne,
-    QUORUM_GRACE_MS,
-    signal,
-  )
+  const {
+    responses: answers,
+    failures,
+    why,
+  } = await requestFromAll(controllers ?? cluster.endpoints(), requestOne, QUORUM_GRACE_MS, signal)
+  const denied = 'kafka-cluster-authorization-failed'
+  if (answers.length === 0 && failures.some(({ error }) => hasCode(error, denied)))
+    throw new KdrError(why, { code: denied })
   if (answers.length === 0) throw noQuorumLeaderError(why)
   const responses = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)
   if (responses.length === 0 && answers.includes(KRAFT_PREVIEW))

@@ -256,17 +256,18 @@ export const composeWorld = async (
     signal: closed.signal,
   })
   const capabilities = { selfRun: settings.platform.kind !== 'none' }
-  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis) =>
+  const findBootstrap = (signal: AbortSignal) =>
+    resolveClusterAddresses({ ...chosen, deployment }, reader, lookupTime, signal).then(
+      (found) => found.endpoints,
+      onCode([], 'no-bootstrap'),
+    )
+  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis, retriesLookup = false) =>
     openKafka({
       bootstrap,
       capabilities,
       clientId: 'kdr',
       listener,
-      findBootstrap: (signal) =>
-        resolveClusterAddresses({ ...chosen, deployment }, reader, Math.max(lookupTime, requestTimeout), signal).then(
-          (found) => found.endpoints,
-          onCode([], 'no-bootstrap'),
-        ),
+      ...(retriesLookup && { findBootstrap }),
       get tls() {
         return mergeTls(settings.tls, listener?.current()?.tls ?? null)
       },
@@ -282,8 +283,9 @@ export const composeWorld = async (
     settings.bootstrap.length === 0 &&
     (await listeners.probe((addresses) => acceptsLogin(openWithTimeout(addresses, timeout), addresses, probeDeadline)))
   const { endpoints, zookeeper } = hasOtherListener ? await lookUpAddresses() : guessed
-  const kafka = openWithTimeout(endpoints, timeout)
-  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout)
+  // A diagnosis must not load a slow platform with more requests.
+  const kafka = openWithTimeout(endpoints, timeout, access === 'write')
+  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout, true)
   const coordination =
     zookeeper.length === 0
       ? null

@@ -148,7 +148,8 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   if (own === undefined && observed.state === 'running')
     return { state: 'done', detail: `${name} serves without a vote` }
   if (own?.serves === true) return { state: 'under-way', detail: `${name} takes part but is not in sync yet` }
-  const advice = held === true && own?.serves === false && adviseOnAddressSwap(now, observed.node)
+  const advice =
+    held === true && own?.serves === false && own.disk === 'intact' && adviseOnAddressSwap(now, observed.node)
   return {
     state: 'under-way',
     detail: compact([`${name} is ${observed.state} and does not serve yet`, advice]).join('. '),

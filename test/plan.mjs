@@ -57,7 +57,7 @@ const QUICK = [
 ]
 
 /**
- * The Node of kdr's image, on which kdr takes half the processor time of Node 20. A tier without `nodeVersion` runs on the
+ * The Node of kdr's image, on which the tests run faster than on Node 20. A tier without `nodeVersion` runs on the
  * Node that started the tests.
  */
 const FAST_NODE = '24'

@@ -214,7 +214,7 @@ export const composeWorld = async (
     options,
     globals: { timeout: timeoutFlag },
   }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal' | 'options'>,
-  { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false } = {},
+  { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false, retriesLookup = true } = {},
 ): Promise<World> => {
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
   const timeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
@@ -261,7 +261,7 @@ export const composeWorld = async (
       (found) => found.endpoints,
       onCode([], 'no-bootstrap'),
     )
-  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis, retriesLookup = false) =>
+  const openWithTimeout = (bootstrap: readonly string[], requestTimeout: Millis) =>
     openKafka({
       bootstrap,
       capabilities,
@@ -283,9 +283,8 @@ export const composeWorld = async (
     settings.bootstrap.length === 0 &&
     (await listeners.probe((addresses) => acceptsLogin(openWithTimeout(addresses, timeout), addresses, probeDeadline)))
   const { endpoints, zookeeper } = hasOtherListener ? await lookUpAddresses() : guessed
-  // A diagnosis must not load a slow platform with more requests.
-  const kafka = openWithTimeout(endpoints, timeout, access === 'write')
-  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout, true)
+  const kafka = openWithTimeout(endpoints, timeout)
+  const backupKafka = openWithTimeout(endpoints, BACKUP_TIMEOUT_FACTOR * timeout)
   const coordination =
     zookeeper.length === 0
       ? null

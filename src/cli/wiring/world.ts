@@ -68,7 +68,11 @@ export const openWorld = async (
   getSurveyTimeout?: (usual: Millis) => Millis,
 ): Promise<World> => {
   const chosen = await resolveChosenCluster(invocation, access)
-  const timing = { ...(getSurveyTimeout && { getSurveyTimeout }), waitsForPlatform: access === 'write' }
+  // A diagnosis has its own time limit, and must not load a slow platform with more requests.
+  const timing = {
+    ...(getSurveyTimeout && { getSurveyTimeout, retriesLookup: false }),
+    waitsForPlatform: access === 'write',
+  }
   return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, timing)
 }
 

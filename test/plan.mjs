@@ -63,10 +63,11 @@ const QUICK = [
 const FAST_NODE = '24'
 
 const CI = {
-  slow: { minutes: 9, workers: 2, files: SLOW_FILES },
+  slow: { minutes: 9, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
   real: {
     minutes: 14,
     workers: 2,
+    nodeVersion: FAST_NODE,
     ...NEEDS_KAFKA,
     files: take(
       'real/failover-drill',
@@ -92,8 +93,10 @@ const toLane = (...names) => names.map((name) => ({ name, ...CI[name] }))
 
 /** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
 const CI_STAGES = [
-  [toLane('slow', 'real', 'hosts', 'runbook')],
-  [toLane('kubernetes'), toLane('pages', 'docker', 'contract')],
+  [toLane('slow'), toLane('hosts')],
+  [toLane('real')],
+  [toLane('runbook'), toLane('pages')],
+  [toLane('kubernetes'), toLane('docker', 'contract')],
 ]
 
 const LONG = [

@@ -5,8 +5,16 @@ import type { Instant, Millis } from '../units.ts'
 import { type ClusterCapabilities, findLack } from './capabilities.ts'
 import type { AccessAndGroups, ClusterContents, DeclaredTopics, GroupProgress, RunningClients } from './contents.ts'
 import type { GoodNews } from './evidence.ts'
-import { isKnownAs, type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
-import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
+import {
+  isKnownAs,
+  isKnownTrue,
+  isUnknownBecause,
+  type Known,
+  listKnownValues,
+  type ValueSource,
+  valueOr,
+} from './known.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover, type TargetIdentity } from './node.ts'
 import type { MirrorRoute, MirrorSettings } from './pair/mirror.ts'
 import type { MirrorControl, MirrorStatus, PairMember, PairRecord, PairSettings } from './pair/pair.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
@@ -436,3 +444,13 @@ export const nameNextCommand = (next: readonly string[], now: Survey): readonly 
 export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
   verdict !== 'at-risk' &&
   incidents.some((each) => each.verdict === verdict && (each.layer === 'quorum' || each.layer === 'brokers'))
+
+/** A minority of the KRaft controllers is down, and brokers that answer reach no leader: it may have just died. */
+export const mayBeElecting = ({ coordination, members: nodes, brokers }: Survey): boolean =>
+  coordination.known &&
+  coordination.value.kind === 'kraft' &&
+  !coordination.value.quorum.known &&
+  !coordination.value.leaderId.known &&
+  !isUnknownBecause(coordination.value.quorum, 'refused') &&
+  filterNodesByRole(nodes, 'controller').some(isNodeDown) &&
+  valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))

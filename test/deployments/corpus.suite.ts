@@ -104,7 +104,11 @@ const addAnswers = ({ cluster }: RunningDeployment, args: readonly string[]): re
 
 /** Every command must succeed: a refusal means that the advice was wrong. */
 const followNext = async (running: RunningDeployment, flags: readonly string[]): Promise<void> => {
-  const diagnosis = await diagnoseUntil(running, flags, (result) => !isHealthy(result))
+  const first = await diagnoseUntil(running, flags, (result) => !isHealthy(result))
+  // An election may outlast the first diagnosis, which then advises one with more time.
+  const advised = readNextCommand(first)
+  const diagnosis =
+    advised?.[0] === 'diagnose' && advised.includes('--timeout') ? await runKdr(running, advised) : first
   // Only the user knows whether an empty namespace is a loss or a typing error.
   const ifLost = /If\s+the\s+cluster\s+is\s+lost[^:]*:\s+kdr (.+)/.exec(diagnosis.out + diagnosis.err)?.[1]?.split(' ')
   let next = (flags.length > 0 && ifLost) || readNextCommand(diagnosis)

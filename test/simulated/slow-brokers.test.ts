@@ -1,6 +1,7 @@
 // A broker that stands still for a few seconds is not dead.
 import { expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
+import { KdrError } from '../../src/errors.ts'
 import { unknown, unknownBecause } from '../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
@@ -13,6 +14,7 @@ import { composeRun, openSimulation } from './harness.ts'
 import { signal } from './restore-setup.ts'
 
 const TIMEOUT_MS = seconds(8)
+const COMBINED = { mode: 'kraft', combined: 3 } as const
 
 /** Broker 2 answers no ping for so long. */
 const openPaused = (pause: Millis, firstTimeout = seconds(2)) => {
@@ -60,6 +62,59 @@ it('waits once for a broker that stays silent, and advises a longer timeout', as
       instead: 'kdr diagnose --timeout 30s',
     },
   )
+})
+
+/** Diagnoses a cluster whose brokers hold some requests for `delay`. */
+const diagnoseDelayed = async (
+  { ports, endpoints, clock }: ReturnType<typeof openSimulation>,
+  delay: Millis,
+  held: 'quorum' | 'all',
+) => {
+  const resumesAt = clock.monotonic() + delay
+  const connect = (requestTimeout: Millis) => {
+    const timesOut = async (limit: AbortSignal) => {
+      const wait = Math.max(0, resumesAt - clock.monotonic())
+      await clock.sleep(Math.min(wait, requestTimeout), limit)
+      return wait > requestTimeout
+    }
+    const hold =
+      <A extends unknown[], R>(request: (...args: A) => Promise<R>, code: 'no-quorum-leader' | 'no-broker-answered') =>
+      async (...args: A) => {
+        if (await timesOut(args.find((each) => each instanceof AbortSignal) ?? signal))
+          throw new KdrError('no answer', { code })
+        return request(...args)
+      }
+    const ping: KafkaReader['ping'] = async (asked, limit) =>
+      asked.length > 0 && (await timesOut(limit))
+        ? asked.map((endpoint) => ({ endpoint, answer: 'silent', id: null, detail: 'no answer', timedOut: true }))
+        : ports.kafka.ping(asked, limit)
+    const kafka: KafkaReader = {
+      ...ports.kafka,
+      quorum: hold(ports.kafka.quorum, 'no-quorum-leader'),
+      ...(held === 'all' && {
+        ping,
+        metadata: hold(ports.kafka.metadata, 'no-broker-answered'),
+        partialMetadata: hold(ports.kafka.partialMetadata, 'no-broker-answered'),
+      }),
+    }
+    const observe = createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: TIMEOUT_MS })
+    return { clock, kafka, observe }
+  }
+  const observe = withWaitForSlowBrokers(connect(seconds(2)).observe, connect(seconds(6)), TIMEOUT_MS)
+  return diagnoseCluster(await observe(DIAGNOSIS_ASPECTS, null, signal))
+}
+
+it('waits for running brokers that are all slow', async () => {
+  expect((await diagnoseDelayed(openSimulation(COMBINED), seconds(5), 'all')).verdict).toBe('healthy')
+})
+
+it.each([
+  [5, { verdict: 'single-broker' }],
+  [60, { verdict: 'unknown', instead: 'kdr diagnose --timeout 30s' }],
+])('waits for the election after the death of a controller: %i s', async (length, expected) => {
+  const simulation = openSimulation(COMBINED)
+  await simulation.faults.inject('kill-broker', { broker: 3 }, signal)
+  expect(await diagnoseDelayed(simulation, seconds(length), 'quorum')).toMatchObject(expected)
 })
 
 it('advises a longer timeout after a run that could not read the platform in time', async () => {

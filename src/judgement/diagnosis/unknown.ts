@@ -2,7 +2,7 @@
 import { adviseDoctor } from '../../engine/approval.ts'
 import { adviseLongerTimeout, kdr } from '../../model/kdr-command.ts'
 import { isUnknownBecause } from '../../model/known.ts'
-import type { Diagnosis, DiagnosisClue, Survey } from '../../model/survey.ts'
+import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
 import type { DiagnosisFacts } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 
@@ -43,7 +43,7 @@ export const buildUnknownDiagnosis = (
   evidence: readonly DiagnosisClue[],
   { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = {
     doNot: [UNKNOWN_VERDICT_WARNING],
-    instead: findAccessHint(facts.survey),
+    instead: mayBeElecting(facts.survey) ? adviseLongerTimeout() : findAccessHint(facts.survey),
   },
 ): Diagnosis => ({
   verdict: 'unknown',

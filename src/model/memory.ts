@@ -35,6 +35,17 @@ export function* freeEachAfterUse(pieces: Iterable<Buffer>): Generator<Buffer> {
   }
 }
 
+/** Calls `transform` with the pieces as one buffer, and frees that copy unless it is the result. */
+export const transformJoined = async (
+  pieces: readonly Buffer[],
+  transform: (joined: Buffer) => Promise<Buffer>,
+): Promise<Buffer> => {
+  const joined = Buffer.concat(pieces)
+  const result = await transform(joined)
+  if (result.buffer !== joined.buffer) freeBuffer(joined)
+  return result
+}
+
 /** `set` would copy shared memory byte by byte. */
 export const copyIntoShared = (memory: Buffer, at: number, bytes: Uint8Array): void => {
   if (bytes.length > 0) memory.fill(bytes, at, at + bytes.length)

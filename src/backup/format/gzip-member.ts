@@ -6,7 +6,7 @@ import { constants, createDeflateRaw, createInflateRaw, deflateRaw, inflateRaw, 
 import { sumBy } from '../../collections.ts'
 import { errorCode } from '../../errors.ts'
 import { crc32 } from '../../model/batches/batch.ts'
-import { copyIntoShared, freeBuffer } from '../../model/memory.ts'
+import { copyIntoShared, freeBuffer, transformJoined } from '../../model/memory.ts'
 import { MIB } from '../../units.ts'
 import { runZlib } from './compression.ts'
 import { ArchiveDamageError } from './errors.ts'
@@ -96,7 +96,7 @@ export const readDeflatedHeaderCrc = (head: Buffer): number | null =>
 /** A member with `pieces`, deflated at level 1 by zlib's threads. */
 export const buildDeflatedMember = async (pieces: readonly Buffer[]): Promise<Buffer[]> => {
   const end = buildGzipTrailer(computeCrc(pieces), countBytes(pieces))
-  const stream = await runZlib(deflateRaw, Buffer.concat(pieces), DEFLATE_OPTIONS)
+  const stream = await transformJoined(pieces, (joined) => runZlib(deflateRaw, joined, DEFLATE_OPTIONS))
   return [buildDeflatedHeader(crc32(end, crc32(stream))), stream, end]
 }
 

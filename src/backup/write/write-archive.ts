@@ -1,7 +1,7 @@
 // Writes an archive as a stream directly to the store: the provisional manifest, the entries in the order of the calls,
 // and the final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 import { createHash } from 'node:crypto'
-import { freeEachAfterUse } from '../../model/memory.ts'
+import { freeEachAfterUse, transformJoined } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreWriter } from '../../ports/backup-store.ts'
 import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
@@ -116,7 +116,7 @@ const encodeSegment = async (
 ) => {
   if (compression !== 'zstd' && encrypter === null) return plainContent(path, pieces, compression === 'gzip')
   const { ending, compress } = SEGMENT_CODECS[compression]
-  const content = await compress(Buffer.concat(pieces))
+  const content = await transformJoined(pieces, compress)
   return encrypter === null
     ? plainContent(`${path}${ending}`, [content], false)
     : encryptContent(`${path}${ending}`, content, encrypter)

@@ -33,6 +33,8 @@ const runWithSlowEngine = async (...args: readonly string[]) => {
 }
 
 it('finds ZooKeeper and the brokers although the engine is slow at first', async () => {
-  expect(flattenOutput(await runWithSlowEngine('recover', 'zookeeper'))).toContain('ZooKeeper ensemble has quorum')
+  const output = flattenOutput(await runWithSlowEngine('recover', 'zookeeper'))
+  expect(output).toContain('kdr waits up to 30 s')
+  expect(output).toContain('ZooKeeper ensemble has quorum')
   expectExit(await runWithSlowEngine('backup', 'create', '--store', join(lab.sandbox.home, 'store')), 0)
 })

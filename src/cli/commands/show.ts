@@ -118,8 +118,9 @@ const renderStep = <O>(view: RunbookPageView<O>, step: Step, number: number): re
   const preview = own === undefined ? view.previews.get(step.id) : undefined
   const gate = view.gates.get(step.id)
   const limit = `gives up after ${formatDuration(step.budget.deadline)}`
-  const budget =
-    own === undefined ? `usually ${formatDuration(step.budget.expected)}, ${limit} without progress` : limit
+  const { expected, settleTimeout } = step.budget
+  const settling = settleTimeout === undefined ? '' : `, or ${formatDuration(settleTimeout)} while it checks the result`
+  const budget = own === undefined ? `usually ${formatDuration(expected)}, ${limit} without progress${settling}` : limit
   const question =
     own !== undefined && 'instruction' in own.action ? 'asks to type done' : GATE_TEXT_BY_EFFECT[step.effect]
   const granted = gate === undefined ? '' : `; unattended: \`${gate.flags.join(' ')}\``

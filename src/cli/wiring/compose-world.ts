@@ -30,7 +30,7 @@ import type { ReadPorts } from '../../ports/world.ts'
 import type { SurveyTaker } from '../../survey/observe.ts'
 import { createSurveyTaker } from '../../survey/observe.ts'
 import { withWaitForSlowBrokers } from '../../survey/slow-brokers.ts'
-import { type Millis, seconds } from '../../units.ts'
+import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { acceptsLogin, cacheFirstNodeList, resolveClusterAddresses } from './cluster-addresses.ts'
@@ -239,7 +239,15 @@ export const composeWorld = async (
   const lookupTimeout = Math.max(lookupTime, isSlowLookup ? SLOW_LOOKUP_TIMEOUT_MS : 0)
   const lookUpAddresses = () =>
     resolveClusterAddresses({ ...chosen, deployment }, first, lookupTimeout, interruption.signal)
-  const guessed = await lookUpAddresses()
+  const noteWait = () => {
+    if (isSlowLookup && lookupTimeout > lookupTime && !terminal.quiet)
+      printWrapped(
+        terminal,
+        `The platform is slow to list the nodes; kdr waits up to ${formatDuration(lookupTimeout)}.`,
+      )
+  }
+  const noteTimer = setTimeout(noteWait, lookupTime)
+  const guessed = await lookUpAddresses().finally(() => clearTimeout(noteTimer))
   const began = isSlowLookup ? clock.monotonic() : openedAt
   const { dial, listener } = platform
   const note = listener?.current()?.note

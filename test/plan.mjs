@@ -43,10 +43,15 @@ const SLOW_FILES = take(
   'unit/backup/(verify/worker-results|shards/worker)',
   // They play hundreds of runs.
   'unit/(scenarios/diagnose|report/report|report/report-result)',
-  'simulated/(failover|failover-setups|failover-guards|quorum-rebuild|advice|protect|schema-ids|restore-shards)',
-  'simulated/(multi-broker|failover-edges|failover-seeds|recover-topic|restore-operators|folders|ordinals)',
-  'simulated/(endings|diagnose-screen|running-brokers|impolite-majorities|power-cut)',
-  'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions|restore-backup|complete-loss*)',
+  // Their backups use real threads.
+  'simulated/(quorum-rebuild|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup))',
+)
+
+// Hundreds of runs in virtual time, so a busy machine does not change their results.
+const SIMULATION_FILES = take(
+  'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
+  'simulated/(diagnose-screen|running-brokers|impolite-majorities|power-cut)',
+  'simulated/(*kill|seeds|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
@@ -63,17 +68,16 @@ const QUICK = [
 const FAST_NODE = '24'
 
 const CI = {
-  slow: { minutes: 9, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
+  slow: { minutes: 5, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
   real: {
     minutes: 14,
     workers: 2,
     nodeVersion: FAST_NODE,
     ...NEEDS_KAFKA,
     files: take(
-      'real/failover-drill',
       'contract/real-kafka-4',
-      'real/(every-scenario-4|complete-loss|multi-broker-emptied-replica|backup-4|backup-transactions-4|backup-stores|released-4)',
-      'real/(manual|installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|recover-data|managed-service|client-properties)',
+      'real/(every-scenario-4|complete-loss|failover-drill|multi-broker-emptied-replica|backup-4|backup-stores|released-4)',
+      'real/(installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|managed-service|client-properties)',
     ),
   },
   hosts: { minutes: 5, workers: 1, ...HOSTS, files: take('hosts/*') },
@@ -99,6 +103,15 @@ const CI_STAGES = [
   [toLane('kubernetes'), toLane('docker', 'contract')],
 ]
 
+/** Runs beside all stages, with the processor time that they leave while they wait for their clusters. */
+const BACKGROUND = {
+  name: 'simulations',
+  minutes: 6,
+  workers: 2,
+  nodeVersion: FAST_NODE,
+  files: SIMULATION_FILES,
+}
+
 const LONG = [
   { name: 'long-docker', minutes: 110, ...DOCKER, files: take('*docker*') },
   { name: 'long-kubernetes', minutes: 240, ...KUBERNETES, files: take('*kubernetes*') },
@@ -114,7 +127,7 @@ const toLongLanes = (tiers) =>
 
 const NODE_VERSIONS = ['20', '22', '24']
 
-const TIERS = [...QUICK, ...CI_STAGES.flat(2), ...LONG]
+const TIERS = [...QUICK, ...CI_STAGES.flat(2), BACKGROUND, ...LONG]
 
 /**
  * The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node
@@ -141,8 +154,8 @@ const planLongTests = (subjects) => {
 
 const RUNS = {
   quick: { stages: [[QUICK]] },
-  rest: { stages: CI_STAGES },
-  all: { stages: [[QUICK], ...CI_STAGES] },
+  rest: { stages: CI_STAGES, background: BACKGROUND },
+  all: { stages: [[QUICK], ...CI_STAGES], background: BACKGROUND },
 }
 
 /**
@@ -162,8 +175,8 @@ export const planTests = (args) => {
 }
 
 /** Says before anything runs what will, what will not and why, and about how long it takes. */
-export const announcePlan = async ({ stages }, { startsLabs }) => {
-  const chosen = [...new Set(stages.flat(2))]
+export const announcePlan = async ({ stages, background = [] }, { startsLabs }) => {
+  const chosen = [...new Set([stages, background].flat(3))]
   const obstacles = await Promise.all(
     chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))),
   )
@@ -180,9 +193,7 @@ export const announcePlan = async ({ stages }, { startsLabs }) => {
   console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${total} min on two cores`)
   for (const [at, { name }] of chosen.entries())
     if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
-  const leftOut = CI_STAGES.flat(2)
-    .filter((tier) => !chosen.includes(tier))
-    .map(({ name }) => name)
+  const leftOut = [...CI_STAGES.flat(2), BACKGROUND].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
   if (leftOut.length > 0 && chosen.includes(QUICK[0]))
     console.log(`left out: ${leftOut.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
 }

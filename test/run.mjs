@@ -2,7 +2,7 @@
 // itself, and a tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
 import { otherNode } from './other-node.mjs'
@@ -14,13 +14,31 @@ const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs')
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-tests-'))
 const startsLabs = process.env.KDR_TIERS === 'all'
 
-const spawnVitest = (node, args, env, buffered) =>
+const BACKGROUND_NICE = 10
+
+/** Linux shares the processors between sessions, so the child has its own. Signals to ours do not reach it. */
+const moveToBackground = (child) => {
+  const stop = () => process.kill(-child.pid)
+  process.on('exit', stop)
+  child.on('exit', () => process.off('exit', stop))
+  try {
+    setPriority(child.pid, BACKGROUND_NICE)
+    const file = `/proc/${child.pid}/autogroup`
+    if (existsSync(file)) writeFileSync(file, String(BACKGROUND_NICE))
+  } catch (error) {
+    console.log(`the background tests run with the usual priority: ${error.code}`)
+  }
+}
+
+const spawnVitest = (node, args, env, { buffered, background }) =>
   new Promise((resolve) => {
     const child = spawn(node, [vitest, 'run', ...args], {
       stdio: buffered ? ['ignore', 'pipe', 'pipe'] : 'inherit',
       cwd: root,
-      env: { ...process.env, ...env },
+      env: { ...process.env, ...env, ...(background && { KDR_TEST_BACKGROUND: '1' }) },
+      detached: background,
     })
+    if (background) moveToBackground(child)
     let output = ''
     for (const stream of buffered ? [child.stdout, child.stderr] : []) {
       stream.setEncoding('utf8').on('data', (text) => {
@@ -33,13 +51,18 @@ const spawnVitest = (node, args, env, buffered) =>
 /** `buffered`: the tier runs beside another, so its output is printed when it has ended. */
 const runFiles = async (
   { name, files, workers, flags = [] },
-  { node = process.execPath, env = {}, buffered = false },
+  { node = process.execPath, env = {}, buffered = false, background = false },
 ) => {
   console.log(`\n== ${name} (Node ${spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()})`)
   const start = performance.now()
   const report = path.join(folder, `${name.replaceAll(/[ /]/g, '-')}.json`)
   const args = [...files, ...flags, `--maxWorkers=${workers}`, '--reporter=default', '--reporter=./test/report.mjs']
-  const { status, output } = await spawnVitest(node, args, { ...env, KDR_TEST_REPORT: report }, buffered)
+  const { status, output } = await spawnVitest(
+    node,
+    args,
+    { ...env, KDR_TEST_REPORT: report },
+    { buffered, background },
+  )
   if (buffered) console.log(`\n== ${name}, its output\n${output}`)
   const seconds = (performance.now() - start) / 1000
   return { hasPassed: addTierReport(name, report, status, seconds), seconds }
@@ -73,7 +96,7 @@ const reportNotRun = (name, why) => {
   if (startsLabs) addProblem(`${name} could not run: ${why}`)
 }
 
-const runTier = async (tier, buffered = false) => {
+const runTier = async (tier, options) => {
   const lab = startsLabs ? tier.lab : undefined
   const { env = {}, why } = (await lab?.up()) ?? {}
   if (why !== undefined) return reportNotRun(tier.name, why)
@@ -82,7 +105,7 @@ const runTier = async (tier, buffered = false) => {
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
     // Where npm cannot install that Node, the tier is only slower. Its heading names the version.
     const node = (tier.nodeVersion && otherNode(tier.nodeVersion)) ?? process.execPath
-    await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { node, env, buffered })
+    await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { node, env, ...options })
   } finally {
     await lab?.down()
   }
@@ -112,20 +135,25 @@ const raiseSessionPriority = () => {
     return console.log(`the tests run with the usual priority: ${error.code}`)
   }
   process.on('exit', () => writeFileSync(file, nice ?? '0'))
-  process.on('SIGINT', () => process.exit(130))
 }
+
+// Without a listener, a signal would skip the handlers of `exit`.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
+  process.on(signal, () => process.exit(128 + constants.signals[signal]))
 
 const args = process.argv.slice(2)
 const plan = planTests(args)
 await announcePlan(plan, { startsLabs })
 if (args[0] === 'long') raiseSessionPriority()
 const orderLane = (lane) => (args[0] === 'long' ? longResults.order(lane, { skipPassed: args.length === 1 }) : lane)
+const background = plan.background && runTier(plan.background, { buffered: true, background: true })
 for (const lanes of plan.stages)
   await Promise.all(
     lanes.map(orderLane).map(async (lane) => {
-      for (const tier of lane) await runTier(tier, lanes.length > 1)
+      for (const tier of lane) await runTier(tier, { buffered: lanes.length > 1 })
     }),
   )
+await background
 for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
 rmSync(folder, { recursive: true, force: true })
 process.exit(printSummary())

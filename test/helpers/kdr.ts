@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const KDR_BIN = fileURLToPath(new URL('../../bin/kdr.js', import.meta.url))
+const SHARED_CACHE = fileURLToPath(new URL('../../.cache', import.meta.url))
 
 interface CliResult {
   readonly code: number | null
@@ -31,6 +32,8 @@ export const createKdrRunner = (home = mkdtempSync(join(tmpdir(), 'kdr-cli-'))):
           HOME: home,
           XDG_STATE_HOME: join(home, 'state'),
           XDG_CONFIG_HOME: join(home, 'config'),
+          // From Node 22 on, kdr would compile its code again for every home folder.
+          XDG_CACHE_HOME: SHARED_CACHE,
           // Otherwise kdr would query this machine's Docker engine.
           DOCKER_HOST: `unix://${join(home, 'no-docker.sock')}`,
           ...env,

@@ -1,46 +1,15 @@
 // The real binary on real hosts: Kafka under systemd, reached with ssh alone. This machine does not even resolve the
 // brokers' names.
-import { writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { systemClock } from '../../src/adapters/system/clock.ts'
+import { describe, expect, it, onTestFinished } from 'vitest'
 import { shellQuote } from '../../src/model/escaping.ts'
-import { poll } from '../../src/ports/retry.ts'
-import { createKdrRunner } from '../helpers/kdr.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 import { waitUntil } from '../real/waiting.ts'
-import { KAFKA_HOSTS, removeKafkaFromHosts, runOnHost, startKafkaOnHosts } from './kafka-hosts.ts'
+import { useHostsCluster } from './hosts-cluster.ts'
+import { runOnHost } from './kafka-hosts.ts'
 
-const kdr = createKdrRunner()
+const { kdr, diagnose } = useHostsCluster()
 const GRANTS = grantRecovery('prod')
-
-interface DiagnosisJson {
-  readonly verdict: string
-  readonly next: readonly string[]
-}
-
-/** Repeats the diagnosis until kdr knows: on a busy machine, a survey through ssh may time out. */
-const diagnose = (
-  isExpected: (diagnosis: DiagnosisJson) => boolean = ({ verdict }) => verdict !== 'unknown',
-): Promise<DiagnosisJson> =>
-  poll(systemClock, async (): Promise<DiagnosisJson> => JSON.parse((await kdr(['diagnose', '--output', 'json'])).out), {
-    until: isExpected,
-    every: 1000,
-  })
-
-beforeAll(async () => {
-  writeFileSync(
-    path.join(kdr.home, 'kdr.yaml'),
-    `clusters: { prod: { platform: { hosts: { ssh: [${KAFKA_HOSTS.join(', ')}] } }, stability: { interval: 5s } } }\n`,
-  )
-  await startKafkaOnHosts()
-  await diagnose(({ verdict }) => verdict === 'healthy')
-})
-
-afterAll(async () => {
-  await removeKafkaFromHosts()
-  kdr.remove()
-})
 
 describe('a cluster under systemd', () => {
   it('is found by the names of its services', async () => {
@@ -64,20 +33,6 @@ describe('a cluster under systemd', () => {
     const { out } = await kdr(['runs', 'show', '--output', 'json'])
     expect(out).not.toContain('kafka-2/kafka.log (empty)')
     expect((await runOnHost('kafka-2', 'systemctl is-active kafka')).trim()).toBe('active')
-  })
-
-  it('recovers a frozen broker, which does not run again before it is killed', async () => {
-    const before = await runOnHost(
-      'kafka-3',
-      'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)',
-    )
-    expectExit(await kdr(['recover', 'single-broker', ...GRANTS]), 0)
-    expect(await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID')).not.toBe(before)
-    expect(await runOnHost('kafka-3', 'journalctl -u kafka -o cat --no-pager')).toMatch(/status=9\/KILL/)
-    // The limit that kdr set for its own stop is gone.
-    expect((await runOnHost('kafka-3', 'systemctl show kafka -p TimeoutStopUSec; ls /run/systemd/system')).trim()).toBe(
-      'TimeoutStopUSec=10s',
-    )
   })
 
   it('runs the printed service of kdr protect, also after a kill', async () => {

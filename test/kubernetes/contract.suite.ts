@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe } from 'vitest'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
 import { describePlatformContract } from '../contract/platform.contract.ts'
 import { type ClusterSubject, toClusterSubject } from '../contract/subject.ts'
-import { deployKafka, getKubernetesSettings, openKubernetesClients } from './harness.ts'
+import { getKubernetesSettings, openKubernetesClients } from './harness.ts'
 
 const REQUEST_TIMEOUT_MS = 5000
 
@@ -16,22 +16,11 @@ export const openKubernetesSubject = (kind: ClusterSubject['mode'], namespace: s
   }
 }
 
-/** Uses the deployment of the recovery tests, and first resets whatever they changed. */
-const makeDeployer = (kind: ClusterSubject['mode']) => (): string => {
-  const namespace = `kdr-test-${kind}`
-  deployKafka(kind, namespace)
-  return namespace
-}
-
-/** `ensureDeployed` deploys the cluster if necessary, and returns its namespace. */
-export const describeKubernetesContract = (
-  kind: ClusterSubject['mode'],
-  ensureDeployed: () => string = makeDeployer(kind),
-): void => {
+export const describeKubernetesContract = (kind: ClusterSubject['mode'], getNamespace: () => string): void => {
   describe(`Kafka on ${kind} in Kubernetes`, () => {
     let opened: ReturnType<typeof openKubernetesSubject> | null = null
     beforeAll(() => {
-      opened = openKubernetesSubject(kind, ensureDeployed())
+      opened = openKubernetesSubject(kind, getNamespace())
     })
     afterAll(() => opened?.close())
     const subject = async (): Promise<ClusterSubject> => {

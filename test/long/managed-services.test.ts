@@ -1,4 +1,5 @@
-// Every imitated service, clusters that cannot take a restore, and a self-run cluster on which kdr lacks permissions.
+// The imitated services that CI leaves out, clusters that cannot take a restore, and a self-run cluster on which
+// kdr lacks permissions.
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { LOGIN_PASSWORD, SCRAM_MODULE } from '../lab/secured-node.ts'
 import { CONFLUENT_CLOUD, MSK_SERVERLESS, REDPANDA, type ServiceProfile, WARPSTREAM } from '../lab/service-profiles.ts'
@@ -7,7 +8,7 @@ import { describeService, RESTORE_ALL, useServiceBroker } from '../real/managed-
 
 const broker = useServiceBroker()
 
-for (const profile of [MSK_SERVERLESS, CONFLUENT_CLOUD, REDPANDA, WARPSTREAM]) describeService(broker, profile)
+for (const profile of [CONFLUENT_CLOUD, REDPANDA, WARPSTREAM]) describeService(broker, profile)
 
 const imitate = async (profile: ServiceProfile) => {
   const service = await broker.imitate(profile)

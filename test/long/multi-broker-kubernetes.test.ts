@@ -1,5 +1,7 @@
-// A majority lost in Kubernetes, drilled: scaled to nothing, and nothing is lost.
+// A majority lost in Kubernetes, drilled: scaled to nothing, and nothing is lost. Then the platform contract with
+// ZooKeeper; test/kubernetes has KRaft.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { describeKubernetesContract } from '../kubernetes/contract.suite.ts'
 import { type KafkaDeployment, openKafkaDeployment } from '../kubernetes/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 
@@ -44,4 +46,6 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
     },
     TIMEOUT_MS,
   )
+
+  describeKubernetesContract('zookeeper', () => deployment.namespace)
 })

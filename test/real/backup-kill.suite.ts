@@ -143,17 +143,7 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
       },
     )
 
-    it.each(Array.from({ length: restores }, (_, n) => n))(
-      'restore %i: killed and run again, it restores the same records',
-      async (round) => {
-        const prefix = `round${round}.`
-        await restore(prefix, killedAfter(random() * seconds.restore * 1000))
-        const again = await runAgain(prefix, round % 2 === 0)
-        expectExit(again, 0, `KDR_SEED=${SEED}`)
-        await expectSameRecords(prefix)
-      },
-    )
-
+    // Before the other restores, whose partitions would slow the broker's recovery.
     const restoreWithBrokerKilled = async () => {
       const running = restore('beside.')
       await systemClock.sleep((0.3 + random() * 0.4) * seconds.restore * 1000)
@@ -170,5 +160,16 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
     it.skipIf(!broker)(
       'restores the same records after a broker was killed during the first attempt',
       restoreWithBrokerKilled,
+    )
+
+    it.each(Array.from({ length: restores }, (_, n) => n))(
+      'restore %i: killed and run again, it restores the same records',
+      async (round) => {
+        const prefix = `round${round}.`
+        await restore(prefix, killedAfter(random() * seconds.restore * 1000))
+        const again = await runAgain(prefix, round % 2 === 0)
+        expectExit(again, 0, `KDR_SEED=${SEED}`)
+        await expectSameRecords(prefix)
+      },
     )
   })

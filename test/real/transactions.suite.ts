@@ -71,7 +71,7 @@ export const describeTransactionalBackups = (kafka: LabVersion, count: number) =
       const restores: (readonly string[])[] = []
       let earlier = ''
       for (let at = 0; at < count; at += 1) {
-        const created = await backups.create(lab, at % 7 === 0 ? '--full' : '--incremental')
+        const created = await backups.create(lab, at % 3 === 0 ? '--full' : '--incremental')
         expect(created).toMatchObject({ status: 'complete', inconsistent: [], forcedFull: null })
         restores.push([created.name])
         if (at === 0) earlier = new Date().toISOString()

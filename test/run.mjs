@@ -144,7 +144,11 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
 const args = process.argv.slice(2)
 const plan = planTests(args)
 await announcePlan(plan, { startsLabs })
-if (args[0] === 'long') raiseSessionPriority()
+if (args[0] === 'long') {
+  raiseSessionPriority()
+  // The lane of Kubernetes is the longest, and no other lane can take its files.
+  process.env.KDR_LAB_CPU_SHARES ??= '14000'
+}
 const orderLane = (lane) => (args[0] === 'long' ? longResults.order(lane, { skipPassed: args.length === 1 }) : lane)
 const background = plan.background && runTier(plan.background, { buffered: true, background: true })
 for (const lanes of plan.stages)

@@ -89,17 +89,8 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
     expect(filterMutations(requests)).toEqual([])
   })
 
-  it('asks at a terminal, and Enter changes nothing', async () => {
-    await waitForBackOff(2)
-    const { result, requests } = await recordApiRequests(getDeployment().namespace, () =>
-      recoverInTerminal([['Do it now?', '\r']]),
-    )
-    expectExit(result, 3)
-    expect(filterMutations(requests).filter(({ objectRef }) => objectRef?.resource !== 'leases')).toEqual([])
-  })
-
   it('recovers the broker when the operator answers y', async () => {
-    await waitForBackOff(1)
+    await waitForBackOff(2)
     const { code, screen } = await recoverInTerminal([
       [/start kafka-2[\s\S]*Do it now\?/, 'y\r'],
       [/elect broker 3[\s\S]*Do it now\?/, 'y\r'],

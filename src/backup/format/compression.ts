@@ -49,6 +49,8 @@ export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.g
 
 /** For less, a thread of zlib costs more than the work. */
 const MAX_SYNC_DECOMPRESS_BYTES = MIB / 2
+/** A usual segment fits in one chunk. Several would be joined, which doubles the garbage. */
+const MAX_OUTPUT_CHUNK_BYTES = 16 * MIB
 
 /** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws ArchiveDamageError. */
 export const decompressSegment = async (
@@ -58,7 +60,7 @@ export const decompressSegment = async (
 ): Promise<Buffer> => {
   if (codec === null) return content
   // zlib allocates a whole chunk, and a chain may have thousands of small segments.
-  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MIB, bytes + 64) }
+  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MAX_OUTPUT_CHUNK_BYTES, bytes + 64) }
   const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
   const atOnce = codec === 'gz' ? zlib.gunzipSync : zstd.zstdDecompressSync
   try {

@@ -38,6 +38,10 @@ const SHARED_DEPLOYMENT = 'later tests use the same Kubernetes deployment'
 const listStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] =>
   ids.map((id) => `start-member[${lab.nodeName(getLabQuorumRole(lab), id)}]`)
 
+/** Containers may swap their addresses, so kdr first starts the ZooKeeper server that wins among equal disks. */
+const listIntactStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] =>
+  listStartKeys(lab, lab.platform === 'docker' && lab.mode === 'zookeeper' ? ids.toReversed() : ids)
+
 /** Expects a recovery during which every broker keeps running and acknowledges records. */
 const expectQuorumRecovery = async (lab: TestLab): Promise<readonly NdjsonEvent[]> => {
   const snapshotBrokers = async () => {
@@ -68,7 +72,7 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
 
   it('starts one node after the other', async () => {
     const lab = getLab()
-    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, NODE_IDS), 'canary'])
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listIntactStartKeys(lab, NODE_IDS), 'canary'])
   })
 
   it('does not take "imok" from a server without a leader for a quorum', async ({ skip }) => {
@@ -82,7 +86,7 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
       return [...(answers?.values() ?? [])].some((answer) => answer.known && answer.value.includes('imok'))
     })
     expect(await runDiagnose(lab)).toMatchObject({ verdict: 'zookeeper' })
-    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [2, 3]), 'canary'])
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listIntactStartKeys(lab, [2, 3]), 'canary'])
   })
 
   it('starts only the node that is down, if the others have quorum', async () => {

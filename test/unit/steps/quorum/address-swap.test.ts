@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import type { Step, StepProgress } from '../../../../src/engine/step.ts'
 import { getZooKeeperView } from '../../../../src/judgement/survey-views.ts'
-import { unknown } from '../../../../src/model/known.ts'
+import { unknown, valueOr } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { createReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
 import { resolveFailedQuorum } from '../../../../src/steps/quorum/failed-quorum.ts'
@@ -67,4 +67,11 @@ it('names the remedy once a server has stayed outside the quorum for minutes', (
     checkStart(makeEnsemble(['follower', 'leader', 'not-serving'], { uptime })).detail
   expect(describeAfter(60)).toBe('zk3 is running and does not serve yet')
   expect(describeAfter(130)).toContain('restart the one that kept running')
+})
+
+it('names no remedy while a server with an empty disk may still copy data', () => {
+  const now = makeEnsemble(['follower', 'leader', 'not-serving'], { uptime: 130 })
+  const { volumes = [] } = valueOr(now.members, []).find(({ name }) => name === 'zk3') ?? {}
+  const emptied = changeNode(now, 'zk3', { volumes: volumes.map((volume) => ({ ...volume, state: asKnown('blank') })) })
+  expect(checkStart(emptied).detail).toBe('zk3 is running and does not serve yet')
 })

@@ -450,7 +450,8 @@ export const mayBeElecting = ({ coordination, members: nodes, brokers }: Survey)
   coordination.known &&
   coordination.value.kind === 'kraft' &&
   !coordination.value.quorum.known &&
+  coordination.value.quorum.hint === undefined &&
   !coordination.value.leaderId.known &&
   !isUnknownBecause(coordination.value.quorum, 'refused') &&
-  filterNodesByRole(nodes, 'controller').some(isNodeDown) &&
+  filterNodesByRole(nodes, 'controller').some((node) => isNodeDown(node) && !isScaleDownLeftover(node)) &&
   valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))

@@ -15,32 +15,20 @@ interface SlowAccess extends Pick<ReadPorts, 'clock' | 'kafka'> {
   readonly observe: SurveyTaker
 }
 
-const listSilentEndpoints = ({ brokers }: Survey): readonly string[] =>
-  valueOr(brokers, []).flatMap(({ registered, reachable, endpoint }) =>
-    isKnownTrue(registered) && isUnknownBecause(reachable, 'timeout') ? (endpoint ?? []) : [],
-  )
-
-/** No broker has answered, so none is known as registered. But the platform runs one that may still answer. */
-const areAllSlow = ({ brokers, members: nodes }: Survey): boolean => {
+/** If no broker has answered, none may be known as registered. Then those count that the platform runs. */
+const listSilentEndpoints = ({ brokers, members: nodes }: Survey): readonly string[] => {
   const all = valueOr(brokers, [])
-  const running = filterNodesByRole(nodes, 'broker').filter(({ state }) => isKnownAs(state, 'running'))
-  return (
-    all.every(({ registered, reachable }) => !registered.known && !isKnownTrue(reachable)) &&
-    all.some(
-      ({ reachable, member }) =>
-        isUnknownBecause(reachable, 'timeout') && running.some(({ name }) => isKnownAs(member, name)),
-    )
-  )
+  const silent = all.filter(({ reachable }) => isUnknownBecause(reachable, 'timeout'))
+  if (all.some(({ registered, reachable }) => registered.known || isKnownTrue(reachable)))
+    return silent.flatMap(({ registered, endpoint }) => (isKnownTrue(registered) ? (endpoint ?? []) : []))
+  return filterNodesByRole(nodes, 'broker')
+    .filter(({ name, state }) => isKnownAs(state, 'running') && silent.some(({ member }) => isKnownAs(member, name)))
+    .flatMap(({ addresses }) => addresses.slice(0, 1))
 }
 
-const ANY_BROKER = 'any broker'
 const QUORUM_LEADER = 'quorum leader'
 
-/** Who may still answer: endpoints, or one of the two above. */
-const listSilent = (now: Survey): readonly string[] => {
-  if (areAllSlow(now)) return [ANY_BROKER]
-  return mayBeElecting(now) ? [QUORUM_LEADER] : listSilentEndpoints(now)
-}
+const listSilent = (now: Survey): readonly string[] => (mayBeElecting(now) ? [QUORUM_LEADER] : listSilentEndpoints(now))
 
 const waitForQuorumLeader = ({ clock, kafka }: SlowAccess, signal: AbortSignal) => {
   const hasLeader = async () =>
@@ -50,7 +38,6 @@ const waitForQuorumLeader = ({ clock, kafka }: SlowAccess, signal: AbortSignal) 
 
 /** Whether all of them have answered. The wait also ends when the cluster has given them up. */
 const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly string[], limit: AbortSignal) => {
-  if (endpoints.includes(ANY_BROKER)) return (await kafka.partialMetadata([], limit)).brokers.length > 0
   const ended = new AbortController()
   const signal = AbortSignal.any([limit, ended.signal])
   const isAnyListed = async () =>
@@ -62,10 +49,18 @@ const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly 
 }
 
 /** Waits once for each silence, and never in the partial surveys of a waiting step. */
-export const withWaitForSlowBrokers = (observe: SurveyTaker, slow: SlowAccess, timeout: Millis): SurveyTaker => {
+export const withWaitForSlowBrokers = (
+  observe: SurveyTaker,
+  slow: SlowAccess,
+  usualTimeout: Millis,
+  firstTimeout = usualTimeout,
+): SurveyTaker => {
   const { clock } = slow
   let waitedFor: readonly string[] = []
+  let nextTimeout = firstTimeout
   return async (aspects, base, signal, ...rest) => {
+    const timeout = nextTimeout
+    nextTimeout = usualTimeout
     const began = clock.monotonic()
     const now = await observe(aspects, base, signal, ...rest)
     if (base !== null || !now.brokers.known) return now
@@ -73,17 +68,17 @@ export const withWaitForSlowBrokers = (observe: SurveyTaker, slow: SlowAccess, t
     const fresh = silent.filter((endpoint) => !waitedFor.includes(endpoint))
     waitedFor = silent
     const took = clock.monotonic() - began
-    if (fresh.length === 0 || took >= timeout) return now
-    // Without an answer, a second survey takes as long as the first.
-    const hasTimeToRepeat = 3 * took < timeout
-    const left = timeout - (hasTimeToRepeat ? 2 : 1) * took
     const isElection = fresh.includes(QUORUM_LEADER)
+    // Without an answer, a second survey takes as long as the first. After an election, the first is always outdated.
+    const repeats = isElection || 3 * took < timeout
+    const left = timeout - (repeats ? 2 : 1) * took
+    if (fresh.length === 0 || left <= 0) return now
     const answered = await readKnown({ clock, surveySignal: signal }, left, 'ApiVersions', (limit) =>
       isElection ? waitForQuorumLeader(slow, limit) : waitForAnswers(slow, fresh, limit),
     )
-    if (!isKnownTrue(answered) && !hasTimeToRepeat) return now
+    if (!isKnownTrue(answered) && !repeats) return now
     const later = await (isKnownTrue(answered) && !isElection ? slow.observe : observe)(aspects, base, signal, ...rest)
-    waitedFor = listSilent(later)
+    waitedFor = listSilent(later).filter((each) => silent.includes(each))
     return later
   }
 }

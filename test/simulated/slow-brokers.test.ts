@@ -101,11 +101,15 @@ const diagnoseDelayed = async (
     return { clock, kafka, observe }
   }
   const observe = withWaitForSlowBrokers(connect(seconds(2)).observe, connect(seconds(6)), TIMEOUT_MS)
-  return diagnoseCluster(await observe(DIAGNOSIS_ASPECTS, null, signal))
+  const began = clock.monotonic()
+  const now = await observe(DIAGNOSIS_ASPECTS, null, signal)
+  expect(clock.monotonic() - began).toBeLessThan(TIMEOUT_MS + seconds(0.5))
+  return diagnoseCluster(now)
 }
 
 it('waits for running brokers that are all slow', async () => {
   expect((await diagnoseDelayed(openSimulation(COMBINED), seconds(5), 'all')).verdict).toBe('healthy')
+  expect((await diagnoseDelayed(openSimulation(COMBINED), seconds(60), 'all')).verdict).toBe('unknown')
 })
 
 it.each([

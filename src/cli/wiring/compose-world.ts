@@ -341,7 +341,12 @@ export const composeWorld = async (
     })
   const slowReader = pickKafkaReader(backupKafka)
   const slow = { clock, kafka: slowReader, observe: observeWith(slowReader) }
-  const observe = withWaitForSlowBrokers(observeWith(ports.kafka, { firstDeadline }), slow, surveyTimeout)
+  const observe = withWaitForSlowBrokers(
+    observeWith(ports.kafka, { firstDeadline }),
+    slow,
+    surveyTimeout,
+    firstDeadline,
+  )
   const write =
     access === 'read'
       ? null

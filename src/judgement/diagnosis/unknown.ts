@@ -43,7 +43,7 @@ export const buildUnknownDiagnosis = (
   evidence: readonly DiagnosisClue[],
   { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = {
     doNot: [UNKNOWN_VERDICT_WARNING],
-    instead: mayBeElecting(facts.survey) ? adviseLongerTimeout() : findAccessHint(facts.survey),
+    instead: findAccessHint(facts.survey),
   },
 ): Diagnosis => ({
   verdict: 'unknown',
@@ -59,17 +59,18 @@ export const buildUnknownDiagnosis = (
 })
 
 /** How to make the missing information readable: the first hint of the port that failed, or else where to look. */
-const findAccessHint = ({
-  target,
-  members: nodes,
-  brokers,
-  coordination,
-  partitions,
-  clusterId,
-  registry,
-  connect,
-  transactions,
-}: Survey): string => {
+const findAccessHint = (survey: Survey): string => {
+  const {
+    target,
+    members: nodes,
+    brokers,
+    coordination,
+    partitions,
+    clusterId,
+    registry,
+    connect,
+    transactions,
+  } = survey
   if (target.platform === 'kubernetes' && nodes.known && nodes.value.length === 0) return adviseWithoutNodes()
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
@@ -91,7 +92,8 @@ const findAccessHint = ({
     transactions,
   ]
   const hint = readings.flatMap((each) => (each.known ? [] : [each.hint])).find((each) => each !== undefined)
-  return hint ?? (readings.some((each) => isUnknownBecause(each, 'timeout')) ? adviseLongerTimeout() : adviseDoctor())
+  const needsTime = mayBeElecting(survey) || readings.some((each) => isUnknownBecause(each, 'timeout'))
+  return hint ?? (needsTime ? adviseLongerTimeout() : adviseDoctor())
 }
 
 /** Why kdr cannot judge anything; null: it can. */

@@ -21,10 +21,12 @@ const take = (...patterns) =>
     return files
   })
 
+// They depend most on the version of Node, so they stay on the one that started the tests.
+const BUNDLE_FILES = take('bundle/*', 'unit/backup/(write/write-archive|verify/worker-results|shards/worker)')
+
 // Without real servers, but too slow for the quick run.
 const SLOW_FILES = take(
   // They start kdr or other programs many times.
-  'bundle/*',
   'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/escalate|commands/completion|*/policies)',
   'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
@@ -33,14 +35,13 @@ const SLOW_FILES = take(
   'released/(commands|opens-*)',
   // They write or damage many archives.
   'unit/backup/(protect/chains|protect/year|read/unlisted-archives)',
-  'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|write/write-archive|format/encryption)',
+  'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|format/encryption)',
   // They search through random histories or damaged input.
   'unit/backup/(merge/random-histories|merge/merge-archives|create/cut|damaged-parsers)',
   'unit/(adapters/damaged-answers|config/parse-damaged)',
   'unit/(model/batches/batch-damaged|model/batches/rewrite|survey/mirror/positions|backup/shards/plan-shards-racks)',
-  // They wait for real timeouts and worker threads.
+  // They wait for real timeouts.
   'unit/adapters/(kafka/connection/link-sessions|kafka/connection/tokens|http/client|kubernetes/disks/claims)',
-  'unit/backup/(verify/worker-results|shards/worker)',
   // They play hundreds of runs.
   'unit/(scenarios/diagnose|report/report|report/report-result)',
   // Their backups use real threads.
@@ -69,6 +70,7 @@ const FAST_NODE = '24'
 
 const CI = {
   slow: { minutes: 5, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
+  bundle: { minutes: 2, workers: 1, files: BUNDLE_FILES },
   real: {
     minutes: 14,
     workers: 2,
@@ -97,7 +99,7 @@ const toLane = (...names) => names.map((name) => ({ name, ...CI[name] }))
 
 /** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
 const CI_STAGES = [
-  [toLane('slow'), toLane('hosts')],
+  [toLane('slow'), toLane('hosts', 'bundle')],
   [toLane('real')],
   [toLane('runbook'), toLane('pages')],
   [toLane('kubernetes'), toLane('docker', 'contract')],

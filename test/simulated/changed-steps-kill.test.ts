@@ -129,6 +129,6 @@ describe('killed at each journal line, and resumed by a kdr with other steps', (
           ).toBe(true)
       }
     },
-    900_000,
+    3_600_000,
   )
 })

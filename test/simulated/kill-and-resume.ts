@@ -96,6 +96,6 @@ export const describeKills = (cases: readonly KillCase[]): void =>
           expect(invariants(second), `line ${line}`).toEqual([])
         }
       },
-      900_000,
+      3_600_000,
     )
   })

@@ -69,10 +69,10 @@ const QUICK = [
 const FAST_NODE = '24'
 
 const CI = {
-  slow: { minutes: 5, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
+  slow: { minutes: 9, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
   bundle: { minutes: 2, workers: 1, files: BUNDLE_FILES },
   real: {
-    minutes: 14,
+    minutes: 16,
     workers: 2,
     nodeVersion: FAST_NODE,
     ...NEEDS_KAFKA,
@@ -82,7 +82,7 @@ const CI = {
       'real/(installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|managed-service|client-properties)',
     ),
   },
-  hosts: { minutes: 5, workers: 1, ...HOSTS, files: take('hosts/*') },
+  hosts: { minutes: 3, workers: 1, ...HOSTS, files: take('hosts/*') },
   runbook: { minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
   pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
   docker: { minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
@@ -117,7 +117,7 @@ const BACKGROUND = {
 const LONG = [
   { name: 'long-docker', minutes: 110, ...DOCKER, files: take('*docker*') },
   { name: 'long-kubernetes', minutes: 240, ...KUBERNETES, files: take('*kubernetes*') },
-  { name: 'long-hosts', minutes: 5, ...HOSTS, files: take('long/*-hosts') },
+  { name: 'long-hosts', minutes: 8, ...HOSTS, files: take('long/*-hosts') },
   { name: 'long-process', minutes: 420, ...NEEDS_KAFKA, files: take('*') },
 ].map((tier) => ({ ...tier, nodeVersion: FAST_NODE }))
 

@@ -61,6 +61,16 @@ export const testHealthyCluster = (): void => {
     const { out } = expectExit(await run('--kafka-user', 'kdr', '--output', 'json'), 0)
     expect(JSON.parse(out)).toMatchObject({ verdict: 'healthy' })
   })
+
+  testDisaster('healthy, configured', async () => {
+    expectExit(await setting.sandbox.kdr(['backup', 'create', ...setting.flags]), 0)
+  })
+}
+
+const recoverController = async (): Promise<void> => {
+  const diagnosis = await setting.diagnose('zookeeper')
+  expect(JSON.stringify(diagnosis)).toContain(CONTROLLER)
+  await setting.recover(setting.followAdvice(diagnosis))
 }
 
 export const testNodeDisasters = (): void => {
@@ -100,9 +110,13 @@ export const testNodeDisasters = (): void => {
 
   testDisaster('controller hung', async () => {
     lab.signalNode(CONTROLLER, 'STOP')
-    const diagnosis = await setting.diagnose('zookeeper')
-    expect(JSON.stringify(diagnosis)).toContain(CONTROLLER)
-    await setting.recover(setting.followAdvice(diagnosis))
+    await recoverController()
+  })
+
+  testDisaster('controller without a pod', async () => {
+    await lab.pause()
+    await lab.removeFromPodSet(CONTROLLER)
+    await recoverController()
   })
 
   testDisaster('kill -9 while kdr holds a pause', async () => {

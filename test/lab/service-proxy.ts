@@ -235,8 +235,21 @@ const policeChange = async (profile: ServiceProfile, broker: ProxiedBroker, body
   }
 }
 
-/** The first bytes of a producer id with bit 62. Another id breaks the checksum, so the broker refuses the batch. */
-const [UNASSIGNED_ID, OTHER_ID] = [Buffer.from('400000000000', 'hex'), Buffer.from('410000000000', 'hex')]
+/** The first bytes of a producer id with bit 62. */
+const UNASSIGNED_ID = Buffer.from('400000000000', 'hex')
+const BATCH_OFFSETS = { length: 8, magic: 16, producerId: 43 }
+
+/** Breaks the checksum, so the broker refuses the batch. The end of a timestamp or a checksum may have the same bytes. */
+const corruptUnassignedIds = (body: Buffer): Buffer => {
+  const changed = Buffer.from(body)
+  for (let at = body.indexOf(UNASSIGNED_ID); at >= 0; at = body.indexOf(UNASSIGNED_ID, at + 1)) {
+    const batch = at - BATCH_OFFSETS.producerId
+    if (batch < 0 || body[batch + BATCH_OFFSETS.magic] !== 2) continue
+    if (body.readUInt32BE(batch + BATCH_OFFSETS.length) < body.length - batch) changed[at] = 0x41
+  }
+  return changed
+}
+
 const [OFFSETS_TOPIC, ABSENT_TOPIC] = ['__consumer_offsets', '__consumer_offsetz']
 
 const planExchange = (profile: ServiceProfile, broker: ProxiedBroker, key: number, version: number, body: Buffer) => {
@@ -251,7 +264,7 @@ const planExchange = (profile: ServiceProfile, broker: ProxiedBroker, key: numbe
   if (name === 'AlterConfigs' || name === 'IncrementalAlterConfigs')
     return policeChange(profile, broker, body, name === 'AlterConfigs')
   if (name === 'Produce' && profile.checksProducerIds)
-    return { request: replaceBytes(body, UNASSIGNED_ID, OTHER_ID), answer: (answer: Buffer) => answer }
+    return { request: corruptUnassignedIds(body), answer: (answer: Buffer) => answer }
   if (!profile.hidesInternalTopics) return answerWith((answer) => answer)
   return {
     request: replaceBytes(body, OFFSETS_TOPIC, ABSENT_TOPIC),

@@ -90,7 +90,8 @@ it('complete loss', async () => {
   expect(result.out).toContain('CN=legacy')
   lab.kubectl('apply', '-f', /kubectl [^"]*apply -f (\S+users\.yaml)/.exec(result.out)?.[1] ?? 'no file is named')
 
-  await sleep(300_000)
+  // Several reconciliations of the stand-in, and many retention checks of the brokers: see lab.mjs.
+  await sleep(60_000)
   expect(countWithKafkaConsumer('orders') + countWithKafkaConsumer('short')).toBe(setting.acknowledged.length)
   const acls = await setting.asAdmin((admin) => admin.acls(newDeadline()))
   expect(valueOr(acls, [])).toContainEqual(UNDECLARED_ACL)

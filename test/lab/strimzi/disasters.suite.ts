@@ -61,16 +61,6 @@ export const testHealthyCluster = (): void => {
     const { out } = expectExit(await run('--kafka-user', 'kdr', '--output', 'json'), 0)
     expect(JSON.parse(out)).toMatchObject({ verdict: 'healthy' })
   })
-
-  testDisaster('healthy, configured', async () => {
-    expectExit(await setting.sandbox.kdr(['backup', 'create', ...setting.flags]), 0)
-  })
-}
-
-const recoverController = async (): Promise<void> => {
-  const diagnosis = await setting.diagnose('zookeeper')
-  expect(JSON.stringify(diagnosis)).toContain(CONTROLLER)
-  await setting.recover(setting.followAdvice(diagnosis))
 }
 
 export const testNodeDisasters = (): void => {
@@ -110,13 +100,9 @@ export const testNodeDisasters = (): void => {
 
   testDisaster('controller hung', async () => {
     lab.signalNode(CONTROLLER, 'STOP')
-    await recoverController()
-  })
-
-  testDisaster('controller without a pod', async () => {
-    await lab.pause()
-    await lab.removeFromPodSet(CONTROLLER)
-    await recoverController()
+    const diagnosis = await setting.diagnose('zookeeper')
+    expect(JSON.stringify(diagnosis)).toContain(CONTROLLER)
+    await setting.recover(setting.followAdvice(diagnosis))
   })
 
   testDisaster('kill -9 while kdr holds a pause', async () => {

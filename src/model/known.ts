@@ -8,7 +8,7 @@ import { errorMessage, hasCode } from '../errors.ts'
 export type ValueSource = string
 
 /** The reasons for an unknown value that code tells apart. `why` is only for people. */
-export type UnknownCode = 'not-asked' | 'not-mounted' | 'not-offered' | 'refused' | 'timeout'
+export type UnknownCode = 'no-quorum-leader' | 'not-asked' | 'not-mounted' | 'not-offered' | 'refused' | 'timeout'
 
 export type Known<T> =
   | { readonly known: true; readonly value: T; readonly by: ValueSource }
@@ -46,6 +46,7 @@ const REFUSAL_CODES: readonly ErrorCode[] = [
 
 export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
   if (hasCode(error, 'api-not-offered')) return 'not-offered'
+  if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
   if (hasCode(error, ...REFUSAL_CODES)) return 'refused'
   return hasCode(error, 'timeout') || (error instanceof Error && error.name === 'TimeoutError') ? 'timeout' : undefined
 }

@@ -449,9 +449,8 @@ export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
 export const mayBeElecting = ({ coordination, members: nodes, brokers }: Survey): boolean =>
   coordination.known &&
   coordination.value.kind === 'kraft' &&
-  !coordination.value.quorum.known &&
-  coordination.value.quorum.hint === undefined &&
+  (isUnknownBecause(coordination.value.quorum, 'no-quorum-leader') ||
+    isUnknownBecause(coordination.value.quorum, 'timeout')) &&
   !coordination.value.leaderId.known &&
-  !isUnknownBecause(coordination.value.quorum, 'refused') &&
   filterNodesByRole(nodes, 'controller').some((node) => isNodeDown(node) && !isScaleDownLeftover(node)) &&
   valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))

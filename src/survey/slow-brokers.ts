@@ -4,6 +4,7 @@ import { onCode } from '../errors.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, valueOr } from '../model/known.ts'
 import { filterNodesByRole } from '../model/node.ts'
 import { mayBeElecting, type Survey } from '../model/survey.ts'
+import type { BrokerPing } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
@@ -36,6 +37,10 @@ const waitForQuorumLeader = ({ clock, kafka }: SlowAccess, signal: AbortSignal) 
   return poll(clock, hasLeader, { until: (has) => has, every: seconds(0.25), signal })
 }
 
+/** An expired certificate is an answer, too: only a survey that waits for the handshake can name it. */
+const hasAnswered = ({ answer, certificateExpiredAt }: BrokerPing): boolean =>
+  answer === 'ready' || certificateExpiredAt !== undefined
+
 /** Whether all of them have answered. The wait also ends when the cluster has given them up. */
 const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly string[], limit: AbortSignal) => {
   const ended = new AbortController()
@@ -43,7 +48,7 @@ const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly 
   const isAnyListed = async () =>
     (await kafka.partialMetadata([], signal)).brokers.some(({ endpoint }) => endpoints.includes(endpoint))
   return Promise.race([
-    kafka.ping(endpoints, signal).then((pings) => pings.every(({ answer }) => answer === 'ready')),
+    kafka.ping(endpoints, signal).then((pings) => pings.every(hasAnswered)),
     poll(clock, isAnyListed, { until: (isListed) => !isListed, every: seconds(1), signal }).then(() => false),
   ]).finally(() => ended.abort())
 }

@@ -64,6 +64,29 @@ it('waits once for a broker that stays silent, and advises a longer timeout', as
   )
 })
 
+it('names an expired certificate although every TLS handshake is slow', async () => {
+  const { ports, endpoints, clock } = openSimulation(COMBINED)
+  const handshake = seconds(2.5)
+  const expired = { answer: 'silent', id: null, certificateExpiredAt: clock.now() - seconds(60) } as const
+  const connect = (requestTimeout: Millis) => {
+    const ping: KafkaReader['ping'] = async (asked, limit) => {
+      if (asked.length > 0) await clock.sleep(Math.min(handshake, requestTimeout), limit)
+      const pings = await ports.kafka.ping(asked, limit)
+      return handshake > requestTimeout
+        ? pings.map((each) => ({ ...each, answer: 'silent', id: null, timedOut: true }))
+        : pings.map((each) => (each.id === 2 ? { ...each, ...expired } : each))
+    }
+    const kafka = { ...ports.kafka, ping }
+    const observe = createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: TIMEOUT_MS })
+    return { clock, kafka, observe }
+  }
+  const observe = withWaitForSlowBrokers(connect(seconds(2)).observe, connect(seconds(6)), TIMEOUT_MS)
+  expect(diagnoseCluster(await observe(DIAGNOSIS_ASPECTS, null, signal))).toMatchObject({
+    verdict: 'single-broker',
+    because: expect.stringContaining('its certificate has expired'),
+  })
+})
+
 /** Diagnoses a cluster whose brokers hold some requests for `delay`. */
 const diagnoseDelayed = async (
   { ports, endpoints, clock }: ReturnType<typeof openSimulation>,

@@ -2,6 +2,7 @@
 // lists its subjects. It asks each server directly, with small clients of its own.
 import { get } from 'node:http'
 import { type AddressInfo, connect, createServer } from 'node:net'
+import { connect as connectTls } from 'node:tls'
 import { KdrError } from '../errors.ts'
 import { LAB_LOOPBACK } from './properties.ts'
 
@@ -73,6 +74,18 @@ export const probeBrokerIds = async (address: string): Promise<readonly number[]
   const response = await exchange(address, encodeMetadataRequest(), isWholeFrame)
   return response !== null && isWholeFrame(response) ? decodeBrokerIds(response.subarray(4)) : null
 }
+
+/** When the certificate of a TLS listener ends; null without a handshake. It sends no data, so it trusts any. */
+export const probeCertificateExpiry = (address: string): Promise<number | null> =>
+  new Promise((resolve) => {
+    const { hostname: host, port } = new URL(`tls://${address}`)
+    const socket = connectTls({ host, port: Number(port), rejectUnauthorized: false }, () => {
+      resolve(Date.parse(socket.getPeerCertificate().valid_to))
+      socket.end()
+    })
+    socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy())
+    socket.on('error', () => resolve(null)).once('close', () => resolve(null))
+  })
 
 /** Asks `srvr` for a mode: `ruok` would prove only that the process runs, not that it is in a quorum. */
 export const isZooKeeperServing = async (address: string): Promise<boolean> =>

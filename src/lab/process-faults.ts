@@ -10,7 +10,7 @@ import { impossibleFaultError, type RUNNING_FAULTS } from '../ports/faults.ts'
 import { hours, seconds } from '../units.ts'
 import { chooseFaultTargets, type FaultPlatform, nothingToBreakError, waitForFaultEffect } from './fault-targets.ts'
 import { getLabCertificatesFile, getLabStateFile } from './labs.ts'
-import { probeBrokerIds } from './probe.ts'
+import { probeBrokerIds, probeCertificateExpiry } from './probe.ts'
 import { LAB_LOOPBACK, type LabProperties, renderLabProperties } from './properties.ts'
 
 type ProcessLab = FaultPlatform<ProcessNode>
@@ -67,9 +67,23 @@ const createKeyStore = async (java: string, file: string, name: string, validity
 
 const getKeyStoreFile = ({ home }: ProcessNode): string => join(home, 'keystore.p12')
 
+const getTlsAddress = (node: ProcessNode): string =>
+  getPlainAddress(node).replace(/\d+$/, (port) => `${Number(port) + TLS_PORT_OFFSET}`)
+
+/** The first handshake of a JVM takes seconds on a busy machine. That delay is not part of the fault. */
+const waitForCertificate = (lab: ProcessLab, node: ProcessNode, isExpired: boolean): Promise<void> =>
+  waitForFaultEffect(
+    `the ${isExpired ? 'expired' : 'valid'} certificate of ${node.name}`,
+    async () => {
+      const expiry = await probeCertificateExpiry(getTlsAddress(node))
+      return expiry !== null && isExpired === expiry < systemClock.now()
+    },
+    lab.signal,
+  )
+
 /** Returns the node with its TLS listener first: kdr uses that one, and the brokers and other clients the old one. */
 const addTlsListener = async (node: ProcessNode): Promise<ProcessNode> => {
-  const address = getPlainAddress(node).replace(/\d+$/, (port) => `${Number(port) + TLS_PORT_OFFSET}`)
+  const address = getTlsAddress(node)
   const old = await readNodeProperties(node)
   const extend = (key: string, more: string) => (old.has(key) ? { [key]: `${old.get(key)},${more}` } : {})
   addProperties(node, {
@@ -104,7 +118,10 @@ const expireCertificate: ProcessFault = async (state, lab, victim) => {
     writeFileSync(certificates, pems.join(''))
   }
   copyFileSync(expired, getKeyStoreFile(victim))
-  for (const node of isFirst ? await listRunningBrokers(lab) : [victim]) await restartBroker(lab, node)
+  for (const node of isFirst ? await listRunningBrokers(lab) : [victim]) {
+    await restartBroker(lab, node)
+    await waitForCertificate(lab, node, node.name === victim.name)
+  }
   copyFileSync(valid, getKeyStoreFile(victim))
 }
 

@@ -55,8 +55,8 @@ export interface ServiceProfile {
   readonly hidesBrokerSettings?: boolean
   /** It refuses a new topic that names its brokers. */
   readonly placesReplicas?: boolean
-  /** It refuses records with a producer id that it has not assigned. */
-  readonly checksProducerIds?: boolean
+  /** It refuses records with a producer id that it has not assigned, and calls this each time. */
+  readonly onRefusedProducerId?: () => void
   /** It accepts these settings of a topic, but neither stores nor shows them. */
   readonly ignores?: (key: string) => boolean
   readonly refuses?: (setting: RequestedSetting) => boolean

@@ -263,8 +263,11 @@ const planExchange = (profile: ServiceProfile, broker: ProxiedBroker, key: numbe
   if (name === 'CreateTopics') return policeCreation(profile, body)
   if (name === 'AlterConfigs' || name === 'IncrementalAlterConfigs')
     return policeChange(profile, broker, body, name === 'AlterConfigs')
-  if (name === 'Produce' && profile.checksProducerIds)
-    return { request: corruptUnassignedIds(body), answer: (answer: Buffer) => answer }
+  if (name === 'Produce' && profile.onRefusedProducerId !== undefined) {
+    const request = corruptUnassignedIds(body)
+    if (!request.equals(body)) profile.onRefusedProducerId()
+    return { request, answer: (answer: Buffer) => answer }
+  }
   if (!profile.hidesInternalTopics) return answerWith((answer) => answer)
   return {
     request: replaceBytes(body, OFFSETS_TOPIC, ABSENT_TOPIC),

@@ -39,8 +39,10 @@ describe('a restore from Apache Kafka', { timeout: 300_000 }, () => {
   )
 
   it('writes with the assigned producer id if the service takes no other', async () => {
-    const { service, restore } = await moveTo({ ...CONFLUENT_CLOUD, checksProducerIds: true })
+    let refusals = 0
+    const { service, restore } = await moveTo({ ...CONFLUENT_CLOUD, onRefusedProducerId: () => refusals++ })
     expectExit(restore, 0)
+    expect(refusals).toBeGreaterThan(0)
     expect(await service.readStart('orders')).toBe(10n)
     expect(await service.listUnread()).toEqual(['v25', 'v26', 'v27', 'v28', 'v29'])
   })

@@ -90,6 +90,7 @@ const CI = {
   kubernetes: {
     minutes: 10,
     workers: 1,
+    nodeVersion: FAST_NODE,
     ...KUBERNETES,
     files: take('kubernetes/(recovery|image|manifests|permissions|readiness|strimzi)'),
   },
@@ -105,9 +106,10 @@ const CI_STAGES = [
   [toLane('kubernetes'), toLane('docker', 'contract')],
 ]
 
-/** Runs beside all stages, with the processor time that they leave while they wait for their clusters. */
+/** Takes the processor time that the last stages leave while they wait for their clusters. The earlier ones leave none. */
 const BACKGROUND = {
   name: 'simulations',
+  startsBeside: 'runbook',
   minutes: 6,
   workers: 2,
   nodeVersion: FAST_NODE,

@@ -150,13 +150,18 @@ if (args[0] === 'long') {
   process.env.KDR_LAB_CPU_SHARES ??= '14000'
 }
 const orderLane = (lane) => (args[0] === 'long' ? longResults.order(lane, { skipPassed: args.length === 1 }) : lane)
-const background = plan.background && runTier(plan.background, { buffered: true, background: true })
-for (const lanes of plan.stages)
+let background
+for (const lanes of plan.stages) {
+  if (lanes.flat().some(({ name }) => name === plan.background?.startsBeside))
+    background = runTier(plan.background, { buffered: true, background: true })
   await Promise.all(
     lanes.map(orderLane).map(async (lane) => {
       for (const tier of lane) await runTier(tier, { buffered: lanes.length > 1 })
     }),
   )
+}
+if (plan.background && !background)
+  addProblem(`${plan.background.name} did not start: see startsBeside in test/plan.mjs`)
 await background
 for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
 rmSync(folder, { recursive: true, force: true })

@@ -285,6 +285,11 @@ it.each(ALL_SCENARIOS)('prints the offline page of $id without a cluster', async
   expect(out.match(/^\d+\. \[ \] \*\*/gm)?.length).toBeGreaterThan(3)
 })
 
+it('shows both timeouts of a load', async () => {
+  const { out } = await kdr(['show', 'complete-loss', '--offline'])
+  expect(out.replaceAll(/\s+/g, ' ')).toContain('without progress, or 5 min while it checks the result')
+})
+
 describe('flags of one scenario', () => {
   it.each([
     [

@@ -45,6 +45,7 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     link.destroy(error)
     return { ping: { ...toFailedPing(endpoint, error), ...findExpiry() }, broke: true }
   }
+  const needsHandshake = link.certificateUntil === null
   try {
     const { brokers, controllerId } = await cluster.request(endpoint, PING_LANE, Metadata, [], signal)
     const id = brokers.find((broker) => formatBrokerEndpoint(broker) === endpoint)?.id ?? null
@@ -56,9 +57,12 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     }
   } catch (error) {
     signal.throwIfAborted()
+    const expiry = findExpiry()
+    // A new handshake has shown the expired certificate. A second one would only double the wait for a slow broker.
+    const isConclusive = needsHandshake && expiry !== null
     return {
-      ping: { ...toFailedPing(endpoint, error), ...findExpiry() },
-      broke: hasCode(error, 'broker-refused', 'broker-unreachable'),
+      ping: { ...toFailedPing(endpoint, error), ...expiry },
+      broke: !isConclusive && hasCode(error, 'broker-refused', 'broker-unreachable'),
     }
   }
 }

@@ -1,7 +1,9 @@
 // What kdr reports if a broker hangs, hangs up or does not exist. Real sockets, without Kafka.
+import { execFileSync } from 'node:child_process'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { Duplex } from 'node:stream'
-import { afterEach, describe, expect, test } from 'vitest'
+import { TLSSocket } from 'node:tls'
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type KafkaSettings, openKafka } from '../../../../src/adapters/kafka/open-kafka.ts'
 
 const servers: { server: Server; sockets: Socket[] }[] = []
@@ -67,6 +69,23 @@ describe('a broker that', () => {
     const { endpoint } = await hung()
     const kafka = open(endpoint, { tls: { ca: null, cert: null, key: null, rejectUnauthorized: true } })
     expect(await kafka.ping([endpoint], patient())).toMatchObject([{ answer: 'silent' }])
+    await kafka.close()
+  })
+
+  test('has an expired certificate is asked only once', async () => {
+    const request = 'req -x509 -newkey rsa:2048 -nodes -keyout - -days 1 -subj /CN=broker'
+    const pem = execFileSync('openssl', request.split(' '), { encoding: 'utf8', stdio: 'pipe' })
+    vi.setSystemTime(Date.now() + 2 * 86_400_000)
+    onTestFinished(() => void vi.useRealTimers())
+    let handshakes = 0
+    const { endpoint } = await listen((socket) => {
+      handshakes += 1
+      new TLSSocket(socket, { isServer: true, key: pem, cert: pem }).on('error', () => {})
+    })
+    const tls = { ca: null, cert: null, key: null, rejectUnauthorized: true } as const
+    const kafka = open(endpoint, { tls, requestTimeout: 10_000 })
+    expect(await kafka.ping([endpoint], patient())).toMatchObject([{ certificateExpiredAt: expect.any(Number) }])
+    expect(handshakes).toBe(1)
     await kafka.close()
   })
 

@@ -8,6 +8,7 @@ import {
   listKnownValues,
   mapKnown,
   unknown,
+  unknownBecause,
   valueOr,
 } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
@@ -183,7 +184,7 @@ const limitIfQuorumLost = async (
   if (!lost.known) return request
   const late = clock
     .sleep(LOST_QUORUM_TIMEOUT_MS, surveySignal)
-    .then(() => unknown('no leader of the controller quorum answered', 'DescribeQuorum'))
+    .then(() => unknownBecause('no-quorum-leader', 'no leader of the controller quorum answered', 'DescribeQuorum'))
   return Promise.race([request, late])
 }
 

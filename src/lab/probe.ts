@@ -75,7 +75,7 @@ export const probeBrokerIds = async (address: string): Promise<readonly number[]
   return response !== null && isWholeFrame(response) ? decodeBrokerIds(response.subarray(4)) : null
 }
 
-/** When the certificate of a TLS listener ends; null without a handshake. It sends no data, so it trusts any. */
+/** null without a TLS handshake. The probe sends no data, so it accepts any certificate. */
 export const probeCertificateExpiry = (address: string): Promise<number | null> =>
   new Promise((resolve) => {
     const { hostname: host, port } = new URL(`tls://${address}`)

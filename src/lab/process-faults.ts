@@ -73,10 +73,10 @@ const getTlsAddress = (node: ProcessNode): string =>
 /** The first handshake of a JVM takes seconds on a busy machine. That delay is not part of the fault. */
 const waitForCertificate = (lab: ProcessLab, node: ProcessNode, isExpired: boolean): Promise<void> =>
   waitForFaultEffect(
-    `the ${isExpired ? 'expired' : 'valid'} certificate of ${node.name}`,
+    `a TLS handshake with the ${isExpired ? 'expired' : 'valid'} certificate of ${node.name}`,
     async () => {
       const expiry = await probeCertificateExpiry(getTlsAddress(node))
-      return expiry !== null && isExpired === expiry < systemClock.now()
+      return expiry !== null && (isExpired ? expiry < systemClock.now() : expiry > systemClock.now())
     },
     lab.signal,
   )
@@ -118,11 +118,14 @@ const expireCertificate: ProcessFault = async (state, lab, victim) => {
     writeFileSync(certificates, pems.join(''))
   }
   copyFileSync(expired, getKeyStoreFile(victim))
-  for (const node of isFirst ? await listRunningBrokers(lab) : [victim]) {
-    await restartBroker(lab, node)
-    await waitForCertificate(lab, node, node.name === victim.name)
+  try {
+    for (const node of isFirst ? await listRunningBrokers(lab) : [victim]) {
+      await restartBroker(lab, node)
+      await waitForCertificate(lab, node, node.name === victim.name)
+    }
+  } finally {
+    copyFileSync(valid, getKeyStoreFile(victim))
   }
-  copyFileSync(valid, getKeyStoreFile(victim))
 }
 
 /** A broker that cannot open one of these checkpoints exits. */

@@ -63,6 +63,12 @@ export const testHealthyCluster = (): void => {
   })
 }
 
+const recoverController = async (): Promise<void> => {
+  const diagnosis = await setting.diagnose('zookeeper')
+  expect(JSON.stringify(diagnosis)).toContain(CONTROLLER)
+  await setting.recover(setting.followAdvice(diagnosis))
+}
+
 export const testNodeDisasters = (): void => {
   testDisaster('broker killed', async () => {
     // After the second kill the kubelet waits before it restarts the container: time for a diagnosis.
@@ -100,9 +106,13 @@ export const testNodeDisasters = (): void => {
 
   testDisaster('controller hung', async () => {
     lab.signalNode(CONTROLLER, 'STOP')
-    const diagnosis = await setting.diagnose('zookeeper')
-    expect(JSON.stringify(diagnosis)).toContain(CONTROLLER)
-    await setting.recover(setting.followAdvice(diagnosis))
+    await recoverController()
+  })
+
+  testDisaster('controller without a pod', async () => {
+    await lab.pause()
+    await lab.removeFromPodSet(CONTROLLER)
+    await recoverController()
   })
 
   testDisaster('kill -9 while kdr holds a pause', async () => {

@@ -106,7 +106,7 @@ const CI_STAGES = [
   [toLane('kubernetes'), toLane('docker', 'contract')],
 ]
 
-/** Takes the processor time that the last stages leave while they wait for their clusters. The earlier ones leave none. */
+/** Takes the processor time that the last stages leave while they wait. The earlier stages leave none. */
 const BACKGROUND = {
   name: 'simulations',
   startsBeside: 'runbook',

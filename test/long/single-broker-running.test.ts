@@ -12,6 +12,12 @@ const recoverAndExpectHealth = async (lab: TestLab, scenario: string, ...flags: 
   await waitForHealthyLab(lab)
 }
 
+/** After a second failure, kdr waits 30 s for the broker that it has started. On a busy machine, a start takes longer. */
+const followOutdatedAdvice = async (lab: TestLab): Promise<string> => {
+  await waitUntil('broker 3 has rejoined', async () => (await runDiagnose(lab)).verdict === 'single-broker', 120_000)
+  return flattenOutput(expectExit(await runRecover(lab, 'multi-broker', ...grantRecovery(lab.name)), 5))
+}
+
 describe.each(['3.5', '4'] as const)('Kafka %s', (kafka) => {
   const getLab = useLab(async () => {
     const lab = await openProcessTestLab('running', kafka)
@@ -65,8 +71,9 @@ describe.each(['3.5', '4'] as const)('Kafka %s', (kafka) => {
       await lab.injectFault('kill-broker', 2)
       const output = flattenOutput(expectExit(await running, 6))
       expect(output).toContain('a second failure: broker 2')
-      const [, scenario = '', broker] = /Next: kdr recover (\S+)(?: --broker (\d))?/.exec(output) ?? []
-      await recoverAndExpectHealth(lab, scenario, ...(broker === undefined ? [] : ['--broker', broker]))
+      const advice = output.includes('Next: kdr recover multi-broker') ? await followOutdatedAdvice(lab) : output
+      expect(advice).toContain('Next: kdr recover single-broker --broker 2')
+      await recoverAndExpectHealth(lab, 'single-broker', '--broker', '2')
     },
   )
 

@@ -154,6 +154,38 @@ describe.each(['zookeeper', 'kraft'] as const)('%s', (mode) => {
     })
     expect(simulation.state.time.now()).toBeLessThan(minutes(1))
   })
+
+  describe('a second broker dies while the first one starts slowly', () => {
+    const failTwice = async () => {
+      const simulation = openSimulation({ mode, faults: { slowStart: { times: 1, by: minutes(3) } } })
+      await inject(simulation, 'kill-broker', 3)
+      const kill = (event: RunEvent) => {
+        if (event.type === 'step.intent' && event.step === 'start-broker') getDisasters(simulation).cutPower(['kafka2'])
+      }
+      expect(await run(simulation, 'recover single-broker --broker 3', kill)).toMatchObject({
+        why: expect.stringContaining('a second failure: broker 2'),
+        hint: 'kdr recover multi-broker --cluster simulated',
+      })
+      return simulation
+    }
+
+    it('recovers both, and does not interrupt that start', async () => {
+      const simulation = await failTwice()
+      await expectRecovery(simulation, 'recover multi-broker')
+      expect(listStops(simulation)).toEqual([])
+    })
+
+    it('names the recovery of the second if the first has rejoined since', async () => {
+      const simulation = await failTwice()
+      await simulation.clock.sleep(minutes(4))
+      expect(await run(simulation, 'recover multi-broker')).toMatchObject({
+        outcome: 'refused',
+        why: 'only broker 2 is down, and every partition has a leader',
+        hint: 'kdr recover single-broker --broker 2 --cluster simulated',
+      })
+      await expectRecovery(simulation, 'recover single-broker --broker 2')
+    })
+  })
 })
 
 it('names a broker that the platform restarts after every crash, and no restart', async () => {

@@ -74,6 +74,7 @@ const CI = {
   real: {
     minutes: 16,
     workers: 2,
+    raisesPriority: true,
     nodeVersion: FAST_NODE,
     ...NEEDS_KAFKA,
     files: take(

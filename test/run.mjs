@@ -30,6 +30,25 @@ const moveToBackground = (child) => {
   }
 }
 
+/**
+ * Linux shares the processors between sessions, and each broker of a lab is one. So beside several labs, all tests and
+ * their kdr together would get as much as one broker. Only root may change that. Returns what undoes it, or null.
+ */
+const raiseSessionPriority = () => {
+  const file = '/proc/self/autogroup'
+  if (process.getuid?.() !== 0 || !existsSync(file)) return null
+  const nice = /nice (-?\d+)/.exec(readFileSync(file, 'utf8'))?.[1]
+  try {
+    writeFileSync(file, '-8')
+  } catch (error) {
+    console.log(`the tests run with the usual priority: ${error.code}`)
+    return null
+  }
+  const restore = () => writeFileSync(file, nice ?? '0')
+  process.on('exit', restore)
+  return restore
+}
+
 const spawnVitest = (node, args, env, { buffered, background }) =>
   new Promise((resolve) => {
     const child = spawn(node, [vitest, 'run', ...args], {
@@ -100,6 +119,7 @@ const runTier = async (tier, options) => {
   const lab = startsLabs ? tier.lab : undefined
   const { env = {}, why } = (await lab?.up()) ?? {}
   if (why !== undefined) return reportNotRun(tier.name, why)
+  const restorePriority = tier.raisesPriority ? raiseSessionPriority() : null
   try {
     const obstacle = (await tier.findObstacle?.(env)) ?? null
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
@@ -107,6 +127,7 @@ const runTier = async (tier, options) => {
     const node = (tier.nodeVersion && otherNode(tier.nodeVersion)) ?? process.execPath
     await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { node, env, ...options })
   } finally {
+    restorePriority?.()
     await lab?.down()
   }
 }
@@ -119,22 +140,6 @@ const runContractsOnNode = async (major) => {
     { name, workers: 2, files: ['test/contract/simulated.test.ts', 'test/contract/real-system.test.ts'] },
     { node },
   )
-}
-
-/**
- * Linux shares the processors between sessions, and each broker of a lab is one. So beside three labs, all tests and
- * their kdr together would get as much as one broker. Only root may change that.
- */
-const raiseSessionPriority = () => {
-  const file = '/proc/self/autogroup'
-  if (process.getuid?.() !== 0 || !existsSync(file)) return
-  const nice = /nice (-?\d+)/.exec(readFileSync(file, 'utf8'))?.[1]
-  try {
-    writeFileSync(file, '-8')
-  } catch (error) {
-    return console.log(`the tests run with the usual priority: ${error.code}`)
-  }
-  process.on('exit', () => writeFileSync(file, nice ?? '0'))
 }
 
 // Without a listener, a signal would skip the handlers of `exit`.

@@ -42,6 +42,8 @@ const SLOW_FILES = take(
   'unit/(model/batches/batch-damaged|model/batches/rewrite|survey/mirror/positions|backup/shards/plan-shards-racks)',
   // They wait for real timeouts.
   'unit/adapters/(kafka/connection/link-sessions|kafka/connection/tokens|http/client|kubernetes/disks/claims)',
+  // Only a new Node has the fault that it looks for.
+  'unit/adapters/http/proxy',
   // They play hundreds of runs.
   'unit/(scenarios/diagnose|report/report|report/report-result)',
   // Their backups use real threads.

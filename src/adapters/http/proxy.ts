@@ -10,6 +10,7 @@ import {
 import { Agent as HttpsAgent, type RequestOptions, request as secure } from 'node:https'
 import { BlockList, isIP } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { TLSSocket } from 'node:tls'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, KdrError, TransientError } from '../../errors.ts'
 import { formatHostPort } from '../../model/connection.ts'
@@ -74,6 +75,32 @@ const toProxyError = (proxy: URL, cause: Error): Error => {
 
 type AgentConnect = (options: ClientRequestArgs, done: (error: Error | null, socket?: Duplex) => void) => unknown
 
+/** Until the request has taken it, the socket counts as connecting, like that of a direct connection. */
+const deferConnectEvent = (socket: unknown): void => {
+  if (!(socket instanceof TLSSocket) || socket.connecting) return
+  Object.assign(socket, { connecting: true })
+  setImmediate(() => socket.connecting && Object.assign(socket, { connecting: false }).emit('connect'))
+}
+
+/**
+ * For every agent that may use a proxy. Node 24.24 fails a request with "socket hang up" if its connected socket has
+ * unread bytes. In a new tunnel, those are the server's part of the TLS handshake, if kdr was slower than the server.
+ */
+export const allowEarlyHandshake = (agent: unknown): void => {
+  if (!(agent instanceof HttpAgent)) return
+  const connect: AgentConnect = agent.createConnection.bind(agent)
+  const createConnection: AgentConnect = (target, done) => {
+    // An agent returns its socket, or gives it to the callback.
+    const returned = connect(target, (error, socket) => {
+      deferConnectEvent(socket)
+      done(error, socket)
+    })
+    deferConnectEvent(returned)
+    return returned
+  }
+  Object.assign(agent, { createConnection })
+}
+
 /**
  * Agents that choose the proxy for each connection: one client may speak to hosts on both sides of NO_PROXY, as to a
  * bucket and to the service that gives its credentials. Empty if the environment names no proxy.
@@ -95,6 +122,7 @@ export const openProxyAgents = async (
       }
       const proxy = new URL(url)
       const tunnel = new (scheme === 'https' ? HttpsProxyAgent : HttpProxyAgent)({ ...options, proxy })
+      allowEarlyHandshake(tunnel)
       return void tunnel.createConnection({ ...target, timeout: PROXY_TIMEOUT_MS }, (error, socket) =>
         done(error === null ? null : toProxyError(proxy, error), socket),
       )

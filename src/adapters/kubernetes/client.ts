@@ -27,6 +27,7 @@ import { errorMessage, KdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { VERSION } from '../../version.ts'
+import { allowEarlyHandshake } from '../http/proxy.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { honourRetryAfter } from './retry.ts'
@@ -156,7 +157,8 @@ const createKeepAliveAuth = (config: KubeConfig) => {
     applySecurityAuthentication: async (context: RequestContext): Promise<void> => {
       await config.applySecurityAuthentication(context)
       const libraryAgent = context.getAgent()
-      if (!(libraryAgent instanceof Agent) || config.getCurrentCluster()?.proxyUrl) return
+      if (config.getCurrentCluster()?.proxyUrl) return allowEarlyHandshake(libraryAgent)
+      if (!(libraryAgent instanceof Agent)) return
       const { ca, cert, key, servername, rejectUnauthorized } = libraryAgent.options
       const agentKey = JSON.stringify([ca, cert, key, servername, rejectUnauthorized].map(String))
       if (cached?.key !== agentKey) {

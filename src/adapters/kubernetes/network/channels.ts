@@ -10,6 +10,7 @@ import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import { KIB, MIB, type Millis } from '../../../units.ts'
+import { allowEarlyHandshake } from '../../http/proxy.ts'
 import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
 
 /** How a connection ended. `clean`: the other side closed it after it had sent everything. */
@@ -67,6 +68,7 @@ const upgradeRefusedError = (what: string, { code: status, body }: ApiException<
 const buildSocketOptions = async ({ config, userAgent }: KubeClient): Promise<WebSocket.ClientOptions> => {
   const options: RequestOptions = {}
   await config.applyToHTTPSOptions(options)
+  if (config.getCurrentCluster()?.proxyUrl) allowEarlyHandshake(options.agent)
   const headers = { ...(options.headers as Record<string, string> | undefined), 'User-Agent': userAgent }
   const limits = {
     handshakeTimeout: HANDSHAKE_TIMEOUT_MS,

@@ -1,6 +1,7 @@
 // Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, it starts and stops the labs
 // itself, and a tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
@@ -14,11 +15,19 @@ const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs')
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-tests-'))
 const startsLabs = process.env.KDR_TIERS === 'all'
 
+// What a stopped run has to end.
+const labList = path.join(folder, 'labs')
+const runningVitests = new Set()
+const runningPlatforms = new Set()
+let isStopped = false
+
 const BACKGROUND_NICE = 10
 
 /** Linux shares the processors between sessions, so the child has its own. Signals to ours do not reach it. */
 const moveToBackground = (child) => {
   const stop = () => process.kill(-child.pid)
+  // Its workers, too.
+  child.kill = stop
   process.on('exit', stop)
   child.on('exit', () => process.off('exit', stop))
   try {
@@ -51,12 +60,15 @@ const raiseSessionPriority = () => {
 
 const spawnVitest = (node, args, env, { buffered, background }) =>
   new Promise((resolve) => {
+    if (isStopped) return
     const child = spawn(node, [vitest, 'run', ...args], {
       stdio: buffered ? ['ignore', 'pipe', 'pipe'] : 'inherit',
       cwd: root,
-      env: { ...process.env, ...env, ...(background && { KDR_TEST_BACKGROUND: '1' }) },
+      env: { ...process.env, ...env, KDR_TEST_LABS: labList, ...(background && { KDR_TEST_BACKGROUND: '1' }) },
       detached: background,
     })
+    runningVitests.add(child)
+    child.on('exit', () => runningVitests.delete(child))
     if (background) moveToBackground(child)
     let output = ''
     for (const stream of buffered ? [child.stdout, child.stderr] : []) {
@@ -64,7 +76,8 @@ const spawnVitest = (node, args, env, { buffered, background }) =>
         output += text
       })
     }
-    child.on('close', (status) => resolve({ status, output }))
+    // A file that was stopped has no result.
+    child.on('close', (status) => isStopped || resolve({ status, output }))
   })
 
 /** `buffered`: the tier runs beside another, so its output is printed when it has ended. */
@@ -116,7 +129,9 @@ const reportNotRun = (name, why) => {
 }
 
 const runTier = async (tier, options) => {
+  if (isStopped) return
   const lab = startsLabs ? tier.lab : undefined
+  if (lab) runningPlatforms.add(lab)
   const { env = {}, why } = (await lab?.up()) ?? {}
   if (why !== undefined) return reportNotRun(tier.name, why)
   const restorePriority = tier.raisesPriority ? raiseSessionPriority() : null
@@ -129,6 +144,7 @@ const runTier = async (tier, options) => {
   } finally {
     restorePriority?.()
     await lab?.down()
+    runningPlatforms.delete(lab)
   }
 }
 
@@ -142,9 +158,21 @@ const runContractsOnNode = async (major) => {
   )
 }
 
-// Without a listener, a signal would skip the handlers of `exit`.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
-  process.on(signal, () => process.exit(128 + constants.signals[signal]))
+/** Brokers that stayed would take the processors from the next run. */
+const stopRun = async (signal) => {
+  // npm repeats the signal of the terminal.
+  if (isStopped) return
+  isStopped = true
+  console.log('\nstopped: taking the labs down')
+  await Promise.all([...runningVitests].map((child) => child.kill() && once(child, 'exit')))
+  const script = ['--import', './test/helpers/typescript.mjs', 'test/lab/remove-leftovers.ts', labList]
+  if (existsSync(labList)) spawnSync(process.execPath, script, { cwd: root, stdio: 'inherit' })
+  await Promise.all([...runningPlatforms].map((lab) => lab.down()))
+  rmSync(folder, { recursive: true, force: true })
+  process.exit(128 + constants.signals[signal])
+}
+
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, stopRun)
 
 const args = process.argv.slice(2)
 const plan = planTests(args)
@@ -169,5 +197,7 @@ if (plan.background && !background)
   addProblem(`${plan.background.name} did not start: see startsBeside in test/plan.mjs`)
 await background
 for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
-rmSync(folder, { recursive: true, force: true })
-process.exit(printSummary())
+if (!isStopped) {
+  rmSync(folder, { recursive: true, force: true })
+  process.exit(printSummary())
+}

@@ -6,6 +6,7 @@ import { getLabStateFile } from '../../src/lab/labs.ts'
 import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
 import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
+import { recordLabsFolder } from './leftovers.ts'
 
 export const KDR_CACHE_FOLDER = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'kdr')
 
@@ -21,6 +22,7 @@ export interface RealLab {
 /** Creates the folders and options of a lab, without starting it. */
 export const prepareRealLab = (kafka: LabVersion, more: Partial<LabUpOptions> = {}): RealLab => {
   const home = realpathSync(mkdtempSync(join(tmpdir(), "kdr lab's-")))
+  recordLabsFolder(home, home)
   const name = more.name ?? `t${kafka}`
   const options: LabUpOptions = {
     name,

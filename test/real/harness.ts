@@ -16,6 +16,7 @@ import { findLab } from '../../src/lab/labs.ts'
 import type { PartitionRow } from '../../src/model/partitions.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
+import { recordLabsFolder } from '../lab/leftovers.ts'
 import { expectExit } from './kdr-run.ts'
 import { newDeadline } from './waiting.ts'
 
@@ -54,6 +55,8 @@ export interface KdrSandbox {
 /** A temporary home folder to run kdr in. Jars come from the ordinary cache. */
 export const createSandbox = (): KdrSandbox => {
   const home = realpathSync(mkdtempSync(path.join(tmpdir(), 'kdr-real-')))
+  const labs = path.join(home, 'kdr', 'labs')
+  recordLabsFolder(home, labs)
   const environment = {
     PATH: process.env['PATH'] ?? '',
     HOME: home,
@@ -77,7 +80,6 @@ export const createSandbox = (): KdrSandbox => {
       }
     },
     clear: async () => {
-      const labs = path.join(home, 'kdr', 'labs')
       for (const name of existsSync(labs) ? readdirSync(labs) : [])
         if (!name.startsWith('.')) await kdr(['lab', 'down', '--name', name])
       rmSync(home, { recursive: true, force: true })

@@ -25,7 +25,7 @@ let me: ProducerIdentity
 const batchOf = (values: readonly Buffer[]): Buffer => {
   const records = values.map((value, at) => ({
     offset: BigInt(at),
-    timestamp: 1_700_000_000_000,
+    timestamp: Date.now(),
     key: null,
     value,
     headers: [],
@@ -133,12 +133,11 @@ describe('raw batches', () => {
     await openLabFaults(state).inject('kill-broker', { broker: before }, soon())
     const other = await kafka.producer(soon())
     await waitUntil('another leads', async () => ![-1, before].includes(await leader()))
-    await waitUntil('read from the new leader', () =>
-      fetch(name, 0n).then(
-        (moved) => spans(moved).join() === '0-0',
-        () => false,
-      ),
-    )
+    await waitUntil('read from the new leader', async () => {
+      const moved = await fetch(name, 0n)
+      expect(spans(moved), `error ${moved.error}, high watermark ${moved.highWatermark}`).toEqual(['0-0'])
+      return true
+    })
     // What was sent to the dead one is known to be lost or answered for; the next goes to the new leader.
     await waitUntil(
       'written to the new leader',

@@ -27,7 +27,7 @@ const SESSION_TIMEOUT_SETTINGS = {
 } as const
 
 /** The longest session time-out in the known configurations, at least the default. */
-const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
+export const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
   const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
   const timeouts = valueOr(nodes, []).flatMap(({ configured }) =>
     configured?.known === true ? Number(configured.value[key]) : [],

@@ -6,12 +6,13 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus, isBrokerUp } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
+import { findLongestSession } from '../../judgement/plans/start-order.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBroker, projectBrokerLeading } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { type Instant, minutes, seconds } from '../../units.ts'
 import {
   buildReconnectStep,
   buildStartStep,
@@ -279,8 +280,20 @@ export const startFailedBroker = ({
   })
 }
 
-export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: BrokerStartInputs): Step =>
-  buildReconnectStep<NodeTarget & { readonly broker: number; readonly status: string }>({
+/** ZooKeeper and the controllers look for expired sessions only now and then. */
+const EXPIRY_DELAY_MS = seconds(3)
+
+const isSeenUnregistered = (now: Survey, broker: number): boolean =>
+  now.brokers.known && !now.brokers.value.some(({ id, registered }) => id === broker && valueOr(registered, true))
+
+/**
+ * A reconnected broker answers at once, but its old session may still expire. The next steps would then take it for
+ * failed. So a registration counts only if it is new, or has lasted a whole session.
+ */
+export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: BrokerStartInputs): Step => {
+  let hasSessionEnded = false
+  let connectedAt: Instant | undefined
+  return buildReconnectStep<NodeTarget & { readonly broker: number; readonly status: string }>({
     id: 'reconnect-broker',
     title: 'Reconnect the broker to its network',
     why:
@@ -298,6 +311,8 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       if (node === undefined || !node.waiting.known || !node.uid.known)
         return { unknown: `kdr cannot see whether ${name} is on its network` }
       if (node.waiting.value?.reason !== 'NoNetwork') return { nothing: `${name} is connected to its network` }
+      hasSessionEnded = isSeenUnregistered(now, broker)
+      connectedAt = undefined
       await disks.refresh(world, now, [broker])
       return { target: { broker, member: name, uid: node.uid.value, status: getBrokerStatus(now, broker).status } }
     },
@@ -306,5 +321,13 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       changes: [`broker ${broker} registers again and catches up`],
     }),
     expect: withBrokerRejoined,
-    done: (now) => checkBrokerRejoined(now, from.value()),
+    done: (now, { broker }) => {
+      connectedAt ??= now.takenAt
+      hasSessionEnded ||= isSeenUnregistered(now, broker)
+      const progress = checkBrokerRejoined(now, from.value())
+      const remaining = connectedAt + findLongestSession(now) + EXPIRY_DELAY_MS - now.takenAt
+      if (progress.state !== 'done' || hasSessionEnded || remaining <= 0) return progress
+      return { state: 'under-way', detail: `broker ${broker} answers, but its old session may still expire`, remaining }
+    },
   })
+}

@@ -32,7 +32,7 @@ import {
   hasNewIncarnation,
   isBrokerRegistered,
 } from './failed-broker.ts'
-import type { BrokerStartInputs } from './stop.ts'
+import { type BrokerStartInputs, checkRegistrationGone } from './stop.ts'
 
 /** After this many exits of a new pod kdr stops waiting for it. */
 const MAX_EXITS = 3
@@ -283,9 +283,6 @@ export const startFailedBroker = ({
 /** ZooKeeper and the controllers look for expired sessions only now and then. */
 const EXPIRY_DELAY_MS = seconds(3)
 
-const isSeenUnregistered = (now: Survey, broker: number): boolean =>
-  now.brokers.known && !now.brokers.value.some(({ id, registered }) => id === broker && valueOr(registered, true))
-
 /**
  * A reconnected broker answers at once, but its old session may still expire. The next steps would then take it for
  * failed. So a registration counts only if it is new, or has lasted a whole session.
@@ -311,7 +308,7 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       if (node === undefined || !node.waiting.known || !node.uid.known)
         return { unknown: `kdr cannot see whether ${name} is on its network` }
       if (node.waiting.value?.reason !== 'NoNetwork') return { nothing: `${name} is connected to its network` }
-      hasSessionEnded = isSeenUnregistered(now, broker)
+      hasSessionEnded = checkRegistrationGone(now, broker).state === 'done'
       connectedAt = undefined
       await disks.refresh(world, now, [broker])
       return { target: { broker, member: name, uid: node.uid.value, status: getBrokerStatus(now, broker).status } }
@@ -323,7 +320,7 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
     expect: withBrokerRejoined,
     done: (now, { broker }) => {
       connectedAt ??= now.takenAt
-      hasSessionEnded ||= isSeenUnregistered(now, broker)
+      hasSessionEnded ||= checkRegistrationGone(now, broker).state === 'done'
       const progress = checkBrokerRejoined(now, from.value())
       const remaining = connectedAt + findLongestSession(now) + EXPIRY_DELAY_MS - now.takenAt
       if (progress.state !== 'done' || hasSessionEnded || remaining <= 0) return progress

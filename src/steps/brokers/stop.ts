@@ -179,7 +179,7 @@ export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
     },
   })
 
-const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {
+export const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {
   if (!now.brokers.known) return { state: 'unknown', detail: `the registrations could not be read: ${now.brokers.why}` }
   const registered = findBrokerById(now, broker)?.registered
   if (registered === undefined || isKnownFalse(registered))

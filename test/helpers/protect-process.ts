@@ -45,7 +45,7 @@ export const makeCheapKeys = (name: string): Keys => {
     throw new KdrError('another key', { code: 'wrong-key', exit: 'wrongKey' })
   }
   return {
-    encryption: { recipients: [name], keys: [], encrypt: async (content) => Buffer.concat([mark, content]) },
+    encryption: { recipients: [name], keys: [], encrypt: async (pieces) => Buffer.concat([mark, ...pieces]) },
     keyring: { unlock: async () => ({ decrypt }) },
   }
 }

@@ -4,7 +4,7 @@
 import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
-import { KIB } from '../../units.ts'
+import { decryptAgeFile, encryptAgeFile, readAgeHeader } from './age-file.ts'
 import { ArchiveDamageError } from './errors.ts'
 import { IDENTITY_ENTRY_PATH } from './layout.ts'
 
@@ -15,11 +15,13 @@ export interface ArchiveEncrypter {
   readonly keys: readonly { readonly path: string; readonly content: Buffer }[]
   /** Opens archives that have the same passphrase; missing without one. */
   readonly keyring?: ArchiveKeyring
-  encrypt(content: Uint8Array): Promise<Buffer>
+  /** One age file of all pieces. `allocate` returns at least that much memory for it; shared memory is faster. */
+  encrypt(pieces: readonly Uint8Array[], allocate?: (bytes: number) => Buffer): Promise<Buffer>
 }
 
 /** Decrypts the entries of one archive. null: the key fits but the entry is damaged. Throws `wrong-key` (exit 22). */
 export interface EntryDecrypter {
+  /** Overwrites `content`: the result is a part of its memory. */
   decrypt(content: Uint8Array): Promise<Buffer | null>
 }
 
@@ -47,11 +49,11 @@ export const createArchiveEncrypter = async (to: {
   readonly passphrase: string | null
 }): Promise<ArchiveEncrypter> => {
   const age = await import('age-encryption')
-  const encrypter = new age.Encrypter()
+  const publicKeys = [...to.recipients]
   for (const [at, recipient] of to.recipients.entries()) {
     try {
       if (!isRecipient(recipient)) throw new Error('no recipient')
-      encrypter.addRecipient(recipient)
+      new age.Encrypter().addRecipient(recipient)
     } catch {
       throw badKeyError(
         `encryption recipient ${at + 1} is not an age recipient`,
@@ -63,7 +65,7 @@ export const createArchiveEncrypter = async (to: {
   if (to.passphrase !== null) {
     if (to.passphrase === '') throw badKeyError('the encryption passphrase is empty', 'set a passphrase')
     const identity = await age.generateX25519Identity()
-    encrypter.addRecipient(await age.identityToRecipient(identity))
+    publicKeys.push(await age.identityToRecipient(identity))
     const wrapper = new age.Encrypter()
     wrapper.setPassphrase(to.passphrase)
     keys.push({ path: IDENTITY_ENTRY_PATH, content: toBuffer(await wrapper.encrypt(`${identity}\n`)) })
@@ -73,7 +75,12 @@ export const createArchiveEncrypter = async (to: {
   const opener = to.passphrase !== null && {
     keyring: await createArchiveKeyring({ identities: [], passphrases: [to.passphrase] }),
   }
-  return { recipients, keys, ...opener, encrypt: async (content) => toBuffer(await encrypter.encrypt(content)) }
+  const encrypt: ArchiveEncrypter['encrypt'] = (pieces, allocate = Buffer.alloc) => {
+    const encrypter = new age.Encrypter()
+    for (const publicKey of publicKeys) encrypter.addRecipient(publicKey)
+    return encryptAgeFile(encrypter, pieces, allocate)
+  }
+  return { recipients, keys, ...opener, encrypt }
 }
 
 const wrongKeyError = (
@@ -101,22 +108,6 @@ export const parseAgeIdentities = (text: string): readonly string[] =>
     .map((line) => line.trim())
     .filter((line) => line !== '' && !line.startsWith('#'))
 
-/** The header of an age file has one or two lines for each recipient. */
-const MAX_AGE_HEADER_BYTES = 64 * KIB
-/** log2 of scrypt's N for a passphrase, as age writes it: 1 s and 256 MiB. Each further step doubles both. */
-const MAX_SCRYPT_LOG_N = 18
-
-/** Throws ArchiveDamageError. */
-const checkAgeHeader = (content: Uint8Array): void => {
-  const header = toBuffer(content).subarray(0, MAX_AGE_HEADER_BYTES).toString('latin1')
-  if (!header.includes('\n--- ')) throw new ArchiveDamageError('it does not begin like an age file')
-  const [, work = '0'] = /^-> scrypt \S+ (\d+)$/m.exec(header.slice(0, header.indexOf('\n--- '))) ?? []
-  if (Number(work) > MAX_SCRYPT_LOG_N)
-    throw new ArchiveDamageError(
-      `its passphrase would need 2^${work} steps; backups of kdr need at most 2^${MAX_SCRYPT_LOG_N}`,
-    )
-}
-
 /** Throws `bad-key` (exit 2). */
 export const createArchiveKeyring = async (
   keys: Readonly<Record<'identities' | 'passphrases', readonly string[]>>,
@@ -139,7 +130,7 @@ export const createArchiveKeyring = async (
   createDecrypter(keys.identities)
   /** The archive's own identity; null if no passphrase opens it. Throws ArchiveDamageError. */
   const unwrapIdentity = async (identity: Uint8Array): Promise<string | null> => {
-    checkAgeHeader(identity)
+    readAgeHeader(toBuffer(identity))
     const unwrapper = new age.Decrypter()
     for (const passphrase of keys.passphrases) unwrapper.addPassphrase(passphrase)
     const own = await unwrapper.decrypt(identity, 'text').catch(() => null)
@@ -167,14 +158,9 @@ export const createArchiveKeyring = async (
       const decrypter = createDecrypter(identities)
       return {
         decrypt: async (content) => {
-          checkAgeHeader(content)
-          try {
-            return toBuffer(await decrypter.decrypt(content))
-          } catch (error) {
-            // The message of the library if no part of the header fits these keys.
-            if (/no identity matched/i.test(String(error))) throw wrongKeyError()
-            return null
-          }
+          const plain = await decryptAgeFile(decrypter, toBuffer(content))
+          if (plain === 'wrong key') throw wrongKeyError()
+          return plain
         },
       }
     },

@@ -7,6 +7,7 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatInstant, MAX_INSTANT, MIB, parseInstant } from '../../units.ts'
 import { encodeAtOwnOffsets } from '../create/batches.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
+import { computeSha256InWorker } from '../format/crypto-threads.ts'
 import { addDamageLocation, corruptArchiveError } from '../format/errors.ts'
 import { buildSegmentPath, toPartFileName } from '../format/layout.ts'
 import {
@@ -19,7 +20,6 @@ import {
   type TopicBackup,
 } from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
-import { computeSha256InWorker } from '../format/sha256.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import {
   LEGACY_LOSS_WARNING,

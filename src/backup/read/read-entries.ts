@@ -5,6 +5,7 @@ import { AlignedBufferPool, freeBuffer, type Slab, SlabPool } from '../../model/
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { KIB, MIB } from '../../units.ts'
 import { decompressSegment } from '../format/compression.ts'
+import { computeSha256InWorker } from '../format/crypto-threads.ts'
 import { type ArchiveKeyring, type EntryDecrypter, missingArchiveKeyError } from '../format/encryption.ts'
 import { ArchiveDamageError, addDamageLocation, CorruptArchiveError } from '../format/errors.ts'
 import { type GzipReadOptions, peekGzipMember, readGzipMember } from '../format/gzip-member.ts'
@@ -19,7 +20,6 @@ import {
 } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile, BackupManifest, ManifestEntry } from '../format/manifest.ts'
 import type { IndexedEntry, ManifestIndex } from '../format/manifest-index.ts'
-import { computeSha256InWorker } from '../format/sha256.ts'
 
 /** `mtime` is in seconds. Throws ArchiveDamageError. */
 const checkTarHeader = (tar: Buffer, { path, bytes }: ManifestEntry, mtime: number): void => {

@@ -35,7 +35,7 @@ export const tryKeys = async (archives: readonly BackupArchive[], signal: AbortS
 
 /** Whether the keyring opens what the encrypter writes. */
 export const canDecrypt = async (keyring: ArchiveKeyring, encrypter: ArchiveEncrypter): Promise<boolean> => {
-  const sample = await encrypter.encrypt(Buffer.from('kdr'))
+  const sample = await encrypter.encrypt([Buffer.from('kdr')])
   const decrypting = keyring.unlock(encrypter.keys[0]?.content ?? null).then((keys) => keys.decrypt(sample))
   return (await decrypting.catch(onCode(null, 'wrong-key'))) !== null
 }

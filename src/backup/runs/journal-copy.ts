@@ -129,7 +129,7 @@ export const encodeJournalCopy = async (
     key: encrypter?.keys[0]?.content.toString('base64') ?? null,
   }
   const packed = gzipSync(`${lines.join('\n')}\n`)
-  const body = (await encrypter?.encrypt(packed)) ?? packed
+  const body = (await encrypter?.encrypt([packed])) ?? packed
   return { header, content: Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), body]) }
 }
 
@@ -148,7 +148,7 @@ export const decodeJournalCopy = async (
   openKeyring: () => Promise<ArchiveKeyring>,
 ): Promise<readonly string[]> => {
   const { recipients, key, last } = parseCopyHeader(content)
-  const body = content.subarray(content.indexOf('\n') + 1)
+  const body = Buffer.from(content.subarray(content.indexOf('\n') + 1))
   const identity = key === null ? null : Buffer.from(key, 'base64')
   const packed = recipients.length === 0 ? body : await (await (await openKeyring()).unlock(identity)).decrypt(body)
   const lines = unpackLines(packed)

@@ -135,7 +135,7 @@ export interface ShardedBackupPlan {
 
 const encodeDeployment = async (deployment: SavedDeployment, { encryption }: CreateBackupOptions) => {
   const text = Buffer.from(JSON.stringify(deployment))
-  const entry = encryption === null ? text : await encryption.encrypt(text)
+  const entry = encryption === null ? text : await encryption.encrypt([text])
   return { summary: summarizeDeployment(deployment), entry: entry.toString('base64') }
 }
 

@@ -1,11 +1,13 @@
 // Writes an archive as a stream directly to the store: the provisional manifest, the entries in the order of the calls,
 // and the final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 import { createHash } from 'node:crypto'
-import { freeEachAfterUse, transformJoined } from '../../model/memory.ts'
+import { freeBuffer, freeEachAfterUse, type Slab, SlabPool, transformJoined } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
 import type { BackupStoreWriter } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
 import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import { compressGzip, compressZstd } from '../format/compression.ts'
+import { computeSha256InWorker, MAX_INLINE_CRYPTO_BYTES } from '../format/crypto-threads.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
 import { buildDeflatedMember, buildStoredMember, countBytes, deflateMemberStream } from '../format/gzip-member.ts'
 import {
@@ -25,7 +27,6 @@ import {
 } from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { createEntryRows } from '../format/packed-rows.ts'
-import { computeSha256InWorker } from '../format/sha256.ts'
 import { putSmallObject } from '../small-objects.ts'
 import { checkNewManifestFile, readBackNewManifest } from '../verify/check-manifest.ts'
 import { type ArchivePartRange, openPartFileWriter } from './archive-stream.ts'
@@ -85,6 +86,8 @@ interface EntryContent {
   readonly encrypted: boolean
   /** Whether the gzip member compresses the content. */
   readonly deflate: boolean
+  /** Frees the memory of the pieces, if they do not belong to the caller. */
+  readonly release?: () => void
 }
 
 const plainContent = (path: string, pieces: readonly Buffer[], deflate: boolean): EntryContent => ({
@@ -94,15 +97,22 @@ const plainContent = (path: string, pieces: readonly Buffer[], deflate: boolean)
   deflate,
 })
 
-const encryptContent = async (path: string, content: Buffer, encrypter: ArchiveEncrypter): Promise<EntryContent> => ({
-  path,
-  pieces: [await encrypter.encrypt(content)],
-  encrypted: true,
-  deflate: false,
-})
+const encryptedBuffers = new SlabPool(64 * MIB)
+
+const encryptContent = async (
+  path: string,
+  pieces: readonly Buffer[],
+  encrypter: ArchiveEncrypter,
+): Promise<EntryContent> => {
+  let slab: Slab | undefined
+  const file = await encrypter.encrypt(pieces, (bytes) => {
+    if (bytes > MAX_INLINE_CRYPTO_BYTES) slab = encryptedBuffers.take(bytes)
+    return slab?.bytes ?? Buffer.alloc(bytes)
+  })
+  return { path, pieces: [file], encrypted: true, deflate: false, release: () => slab?.release() }
+}
 
 const SEGMENT_CODECS = {
-  none: { ending: '', compress: async (content: Buffer) => content },
   gzip: { ending: '.gz', compress: compressGzip },
   zstd: { ending: '.zst', compress: compressZstd },
 }
@@ -114,12 +124,14 @@ const encodeSegment = async (
   compression: ArchiveCompression,
   encrypter: ArchiveEncrypter | null,
 ) => {
-  if (compression !== 'zstd' && encrypter === null) return plainContent(path, pieces, compression === 'gzip')
+  if (compression === 'none')
+    return encrypter === null ? plainContent(path, pieces, false) : encryptContent(path, pieces, encrypter)
+  if (compression === 'gzip' && encrypter === null) return plainContent(path, pieces, true)
   const { ending, compress } = SEGMENT_CODECS[compression]
   const content = await transformJoined(pieces, compress)
   return encrypter === null
     ? plainContent(`${path}${ending}`, [content], false)
-    : encryptContent(`${path}${ending}`, content, encrypter)
+    : encryptContent(`${path}${ending}`, [content], encrypter).finally(() => freeBuffer(content))
 }
 
 const buildEntryMember = async ({ path, pieces, deflate }: EntryContent, mtime: number): Promise<Iterable<Buffer>> => {
@@ -172,13 +184,15 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     const pending = Promise.resolve(content)
     const digesting = suppressUnhandledRejection(pending.then(({ pieces }) => computeSha256InWorker(pieces)))
     const { part, offset, length } = await files.push(pending.then((ready) => buildEntryMember(ready, mtime)))
-    const { path, pieces, encrypted } = await pending
-    return { path, part, offset, length, bytes: countBytes(pieces), sha256: await digesting, encrypted }
+    const { path, pieces, encrypted, release } = await pending
+    const sha256 = await digesting
+    release?.()
+    return { path, part, offset, length, bytes: countBytes(pieces), sha256, encrypted }
   }
   const pushText = (path: string, bytes: number, text: Iterable<Buffer>) =>
     files.push(deflateMemberStream(buildTarEntry(path, bytes, mtime, freeEachAfterUse(text))))
   const writeText = async (path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry> => {
-    if (encryption !== null) return writeContent(encryptContent(path, Buffer.concat([...pieces()]), encryption))
+    if (encryption !== null) return writeContent(encryptContent(path, [...pieces()], encryption))
     const digest = createHash('sha256')
     let bytes = 0
     for (const piece of freeEachAfterUse(pieces())) {
@@ -218,7 +232,7 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
         writeContent(
           encryption === null
             ? plainContent(path, [content], compression !== 'none')
-            : encryptContent(path, content, encryption),
+            : encryptContent(path, [content], encryption),
         ),
       ),
     addText: (path, pieces) => addEntry(path, () => writeText(path, pieces)),

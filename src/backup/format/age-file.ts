@@ -1,0 +1,78 @@
+// One age file: a header, a nonce and a payload. The age library writes and reads the header, which has the file key
+// for each recipient. node:crypto does the payload, because the library's cipher in JavaScript is ten times slower.
+import { hkdfSync, randomBytes } from 'node:crypto'
+import { buffer as readToEnd } from 'node:stream/consumers'
+import type { Decrypter, Encrypter } from 'age-encryption'
+import { KIB } from '../../units.ts'
+import { computePayloadBytes, decryptPayload, encryptPayload } from './crypto-threads.ts'
+import { ArchiveDamageError } from './errors.ts'
+import { countBytes } from './gzip-member.ts'
+
+/** The header has one or two lines for each recipient. */
+const MAX_HEADER_BYTES = 64 * KIB
+/** The last line of a header: these characters, 43 of its MAC, and a line feed. */
+const MAC_PREFIX = '\n--- '
+const MAC_LINE_BYTES = MAC_PREFIX.length + 44
+const NONCE_BYTES = 16
+/** log2 of scrypt's N for a passphrase, as age writes it: 1 s and 256 MiB. Each further step doubles both. */
+const MAX_SCRYPT_LOG_N = 18
+
+/** A copy of the header. Throws ArchiveDamageError. */
+export const readAgeHeader = (file: Buffer): Buffer => {
+  const macAt = file.subarray(0, MAX_HEADER_BYTES).indexOf(MAC_PREFIX)
+  if (macAt < 0) throw new ArchiveDamageError('it does not begin like an age file')
+  const [, work = '0'] = /^-> scrypt \S+ (\d+)$/m.exec(file.toString('latin1', 0, macAt)) ?? []
+  if (Number(work) > MAX_SCRYPT_LOG_N)
+    throw new ArchiveDamageError(
+      `its passphrase would need 2^${work} steps; backups of kdr need at most 2^${MAX_SCRYPT_LOG_N}`,
+    )
+  return Buffer.from(file.subarray(0, macAt + MAC_LINE_BYTES))
+}
+
+const derivePayloadKey = (fileKey: Uint8Array, nonce: Uint8Array): Uint8Array =>
+  new Uint8Array(hkdfSync('sha256', fileKey, nonce, 'payload', 32))
+
+/** The library has no call for a header alone. It encrypts an empty file, and a recipient of kdr's notes the key. */
+const createHeader = async (encrypter: Encrypter) => {
+  let fileKey: Uint8Array | undefined
+  encrypter.addRecipient({
+    wrapFileKey: (key) => {
+      fileKey = Uint8Array.from(key)
+      return []
+    },
+  })
+  const empty = await encrypter.encrypt(new ReadableStream({ start: (controller) => controller.close() }))
+  if (fileKey === undefined) throw new Error('the age library has made no file key')
+  return { fileKey, header: readAgeHeader(await readToEnd(empty)) }
+}
+
+/** `encrypter` has the recipients, and serves only this file. */
+export const encryptAgeFile = async (
+  encrypter: Encrypter,
+  pieces: readonly Uint8Array[],
+  allocate: (bytes: number) => Buffer,
+): Promise<Buffer> => {
+  const { fileKey, header } = await createHeader(encrypter)
+  const nonce = randomBytes(NONCE_BYTES)
+  const payloadAt = header.length + NONCE_BYTES
+  const bytes = payloadAt + computePayloadBytes(countBytes(pieces))
+  const file = allocate(bytes).subarray(0, bytes)
+  file.set(header)
+  file.set(nonce, header.length)
+  await encryptPayload(derivePayloadKey(fileKey, nonce), pieces, file.subarray(payloadAt))
+  return file
+}
+
+/** Decrypts in the memory of `file`. null: the file is damaged. Throws ArchiveDamageError if it has no header. */
+export const decryptAgeFile = async (decrypter: Decrypter, file: Buffer): Promise<Buffer | 'wrong key' | null> => {
+  const header = readAgeHeader(file)
+  let fileKey: Uint8Array
+  try {
+    fileKey = await decrypter.decryptHeader(new Uint8Array(header))
+  } catch (error) {
+    // The message of the library if no part of the header fits these keys.
+    return /no identity matched/i.test(String(error)) ? 'wrong key' : null
+  }
+  const payloadAt = header.length + NONCE_BYTES
+  return decryptPayload(derivePayloadKey(fileKey, file.subarray(header.length, payloadAt)), file.subarray(payloadAt))
+}

@@ -1,0 +1,132 @@
+// Runs SHA-256 and the cipher in worker threads, because they take as long as all other work on a segment. Shared
+// memory (SharedArrayBuffer) goes to the thread by reference. Other input is copied into shared memory first, because
+// copies that are sent to a thread would pile up there. The main thread does small jobs itself.
+import crypto from 'node:crypto'
+import { availableParallelism } from 'node:os'
+import { Worker } from 'node:worker_threads'
+import { copyIntoShared, SlabPool } from '../../model/memory.ts'
+import { KIB, MIB } from '../../units.ts'
+import { createCryptoJobs } from './crypto-jobs.ts'
+import { countBytes } from './gzip-member.ts'
+
+export const MAX_INLINE_CRYPTO_BYTES = 256 * KIB
+/** Two threads keep up with the main thread. */
+const MAX_THREADS = Math.min(2, availableParallelism())
+
+/** The thread frees memory as `freeBuffer` does. */
+const WORKER_SOURCE = `
+const { parentPort, MessageChannel } = process.getBuiltinModule('node:worker_threads')
+const closedPort = new MessageChannel().port1
+closedPort.close()
+const free = ({ buffer }) => (buffer.transfer ? buffer.transfer(0) : closedPort.postMessage(null, [buffer]))
+const jobs = (${createCryptoJobs})(process.getBuiltinModule('node:crypto'), free)
+parentPort.on('message', ({ name, args }) => parentPort.postMessage(jobs[name](...args)))
+`
+
+const inlineJobs = createCryptoJobs(crypto, () => {})
+type CryptoJobs = typeof inlineJobs
+
+interface CryptoThread {
+  readonly worker: Worker
+  /** In the order in which the thread answers. */
+  readonly jobs: { resolve(result: unknown): void; reject(error: unknown): void }[]
+}
+
+const sharedBuffers = new SlabPool(32 * MIB)
+
+const threads: CryptoThread[] = []
+/** False after a thread has died or could not start. */
+let canUseThreads = true
+
+const startThread = (): CryptoThread => {
+  const worker = new Worker(WORKER_SOURCE, {
+    eval: true,
+    resourceLimits: { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 2 },
+  })
+  const thread: CryptoThread = { worker, jobs: [] }
+  const retire = (cause: unknown): void => {
+    canUseThreads = false
+    for (const job of thread.jobs.splice(0)) job.reject(new Error('a worker thread of kdr has died', { cause }))
+  }
+  worker.on('error', retire).on('exit', retire)
+  worker.on('message', (result: unknown) => {
+    thread.jobs.shift()?.resolve(result)
+    // An idle thread does not keep the process alive.
+    if (thread.jobs.length === 0) worker.unref()
+  })
+  worker.unref()
+  threads.push(thread)
+  return thread
+}
+
+/**
+ * Chooses an idle thread, else starts a new one up to the limit, else takes the one with the fewest jobs. null: the main
+ * thread does the job.
+ */
+const chooseThread = (bytes: number): CryptoThread | null => {
+  if (!canUseThreads || bytes <= MAX_INLINE_CRYPTO_BYTES) return null
+  const [least] = threads.toSorted((one, other) => one.jobs.length - other.jobs.length)
+  if (least !== undefined && (least.jobs.length === 0 || threads.length >= MAX_THREADS)) return least
+  try {
+    return startThread()
+  } catch {
+    canUseThreads = false
+    return null
+  }
+}
+
+/** Rejects if the thread dies. The caller then repeats the job in the main thread. */
+const runJob = <Name extends keyof CryptoJobs>(
+  { worker, jobs }: CryptoThread,
+  name: Name,
+  ...args: Parameters<CryptoJobs[Name]>
+): Promise<ReturnType<CryptoJobs[Name]>> =>
+  new Promise((resolve, reject) => {
+    worker.postMessage({ name, args })
+    worker.ref()
+    jobs.push({ resolve, reject })
+  })
+
+const isShared = ({ buffer }: Uint8Array): boolean => buffer instanceof SharedArrayBuffer
+
+const withSharedPieces = <T>(pieces: readonly Uint8Array[], use: (shared: readonly Uint8Array[]) => Promise<T>) => {
+  const bytes = countBytes(pieces.filter((piece) => !isShared(piece)))
+  if (bytes === 0) return use(pieces)
+  const slab = sharedBuffers.take(bytes)
+  let end = 0
+  const shared = pieces.map((piece) => {
+    if (isShared(piece)) return piece
+    copyIntoShared(slab.bytes, end, piece)
+    end += piece.length
+    return slab.bytes.subarray(end - piece.length, end)
+  })
+  return use(shared).finally(slab.release)
+}
+
+/** The SHA-256 of all pieces together, in hexadecimal. The pieces must not change until the promise resolves. */
+export const computeSha256InWorker = async (pieces: readonly Uint8Array[]): Promise<string> => {
+  const thread = chooseThread(countBytes(pieces))
+  const inline = () => inlineJobs.sha256(pieces)
+  if (thread === null) return inline()
+  return withSharedPieces(pieces, (shared) => runJob(thread, 'sha256', shared).catch(inline))
+}
+
+export const { computePayloadBytes } = inlineJobs
+
+/** Fills `into`, which has `computePayloadBytes`. Uses a thread only if `into` is shared memory. */
+export const encryptPayload = async (key: Uint8Array, pieces: readonly Uint8Array[], into: Buffer): Promise<void> => {
+  const thread = isShared(into) ? chooseThread(into.length) : null
+  const inline = () => inlineJobs.encrypt(key, pieces, into)
+  if (thread === null) return inline()
+  return withSharedPieces(pieces, (shared) => runJob(thread, 'encrypt', key, shared, into).catch(inline))
+}
+
+/** The content, in the memory of the payload; null if that is damaged. Uses a thread only for shared memory. */
+export const decryptPayload = async (key: Uint8Array, payload: Buffer): Promise<Buffer | null> => {
+  const thread = isShared(payload) ? chooseThread(payload.length) : null
+  const inline = () => inlineJobs.decrypt(key, payload)
+  // A dead thread may have overwritten a part of the payload: a failure after that is no proof of damage.
+  const repeat = (error: unknown) => inline() ?? Promise.reject(error)
+  const bytes = thread === null ? inline() : await runJob(thread, 'decrypt', key, payload).catch(repeat)
+  return bytes === null ? null : payload.subarray(0, bytes)
+}

@@ -7,6 +7,7 @@ import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mir
 import type { PairFence, PairRecord } from '../model/pair/pair.ts'
 import type { PairView, Survey } from '../model/survey.ts'
 import { areBrokersHeldDown } from '../survey/pair/observe-pair.ts'
+import { listWriters } from './acls.ts'
 import { listUnsupported, type MirrorUse } from './mirror-support.ts'
 
 export const getPair = ({ pair }: Survey): PairView => {
@@ -125,16 +126,7 @@ export const listTopicsToOpen = (now: Survey, side: Survey): readonly string[] =
   return listFencedTopics(side, getPair(now).settings.fence, topics, 'some')
 }
 
-/** Who may write to one of these topics by these ACLs. */
-const listWriters = (acls: readonly AclBinding[], topics: readonly string[]): readonly string[] => {
-  const covers = ({ resourceName: name, patternType }: AclBinding) =>
-    name === '*' || topics.some((topic) => (patternType === 'PREFIXED' ? topic.startsWith(name) : topic === name))
-  const letsWrite = ({ resourceType, permission, operation }: AclBinding) =>
-    resourceType === 'TOPIC' && permission === 'ALLOW' && ['WRITE', 'ALL'].includes(operation)
-  return unique(acls.filter((acl) => letsWrite(acl) && covers(acl)).map(({ principal }) => principal))
-}
-
-/** Those of them that a fence of ACLs does not name. */
+/** The writers of these topics that a fence of ACLs does not name. */
 export const listUnfencedWriters = (fence: PairFence, acls: readonly AclBinding[], topics: readonly string[]) =>
   fence.kind === 'acl' ? listWriters(acls, topics).filter((principal) => !fence.principals.includes(principal)) : []
 

@@ -97,6 +97,14 @@ export const toAclKey = ({
 }: AclBinding): string =>
   JSON.stringify([resourceType, resourceName, patternType, principal, host, operation, permission])
 
+export const parseAclKey = (key: string): AclBinding => {
+  const [resourceType, resourceName, patternType, principal, host, operation, permission] = JSON.parse(key)
+  return { resourceType, resourceName, patternType, principal, host, operation, permission }
+}
+
+/** A broker lists this key only if it is set, and never with its value. */
+export const ALLOW_EVERYONE_KEY = 'allow.everyone.if.no.acl.found'
+
 export interface ClientQuota {
   /** `user`, `client-id`, `ip`. A null name is the default of its type. */
   readonly entity: readonly { readonly type: string; readonly name: string | null }[]

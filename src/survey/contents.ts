@@ -4,6 +4,7 @@ import { inChunks, sumBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import {
   type AccessAndGroups,
+  ALLOW_EVERYONE_KEY,
   type ClusterContents,
   type GroupContents,
   type GroupProgress,
@@ -28,6 +29,7 @@ export const BROKER_DEFAULT_KEYS: readonly string[] = [
   'log.message.timestamp.before.max.ms',
   'log.message.timestamp.after.max.ms',
   'authorizer.class.name',
+  ALLOW_EVERYONE_KEY,
   'log.retention.minutes',
   'log.retention.hours',
   'compression.zstd.level',

@@ -3,6 +3,7 @@
 import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
+import { ALLOW_EVERYONE_KEY } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import {
@@ -245,8 +246,9 @@ const describeConfigs = async (
     ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS),
     ...cluster.hooks.files,
   }
+  const listed = keys.filter((key) => key !== ALLOW_EVERYONE_KEY || key in files)
   return known(
-    new Map(keys.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])),
+    new Map(listed.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])),
     by,
   )
 }

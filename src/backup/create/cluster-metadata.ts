@@ -4,6 +4,7 @@
 import { inChunks, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
+import { omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, unknown, valueOr } from '../../model/known.ts'
 import type { ConfigValues } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
@@ -141,7 +142,7 @@ export const captureClusterMetadata = async (
   const described = topics.map((topic) => toTopicBackup(topic, overrides.get(topic.name), incomplete))
   return {
     topics: described,
-    acls: valuesOrReport('ACLs', acls),
+    acls: omitFenceAcls(valuesOrReport('ACLs', acls)),
     quotas: valuesOrReport('quotas', quotas),
     scramUsers: valuesOrReport('SCRAM users', users),
     brokerSettings: valuesOrReport('the settings of the brokers', settings),

@@ -32,6 +32,7 @@ import {
   toAclKey,
   toQuotaKeys,
 } from '../../model/contents.ts'
+import { omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, mapKnown, valueOr } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
@@ -84,17 +85,25 @@ export const buildCreateMissingStep = <T extends MissingNamesTarget>(
   })
 
 /** ACLs name topics by their old names. A restore of selected topics takes only the ACLs of those topics. */
-export const selectAclsToRestore = (
-  { options, plan }: RestoreContext,
-  acls: readonly AclBinding[],
+export const selectAclsOfTopics = (
+  options: RestoreContext['options'],
+  topics: readonly string[],
+  saved: readonly AclBinding[],
 ): readonly AclBinding[] => {
   if (options.topicPrefix !== null) return []
+  // An older kdr backs up the fence of a running restore too.
+  const acls = omitFenceAcls(saved)
   if (options.topics.length === 0) return acls
-  const chosen = new Set(plan.value().topics.map(({ topic }) => topic))
+  const chosen = new Set(topics)
   return acls.filter(
     ({ resourceType, patternType, resourceName }) =>
       resourceType === 'TOPIC' && patternType === 'LITERAL' && chosen.has(resourceName),
   )
+}
+
+export const selectAclsToRestore = ({ options, plan }: RestoreContext, acls: readonly AclBinding[]) => {
+  const topics = plan.value().topics.map(({ topic }) => topic)
+  return selectAclsOfTopics(options, topics, acls)
 }
 
 export const selectQuotasToRestore = (

@@ -3,6 +3,7 @@
 import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
+import { omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
 import { isMirrorOwnTopic, isTopicMirrored, toOriginalTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairSettings } from '../../model/pair/pair.ts'
@@ -254,7 +255,7 @@ const readAccessGaps = async ({ source, target }: MirrorDirection, { route }: Mi
   const hasCopy = (acl: AclBinding) =>
     acl.operation !== 'WRITE' &&
     theirKeys.has(toAclKey({ ...acl, resourceName: toTargetTopic(route, acl.resourceName) }))
-  const missing = compare(acls, theirAcls, (acl) => [toAclKey(acl)]).filter(
+  const missing = omitFenceAcls(compare(acls, theirAcls, (acl) => [toAclKey(acl)])).filter(
     (acl) => route.policy === 'identity' || !hasCopy(acl),
   )
   return {

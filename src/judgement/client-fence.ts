@@ -1,0 +1,149 @@
+// Which DENYs keep clients out of the topics and groups of a restore, and whether they do. In Kafka's authorizers a DENY
+// beats every ALLOW and spares only super users. The brokers do not reveal `super.users`.
+import { joinTruncated, unique } from '../collections.ts'
+import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
+import { FENCE_PROBE_PREFIX, isFenceProbe, omitFenceAcls, selectFenceAcls, toFenceMarker } from '../model/fence-acls.ts'
+import { type AclLookup, ANY_USER, indexAcls, listPrefixes, listPrincipals } from './acls.ts'
+
+export interface FenceNames {
+  readonly topics: readonly string[]
+  readonly groups: readonly string[]
+}
+
+export interface FenceState {
+  readonly isFenced: boolean
+  readonly why: string
+  /** The principals that ACLs allow to write to the topic, without that of kdr if it is known. */
+  readonly principals: readonly string[]
+}
+
+const CLIENT_OPERATIONS = ['READ', 'WRITE', 'CREATE']
+
+const listResources = ({ topics, groups }: FenceNames) => [
+  ...topics.map((resourceName) => ({ resourceType: 'TOPIC', resourceName })),
+  // An ACL cannot name these two groups.
+  ...groups
+    .filter((name) => !['*', ''].includes(name))
+    .map((resourceName) => ({ resourceType: 'GROUP', resourceName })),
+]
+
+/** Every principal that a fence may have to deny. */
+export const listFenceCandidates = (names: FenceNames, acls: readonly AclBinding[]): readonly string[] => {
+  const lookUp = indexAcls(acls)
+  const matching = listResources(names).flatMap(({ resourceType, resourceName }) => lookUp(resourceType, resourceName))
+  return unique([ANY_USER, ...listPrincipals(matching, 'ALLOW', CLIENT_OPERATIONS)])
+}
+
+interface FenceInput extends FenceNames {
+  readonly live: readonly AclBinding[]
+  /** The ACLs that the restore will create. */
+  readonly restored: readonly AclBinding[]
+  /** A DENY for these spares kdr. With `User:*`, kdr is a super user. */
+  readonly deniable: readonly string[]
+  /** All topics of the cluster. */
+  readonly knownTopics: readonly string[]
+}
+
+const INTERNAL_NAMES = ['__consumer_offsets', '__transaction_state', '_schemas', FENCE_PROBE_PREFIX]
+
+const listDenials = (input: FenceInput): readonly AclBinding[] => {
+  const live = omitFenceAcls(input.live)
+  const [lookUpLive, lookUpAll] = [indexAcls(live), indexAcls([...live, ...input.restored])]
+  const deniable = new Set(input.deniable)
+  const brokers = listPrincipals(lookUpLive('CLUSTER', 'kafka-cluster'), 'ALLOW', ['CLUSTER_ACTION'])
+  const allTopics = unique([...input.topics, ...input.knownTopics, ...INTERNAL_NAMES])
+  const sharedPrefixes = new Set(allTopics.flatMap((topic) => listPrefixes(topic.slice(0, -1))))
+  const choosePrincipals = (type: string, name: string): readonly string[] => {
+    if (deniable.has(ANY_USER)) return [ANY_USER]
+    // Here kdr depends on allow.everyone.if.no.acl.found, which ends with the first ACL.
+    if (lookUpLive(type, name).length === 0) return []
+    return listPrincipals(lookUpAll(type, name), 'ALLOW', CLIENT_OPERATIONS).filter((each) => deniable.has(each))
+  }
+  // Only the lack of DESCRIBE stops the automatic creation by a client with CREATE on the cluster. But a follower that
+  // is no super user needs DESCRIBE for ListOffsets.
+  const chooseOperations = (type: string, principal: string): readonly string[] => {
+    if (type === 'GROUP') return ['READ']
+    const mayBeBroker = brokers.some((broker) => broker === principal || [broker, principal].includes(ANY_USER))
+    return mayBeBroker ? CLIENT_OPERATIONS : ['ALL']
+  }
+  return listResources(input).flatMap((resource) => {
+    const { resourceType: type, resourceName: name } = resource
+    // MirrorMaker copies literal ACLs of topics to its target, and never removes them there.
+    const patternType = type === 'TOPIC' && !sharedPrefixes.has(name) ? 'PREFIXED' : 'LITERAL'
+    const denial = { ...resource, patternType, host: '*', permission: 'DENY' }
+    return choosePrincipals(type, name).flatMap((principal) =>
+      chooseOperations(type, principal).map((operation) => ({ ...denial, principal, operation })),
+    )
+  })
+}
+
+/** The ACLs to create. A DENY that the cluster or the backup has gets no marker, so kdr never lifts it. */
+export const planFenceAcls = (input: FenceInput): readonly AclBinding[] => {
+  const [live, restored] = [new Set(input.live.map(toAclKey)), new Set(input.restored.map(toAclKey))]
+  return listDenials(input)
+    .filter((acl) => !live.has(toAclKey(acl)))
+    .flatMap((acl) => (restored.has(toAclKey(acl)) ? [acl] : [toFenceMarker(acl), acl]))
+}
+
+/** The fence of these topics and groups, whichever run has raised it. */
+export const listAclsToLift = (acls: readonly AclBinding[], { topics, groups }: FenceNames): readonly AclBinding[] => {
+  const names: Readonly<Record<string, ReadonlySet<string>>> = { TOPIC: new Set(topics), GROUP: new Set(groups) }
+  return selectFenceAcls(acls).filter((acl) => isFenceProbe(acl) || names[acl.resourceType]?.has(acl.resourceName))
+}
+
+/** Grows with every write. null: a partition does not answer. A missing topic has 0. */
+export const sumEndOffsets = (topic: TopicContents | undefined): bigint | null =>
+  (topic?.partitions ?? []).reduce<bigint | null>(
+    (sum, extent) => (sum !== null && extent.known ? sum + extent.value.end : null),
+    0n,
+  )
+
+const listOtherWriters = (acls: readonly AclBinding[], ownPrincipals: readonly string[]): readonly string[] =>
+  listPrincipals(acls, 'ALLOW', ['WRITE']).filter((principal) => !ownPrincipals.includes(principal))
+
+interface AccessBeforeFence {
+  readonly live: AclLookup
+  readonly restored: AclLookup
+  readonly ownPrincipals: readonly string[]
+  /** The brokers set allow.everyone.if.no.acl.found. They do not reveal its value. */
+  readonly mayAllowEveryone: boolean
+}
+
+/** If not, the records that a topic had before the fence are those of a client that no DENY stops. */
+export const couldDeniableClientWrite = (access: AccessBeforeFence, topic: string): boolean => {
+  const [live, restored] = [access.live('TOPIC', topic), access.restored('TOPIC', topic)]
+  if (live.length > 0) return listOtherWriters(live, access.ownPrincipals).length > 0
+  return (
+    access.mayAllowEveryone && (restored.length === 0 || listOtherWriters(restored, access.ownPrincipals).length > 0)
+  )
+}
+
+interface TopicFenceFacts {
+  /** Those that apply to the topic now. */
+  readonly acls: readonly AclBinding[]
+  readonly ownPrincipals: readonly string[]
+  /** Why kdr has raised no fence at all; null: it has raised one. */
+  readonly obstacle: string | null
+  /** By `sumEndOffsets`. */
+  readonly endAtFence: bigint | null
+  readonly endNow: bigint | null
+  readonly hasUnexplainedRecords: boolean
+}
+
+const UNDENIABLE_CLIENT = 'a super user, or a client with the login of kdr'
+
+export const judgeTopicFence = (facts: TopicFenceFacts): FenceState => {
+  const principals = listOtherWriters(facts.acls, facts.ownPrincipals)
+  const unfenced = (why: string): FenceState => ({ isFenced: false, why, principals })
+  if (facts.obstacle !== null) return unfenced(facts.obstacle)
+  const forAllHosts = facts.acls.filter(({ host }) => host === '*')
+  const denied = listPrincipals(forAllHosts, 'DENY', ['WRITE'])
+  const allowed = denied.includes(ANY_USER) ? [] : principals.filter((principal) => !denied.includes(principal))
+  if (allowed.length > 0) return unfenced(`no DENY stops ${joinTruncated(allowed)}`)
+  if (denied.length === 0) return unfenced('the topic has no DENY')
+  if (facts.endAtFence === null || facts.endNow === null) return unfenced('kdr could not read its log end offsets')
+  if (facts.endNow !== facts.endAtFence && facts.endNow > 0n)
+    return unfenced(`it got records in spite of the DENY, from ${UNDENIABLE_CLIENT}`)
+  if (facts.hasUnexplainedRecords) return unfenced(`its records may be from ${UNDENIABLE_CLIENT}`)
+  return { isFenced: true, why: `a DENY stops ${joinTruncated(denied)}`, principals }
+}

@@ -1,0 +1,133 @@
+// Creates and deletes the ACLs of a restore's fence. The brokers name neither kdr's principal nor their super users, so
+// kdr first tries each DENY on the name of a topic that does not exist.
+import { compact, unique } from '../../collections.ts'
+import { errorMessage } from '../../errors.ts'
+import { ANY_USER } from '../../judgement/acls.ts'
+import { type FenceNames, listAclsToLift, planFenceAcls } from '../../judgement/client-fence.ts'
+import { type AclBinding, toAclKey } from '../../model/contents.ts'
+import { FENCE_PROBE_PREFIX, isFenceMarker, toFenceMarker } from '../../model/fence-acls.ts'
+import { poll } from '../../ports/retry.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { minutes, seconds } from '../../units.ts'
+
+/** One broker shows an ACL. The others get this long to apply it, and to finish the writes that they have accepted. */
+const ACL_PROPAGATION_MS = seconds(1)
+
+/** The controller compares every ACL that it deletes with all others. */
+const MAX_FENCE_ACLS = 100_000
+
+export const NO_NAMES: FenceNames = { topics: [], groups: [] }
+
+export const buildProbeDenial = (principal: string, index: number): AclBinding => ({
+  resourceType: 'TOPIC',
+  resourceName: `${FENCE_PROBE_PREFIX}_${index}`,
+  patternType: 'LITERAL',
+  principal,
+  host: '*',
+  // Without DESCRIBE on every name, no survey could prove that it sees all topics.
+  operation: 'READ',
+  permission: 'DENY',
+})
+
+const PROBE_GRANT: AclBinding = {
+  ...buildProbeDenial(ANY_USER, 0),
+  resourceName: FENCE_PROBE_PREFIX,
+  patternType: 'PREFIXED',
+  permission: 'ALLOW',
+}
+
+const readAcls = async (world: WriteWorld, signal: AbortSignal): Promise<readonly AclBinding[]> => {
+  const schedule = { every: seconds(1), timeout: seconds(30), signal }
+  const acls = await poll(world.clock, () => world.backup.acls(signal), { ...schedule, until: ({ known }) => known })
+  if (!acls.known) throw new Error(`ACLs could not be read: ${acls.why}`)
+  return acls.value
+}
+
+const waitForAcls = async (world: WriteWorld, acls: readonly AclBinding[], signal: AbortSignal): Promise<void> => {
+  const areListed = async () => {
+    const listed = new Set((await readAcls(world, signal)).map(toAclKey))
+    return acls.every((acl) => listed.has(toAclKey(acl)))
+  }
+  if (!(await poll(world.clock, areListed, { until: Boolean, every: 250, timeout: minutes(1), signal })))
+    throw new Error('the brokers do not list the ACLs that kdr has created')
+}
+
+/** The markers come first and go last: after a crash, no DENY of the fence is without its marker. */
+const createFenceAcls = async (world: WriteWorld, acls: readonly AclBinding[], signal: AbortSignal): Promise<void> => {
+  for (const some of [acls.filter(isFenceMarker), acls.filter((acl) => !isFenceMarker(acl))])
+    await world.change.restore.createAcls(some, signal)
+  await waitForAcls(world, acls, signal)
+  await world.clock.sleep(ACL_PROPAGATION_MS, signal)
+}
+
+export const deleteFenceAcls = async (world: WriteWorld, names: FenceNames, signal: AbortSignal): Promise<void> => {
+  const acls = listAclsToLift(await readAcls(world, signal), names)
+  for (const some of [acls.filter((acl) => !isFenceMarker(acl)), acls.filter(isFenceMarker)])
+    await world.change.restore.deleteAcls(some, signal)
+}
+
+const listReadableTopics = async (world: WriteWorld, topics: readonly string[], signal: AbortSignal) => {
+  const authorized = await world.backup.authorizedOperations(topics, [], signal)
+  const readable = new Set<string>()
+  for (const [topic, operations] of authorized.topics) {
+    if (!operations.known) throw new Error(`the brokers do not say what kdr may do: ${operations.why}`)
+    if (operations.value.has('READ')) readable.add(topic)
+  }
+  return { readable, principal: authorized.principal }
+}
+
+const probePrincipals = async (world: WriteWorld, candidates: readonly string[], signal: AbortSignal) => {
+  await deleteFenceAcls(world, NO_NAMES, signal)
+  const denials = candidates.map(buildProbeDenial)
+  await world.change.restore.createAcls([PROBE_GRANT], signal)
+  // The marker shows early whether the cluster takes its type of principal.
+  await createFenceAcls(world, [toFenceMarker(buildProbeDenial(ANY_USER, 0)), ...denials], signal)
+  const names = denials.map(({ resourceName }) => resourceName)
+  const { readable, principal } = await listReadableTopics(world, [FENCE_PROBE_PREFIX, ...names], signal)
+  if (!readable.has(FENCE_PROBE_PREFIX)) throw new Error('the authorizer does not follow the ACLs of a test')
+  await deleteFenceAcls(world, NO_NAMES, signal)
+  const deniable = denials.filter(({ resourceName }) => readable.has(resourceName)).map((acl) => acl.principal)
+  const own = candidates.filter((each) => each !== ANY_USER && !deniable.includes(each))
+  return { deniable, ownPrincipals: unique(compact([principal, ...own])) }
+}
+
+interface FenceRequest extends FenceNames {
+  readonly candidates: readonly string[]
+  readonly restored: readonly AclBinding[]
+}
+
+export interface FenceReceipt {
+  /** Why there is no fence; null: there is one. */
+  readonly obstacle: string | null
+  readonly ownPrincipals: readonly string[]
+}
+
+const probeAndDeny = async (world: WriteWorld, request: FenceRequest, signal: AbortSignal): Promise<FenceReceipt> => {
+  const { deniable, ownPrincipals } = await probePrincipals(world, request.candidates, signal)
+  if (deniable.length === 0)
+    return { obstacle: 'every DENY would also stop kdr, which is no super user', ownPrincipals }
+  const knownTopics = (await world.backup.topics(null, signal)).topics.map(({ name }) => name)
+  const acls = planFenceAcls({ ...request, live: await readAcls(world, signal), deniable, knownTopics })
+  if (acls.length > MAX_FENCE_ACLS)
+    return { obstacle: `a fence would take ${acls.length} ACLs; it takes fewer if kdr is a super user`, ownPrincipals }
+  const before = await listReadableTopics(world, request.topics, signal)
+  await createFenceAcls(world, acls, signal)
+  const after = await listReadableTopics(world, request.topics, signal)
+  if (after.readable.size < before.readable.size) throw new Error('its ACLs also stopped kdr')
+  return { obstacle: null, ownPrincipals }
+}
+
+/** A restore works without a fence. So this throws only if it cannot take back a fence that has failed. */
+export const raiseClientFence = async (
+  world: WriteWorld,
+  request: FenceRequest,
+  signal: AbortSignal,
+): Promise<FenceReceipt> => {
+  try {
+    return await probeAndDeny(world, request, signal)
+  } catch (error) {
+    await world.clock.sleep(ACL_PROPAGATION_MS, signal)
+    await deleteFenceAcls(world, request, signal)
+    return { obstacle: `the fence has failed: ${errorMessage(error)}`, ownPrincipals: [] }
+  }
+}

@@ -1,0 +1,186 @@
+// The fence of a restore, without the restore: whom it stops and spares, when it counts, and what it leaves behind.
+import { describe, expect, it } from 'vitest'
+import { openBackupChain } from '../../src/backup/read/chain.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { inspect } from '../../src/engine/step.ts'
+import { type FenceState, planFenceAcls } from '../../src/judgement/client-fence.ts'
+import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
+import { createClientFence } from '../../src/steps/restore/fence.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
+import { authorizeByAcls, parseAcl } from './authorizer.ts'
+import { openSimulation } from './harness.ts'
+import { backUpSimulation, composeRestore, produceSampleRecords, signal } from './restore-setup.ts'
+import type { Simulation } from './simulation.ts'
+
+const NAMES = { topics: ['orders', 'orders-eu'], groups: ['billing'] }
+const APP = ['ALLOW User:app ALL TOPIC ord*', 'ALLOW User:app READ GROUP *', 'ALLOW User:app CREATE CLUSTER']
+const KDR = ['ALLOW User:CN=kdr ALL TOPIC *', 'ALLOW User:CN=kdr ALL GROUP *', 'ALLOW User:CN=kdr ALTER CLUSTER']
+
+const openCluster = (acls: readonly string[], { isSuperUser = true, allowsEveryone = false } = {}) => {
+  const topics = [{ name: 'orders', partitions: 1, configs: {} }]
+  const cluster = openSimulation({ topics, groups: [], rights: { acls: acls.map(parseAcl) } })
+  if (!isSuperUser) cluster.state.security.may = authorizeByAcls(cluster, 'User:CN=kdr', allowsEveryone)
+  if (allowsEveryone) Object.assign(cluster.state.hooks, { files: { [ALLOW_EVERYONE_KEY]: 'true' } })
+  return cluster
+}
+
+const listAcls = ({ state }: Simulation) => [...(state.security.acls?.values() ?? [])]
+const write = (cluster: Simulation) => produceSampleRecords(cluster, 'orders', 0, 0, 3, 3)
+
+const backUp = async (cluster: Simulation) => {
+  const store = createMemoryStore()
+  return openBackupChain(store, await backUpSimulation(cluster, store), null, signal)
+}
+
+interface FenceRun {
+  readonly lifts?: typeof NAMES
+  readonly archives?: Awaited<ReturnType<typeof backUp>>
+  readonly whileFenced?: () => Promise<void>
+  readonly resumes?: string | undefined
+}
+
+/** Returns what the fence says of `orders` before anything is lifted. */
+const runFence = async (cluster: Simulation, { lifts, archives = [], whileFenced, resumes }: FenceRun = {}) => {
+  const { deps } = composeRestore(cluster, createMemoryStore(), {})
+  const states: FenceState[] = []
+  const steps = () => {
+    const open = async () => ({ archives, lossy: null })
+    const fence = createClientFence({ options: deps.options, open, names: async () => NAMES })
+    const describeOrders = inspect({
+      id: 'describe',
+      title: 'Describe the fence',
+      why: '',
+      budget: { expected: 1000, deadline: 60_000 },
+      resolve: async (world) => {
+        await whileFenced?.()
+        return { target: states.push(fence.describe(await world.survey(['contents', 'rights']), 'orders')) }
+      },
+      summary: String,
+    })
+    return [...fence.steps, describeOrders, ...(lifts ? [fence.lift('open', 'Open', () => lifts)] : [])]
+  }
+  await executeRun({ ...deps, scenario: { ...deps.scenario, steps }, takeOver: resumes ?? null }, resumes)
+  return states.at(-1)
+}
+
+describe.each([true, false])('the fence of a restore; kdr is a super user: %s', (isSuperUser) => {
+  const acls = [...APP, ...(isSuperUser ? [] : KDR)]
+
+  it('stops a client and spares kdr', async () => {
+    const cluster = openCluster(acls, { isSuperUser })
+    await write(cluster)
+    expect(await runFence(cluster)).toMatchObject({ isFenced: true, principals: ['User:app'] })
+    const app = authorizeByAcls(cluster, 'User:app')
+    for (const operation of ['WRITE', 'READ', 'CREATE', 'DESCRIBE'])
+      for (const topic of NAMES.topics) {
+        expect(app('TOPIC', topic, operation)).toBe(false)
+        expect(cluster.state.security.may('TOPIC', topic, operation)).toBe(true)
+      }
+    expect([app('GROUP', 'billing', 'READ'), app('GROUP', 'other', 'READ')]).toEqual([false, true])
+  })
+
+  it.each(NAMES.topics)('opens only %s; a new run lifts the rest', async (topic) => {
+    const cluster = openCluster(acls, { isSuperUser })
+    await runFence(cluster, { lifts: { topics: [topic], groups: [] } })
+    const app = authorizeByAcls(cluster, 'User:app')
+    expect(NAMES.topics.filter((name) => app('TOPIC', name, 'WRITE'))).toEqual([topic])
+    await runFence(cluster, { lifts: NAMES })
+    expect(listAcls(cluster)).toEqual(acls.map(parseAcl))
+  })
+
+  it('leaves nothing behind after a kill at any line', async () => {
+    const whole = openCluster(acls, { isSuperUser })
+    await runFence(whole, { lifts: NAMES })
+    const { lines } = whole.store.find(whole.store.list()[0] ?? '').read()
+    for (let line = 1; line < lines.length; line += 1) {
+      const killed = openCluster(acls, { isSuperUser })
+      killed.crashAfterLine(line)
+      await runFence(killed, { lifts: NAMES }).catch(() => {})
+      const [second, effects] = [killed.reboot(), killed.world.effects.length]
+      await runFence(second, { lifts: NAMES, resumes: second.store.list()[0] })
+      expect(listAcls(second), `line ${line}`).toEqual(acls.map(parseAcl))
+      if (lines.slice(0, line).join().includes('record-fence')) expect(second.world.effects.slice(effects)).toEqual([])
+    }
+  })
+})
+
+describe('the fence of a restore', () => {
+  it('keeps an equal DENY of the cluster or of the backup', async () => {
+    const [own, saved] = ['DENY User:* ALL TOPIC orders', 'DENY User:* READ GROUP billing']
+    const cluster = openCluster([own])
+    await runFence(cluster, { lifts: NAMES, archives: await backUp(openCluster([saved])) })
+    expect(listAcls(cluster)).toEqual([own, saved].map(parseAcl))
+  })
+
+  it('denies the principals of the backup before their ACLs are restored', async () => {
+    const cluster = openCluster(KDR, { isSuperUser: false })
+    await runFence(cluster, { archives: await backUp(openCluster(APP)) })
+    expect(listAcls(cluster)).toContainEqual(parseAcl('DENY User:app ALL TOPIC orders'))
+  })
+
+  it('is in no backup', async () => {
+    const cluster = openCluster(APP)
+    expect(await runFence(cluster)).toMatchObject({ isFenced: true })
+    expect((await (await backUp(cluster))[0]?.metadata(signal))?.acls).toEqual(APP.map(parseAcl))
+  })
+
+  it('leaves DESCRIBE to a broker that is no super user', async () => {
+    const cluster = openCluster([...APP, 'ALLOW User:b CLUSTER_ACTION CLUSTER', 'ALLOW User:b DESCRIBE TOPIC *'])
+    expect(await runFence(cluster)).toMatchObject({ isFenced: true })
+    expect(authorizeByAcls(cluster, 'User:b')('TOPIC', 'orders', 'DESCRIBE')).toBe(true)
+  })
+
+  it('stops clients that need no ACL, if kdr is a super user', async () => {
+    const cluster = openCluster([], { allowsEveryone: true })
+    await write(cluster)
+    expect(await runFence(cluster)).toMatchObject({ isFenced: true })
+    expect(authorizeByAcls(cluster, 'User:app', true)('TOPIC', 'orders', 'WRITE')).toBe(false)
+  })
+
+  it('creates no ACL where kdr itself depends on the lack of ACLs', async () => {
+    const cluster = openCluster([], { isSuperUser: false, allowsEveryone: true })
+    expect(await runFence(cluster, { archives: await backUp(openCluster(APP)) })).toMatchObject({ isFenced: false })
+    expect(listAcls(cluster)).toEqual([])
+  })
+
+  it.each([
+    ['no DENY stops User:*', [...KDR, ...APP, 'ALLOW User:* WRITE TOPIC orders'], false],
+    ['every DENY would also stop kdr', KDR, false],
+    ['it lacks Alter on the cluster', [...APP, ...KDR.slice(0, 2)], false],
+    ['its records may be from a super user', [], true],
+  ])('does not count if %s', async (why, acls, isSuperUser) => {
+    const cluster = openCluster(acls, { isSuperUser })
+    await write(cluster)
+    expect(await runFence(cluster)).toMatchObject({ isFenced: false, why: expect.stringContaining(why) })
+  })
+
+  it('does not count if the topic grows, nor in the next run', async () => {
+    const cluster = openCluster(APP)
+    expect((await runFence(cluster, { whileFenced: () => write(cluster) }))?.why).toContain('in spite of the DENY')
+    expect(await runFence(cluster)).toMatchObject({ isFenced: false })
+  })
+
+  it('is taken back if it stops kdr after all', async () => {
+    const cluster = openCluster(KDR)
+    const may = authorizeByAcls(cluster, 'User:CN=kdr')
+    cluster.state.security.may = (type, name, operation) => name.startsWith('__kdr') || may(type, name, operation)
+    expect((await runFence(cluster))?.why).toContain('also stopped kdr')
+    expect(listAcls(cluster)).toEqual(KDR.map(parseAcl))
+  })
+
+  it('is not raised if an operator would remove it', async () => {
+    const cluster = openCluster(APP)
+    const forecastAccess = async ({ acls }: { acls: unknown }) => ({ operator: 'the User Operator', removed: acls })
+    Object.assign(cluster.ports.platform, { declarations: { forecastAccess } })
+    expect((await runFence(cluster))?.why).toBe('the User Operator would remove the fence')
+    expect(listAcls(cluster)).toEqual(APP.map(parseAcl))
+  })
+
+  it('takes two ACLs for each of 10,000 topics', () => {
+    const topics = Array.from({ length: 10_000 }, (_, at) => `topic-${at}`)
+    const restored = topics.map((topic) => parseAcl(`ALLOW User:${topic} WRITE TOPIC ${topic}`))
+    const deniable = restored.map(({ principal }) => principal)
+    const input = { topics, groups: [], live: KDR.map(parseAcl), restored, deniable, knownTopics: [] }
+    expect(planFenceAcls(input)).toHaveLength(20_000)
+  })
+})

@@ -147,6 +147,9 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   verify: 'After this time it reads an archive again. Default: 7d.',
   listen: 'The port or host:port of /metrics and /healthz. Default: 127.0.0.1:9465.',
 
+  restore: 'How kdr backup restore and complete-loss restore a backup. A cluster can have its own.',
+  'restore.first': 'Topics to restore and open before the others, as payments*. --first replaces the list.',
+
   escalation: 'Whom to call during an incident. A cluster can have its own.',
   patience: 'A question that waits this long also calls people. Default: 2m.',
   levels: 'The roles, in the order in which to call them.',

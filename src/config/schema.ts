@@ -317,6 +317,10 @@ const applicationSchema = strictObjectSchema({
 
 const eventSchema = strictObjectSchema({ url: endpointUrlSchema, topic: textSchema('a topic') })
 
+const restoreSchema = strictObjectSchema({
+  first: v.optional(commaListSchema(textSchema('a topic, or a glob'), 'expected a list of topics or globs')),
+})
+
 const clusterKeysSchema = strictObjectSchema({
   platform: v.optional(platformSectionSchema),
   kafka: v.optional(kafkaSchema),
@@ -336,6 +340,7 @@ const clusterKeysSchema = strictObjectSchema({
   event: v.optional(eventSchema),
   scramUsers: v.optional(v.array(userSchema, 'expected a list of { username, password }')),
   backup: v.optional(backupSectionSchema),
+  restore: v.optional(restoreSchema),
   escalation: v.optional(escalationSectionSchema),
   steps: v.optional(ownStepsSchema),
   notes: v.optional(v.string('expected text')),
@@ -372,6 +377,7 @@ const CLUSTER_LIST_MESSAGE = 'is a list; write each cluster below its name: clus
 export const configFileSchema = strictObjectSchema({
   default: v.optional(textSchema("a cluster's name")),
   backup: v.optional(backupSectionSchema),
+  restore: v.optional(restoreSchema),
   escalation: v.optional(escalationSectionSchema),
   steps: v.nullish(ownStepsSchema),
   pairs: v.nullish(pairsSectionSchema),

@@ -235,6 +235,9 @@ clusters:
   #   # SCRAM users that complete-loss creates again. Kafka gives no passwords out, so no backup has them.
   #   scramUsers:
   #     - { username: billing, password: { env: BILLING_PASSWORD } }
+  #   # Topics that a restore loads and opens before the others. Flag: --first.
+  #   restore:
+  #     first: [payments*]
   #   # Overrides backup: above, key by key.
   #   backup:
   #     store: s3://kafka-backups/prod

@@ -93,7 +93,16 @@ interface DrillExpectation {
 }
 
 /** Flags of `kdr recover` that only some scenarios have, in camel case. */
-export type ScenarioFlag = 'broker' | 'gone' | 'schemas' | 'snapshot' | 'backup' | 'toTime' | 'retainedOnly' | 'group'
+export type ScenarioFlag =
+  | 'broker'
+  | 'gone'
+  | 'schemas'
+  | 'snapshot'
+  | 'backup'
+  | 'toTime'
+  | 'retainedOnly'
+  | 'restoreRetention'
+  | 'group'
 
 /** What the steps read apart from the cluster. */
 export interface ScenarioSources {

@@ -60,7 +60,8 @@ describe('docs/configuration.md', () => {
     else if (inCluster.startsWith('kafka.sasl.'))
       expect(readSection('docs/secured-clusters.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
     else if (inCluster !== key) expect(isIn(SECTIONS.cluster, inCluster)).toBe(true)
-    else expect(SECTIONS.top.some(({ keys }) => keys.some((own) => own.split('.')[0] === key))).toBe(true)
+    else
+      expect(SECTIONS.top.some(({ keys }) => keys.some((own) => own === key || own.split('.')[0] === key))).toBe(true)
   })
 })
 

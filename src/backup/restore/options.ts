@@ -15,6 +15,10 @@ export interface RestoreOptions {
   readonly what: 'metadata' | 'data' | 'all'
   /** Globs; empty for every topic of the backup. */
   readonly topics: readonly string[]
+  /** Globs of the topics to restore and open before the others, from the flags or the configuration; missing: none. */
+  readonly first?: readonly string[]
+  /** Globs of the topics whose records are left for a later restore; missing: none. */
+  readonly excludeTopics?: readonly string[]
   /** Restores `orders` as `<prefix>orders`. */
   readonly topicPrefix: string | null
   /** Restores only records up to this time. */
@@ -38,6 +42,8 @@ export interface RestoreOptions {
   readonly otherBackups?: readonly NotRestoredItem[]
   /** Leaves out the records that Kafka had deleted by the restored moment. */
   readonly retainedOnly?: true | undefined
+  /** A rebuilt cluster gets the retention of its topics without a question, although restored records then expire. */
+  readonly restoreRetention?: true
   /** The number of workers that load the records together; missing for one. */
   readonly shards?: number
   /** Pods in the cluster load all records, and the coordinating kdr loads none; missing: there are no pods. */

@@ -16,6 +16,7 @@ import { formatKdrCommand, kdr } from '../../model/kdr-command.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
+import { RESTORE_FLAGS } from '../commands/backup/restore/flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { createLazyArchiveSource } from '../wiring/backup-store.ts'
 import type { World } from '../wiring/world-type.ts'
@@ -40,15 +41,19 @@ export interface ScenarioFlagValues {
   readonly gone?: readonly (number | string)[]
 }
 
+const listScenarioFlags = ({ flags, rebuilds }: Scenario): readonly string[] => [
+  ...Object.keys(flags).map(toFlagName),
+  ...(rebuilds ? Object.keys(RESTORE_FLAGS).map((syntax) => syntax.replace(/ .*/, '')) : []),
+]
+
 /** Rejects flags of other scenarios before the survey, because they would have no effect. Throws `usageError`. */
-export const validateScenarioFlags = ({ id, flags, rebuilds }: Scenario, given: ScenarioFlagValues): void => {
-  const foreignFlag = ALL_SCENARIOS.flatMap((other) => Object.keys(other.flags)).find(
-    (name) => name in given && !(name in flags),
-  )
-  if (foreignFlag !== undefined) {
-    const owners = ALL_SCENARIOS.filter((other) => foreignFlag in other.flags).map((other) => other.id)
-    const hint = `flags of ${id}: ${Object.keys(flags).map(toFlagName).join(', ') || 'none'}`
-    throw usageError(`${toFlagName(foreignFlag)} applies to ${owners.join(', ')} only`, hint)
+export const validateScenarioFlags = (scenario: Scenario, given: ScenarioFlagValues): void => {
+  const { id, rebuilds } = scenario
+  const own = listScenarioFlags(scenario)
+  for (const flag of Object.keys(given).map(toFlagName)) {
+    const owners = ALL_SCENARIOS.filter((other) => listScenarioFlags(other).includes(flag)).map((other) => other.id)
+    if (owners.length > 0 && !own.includes(flag))
+      throw usageError(`${flag} applies to ${owners.join(', ')} only`, `flags of ${id}: ${own.join(', ') || 'none'}`)
   }
   // Only scenarios that rebuild a cluster take names of nodes.
   const name = given.gone?.find((each) => typeof each === 'string')

@@ -59,6 +59,13 @@ const findStoreCluster = (invocation: Invocation, config: LoadedConfig): string 
   return name !== null && config.settings.clusters?.[name] !== undefined ? name : null
 }
 
+/** `restore.first` of the cluster, else that of the top level. */
+export const readFirstTopics = (invocation: Invocation): readonly string[] => {
+  const config = loadConfig(buildConfigRequest(invocation))
+  const { clusters, restore } = config.settings
+  return clusters?.[findStoreCluster(invocation, config) ?? '']?.restore?.first ?? restore?.first ?? []
+}
+
 /** The text contains a folder, or names a file in the current folder, as `aws s3 cp … ./` leaves one. */
 const isBackupPath = (name: string, cwd: string): boolean =>
   name.includes('/') || (/\.(tar\.gz|manifest\.json)$/.test(name) && existsSync(join(cwd, name)))

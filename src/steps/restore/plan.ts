@@ -371,7 +371,7 @@ export const resolveRestorePlan = async (
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
     emptyTopics,
-    keepOld: rebuilt !== null,
+    keepOld: rebuilt !== null && !options.restoreRetention,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }
   const usual = planRestore(input)

@@ -46,7 +46,7 @@ it('the help of recover lists the scenarios and says which scenario takes each f
   const { out } = await kdr(['recover', '--help'])
   for (const { id, title } of SCENARIOS) expect(out).toMatch(new RegExp(`^ {2}${id} +${title.slice(0, 30)}`, 'm'))
   expect(out).toMatch(/--gone <ids> +multi-broker, complete-loss|--gone <ids> +complete-loss, multi-broker/)
-  expect(out).toMatch(/^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only$/m)
+  expect(out).toMatch(/^ {2}complete-loss .*\n +--gone, --backup, --to-time, --retained-only,\s+--restore-retention$/m)
 })
 
 it('the help of a scenario has its flags and examples, and none of another', async () => {

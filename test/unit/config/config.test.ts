@@ -271,6 +271,7 @@ describe('the example', () => {
       'event',
       'scramUsers',
       'backup',
+      'restore',
       'notes',
     ])
   })

@@ -50,7 +50,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { env, globals, terminal } = invocation
   const config = loadCommandConfig(invocation)
   const where = config.path ?? 'none'
-  const listSection = (name: 'clusters' | 'backup' | 'escalation' | 'steps') =>
+  const listSection = (name: 'clusters' | 'backup' | 'restore' | 'escalation' | 'steps') =>
     flattenSettings(config.settings[name] ?? {}, name, where).filter(({ path }) => path !== name)
   /** The value that wins: flag, else environment, else file, else default. */
   const resolveGlobal = (
@@ -71,6 +71,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     resolveGlobal('output', 'KDR_OUTPUT', undefined, 'text'),
     { path: 'state', value: resolveStateDir(env), origin: env['XDG_STATE_HOME'] ? '$XDG_STATE_HOME' : 'default' },
     ...listSection('backup'),
+    ...listSection('restore'),
     ...listSection('escalation'),
     ...listSection('steps'),
     ...clusters,

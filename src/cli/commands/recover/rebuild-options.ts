@@ -8,7 +8,7 @@ import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } fro
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
-import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../backup/restore/options.ts'
+import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
@@ -27,7 +27,6 @@ import {
   parseInstant,
   seconds,
 } from '../../../units.ts'
-import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable, measureColumns, printWrapped, wrapText } from '../../output/text.ts'
 import {
@@ -39,13 +38,12 @@ import {
   withStore,
 } from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world-type.ts'
+import { type RestoreFlagValues, readRestoreFlags } from '../backup/restore/flags.ts'
 import { buildBackupCriteria } from './choose-backup.ts'
 
-interface RebuildFlags extends CommonOptions {
+interface RebuildFlags extends RestoreFlagValues {
   readonly backup?: string
-  readonly toTime?: Instant
-  readonly retainedOnly?: boolean
-  readonly deployment?: readonly string[]
+  readonly restoreRetention?: boolean
   readonly gone?: readonly (number | string)[]
 }
 
@@ -102,16 +100,6 @@ export const formatCandidateTable = (
   ])
 }
 
-const buildFullRestoreOptions = (
-  store: string,
-  { name, defect }: BackupCandidate,
-  toTime: number | null,
-): RestoreOptions => {
-  const { what, ...defaults } = DEFAULT_RESTORE_OPTIONS
-  // The operator named this archive of the old script, which accepts its losses.
-  return { store, name, what, topics: [], ...defaults, toTime, acceptLossy: defect?.kind === 'old-script' }
-}
-
 const printCandidates = (
   { terminal }: Invocation,
   all: readonly BackupCandidate[],
@@ -128,10 +116,11 @@ const NO_BACKUP: PinnedBackup = { backup: null }
 
 /** Throws the errors of `chooseRebuildBackup`. If everything is lost, prints the list of backups first. */
 const pinBackup = async (invocation: RebuildInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
-  const { backup: given, toTime = null, retainedOnly } = invocation.options
+  const { backup: given, toTime = null, restoreRetention } = invocation.options
   // Without a store there is no backup, which is an error only if the operator asked for one.
   const chosen = given === undefined ? findBackupStore(invocation) : chooseBackupStore(invocation, given)
   if (chosen === null) return NO_BACKUP
+  const flags = readRestoreFlags(invocation, chosen)
   const { signal } = invocation.interruption
   return withStore(chosen, async (store) => {
     const name =
@@ -144,9 +133,13 @@ const pinBackup = async (invocation: RebuildInvocation, world: World, lost: bool
       const deleted = await lookForDeletedBackups(store, signal)
       if (deleted !== null) printWrapped(invocation.terminal, `note: ${describeDeletedBackups(deleted)}`)
       if (selected === null) return NO_BACKUP
-      const options = {
-        ...buildFullRestoreOptions(chosen.where, selected, criteria.toTime),
-        ...(retainedOnly && { retainedOnly }),
+      const options: RestoreOptions = {
+        ...flags,
+        name: selected.name,
+        toTime: criteria.toTime,
+        // The operator named this archive of the old script, which accepts its losses.
+        acceptLossy: selected.defect?.kind === 'old-script',
+        ...(restoreRetention && { restoreRetention }),
       }
       const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options
       return { backup, backupOf: selected.clusterId }

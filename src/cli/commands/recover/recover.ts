@@ -6,6 +6,7 @@ import { replayZooKeeperFiles } from '../../../model/formats/zookeeper-data.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import type { InvocationOf } from '../../invocation.ts'
+import { isInClusterRequested } from '../../jobs/job-spec.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import {
   buildScenarioOptions,
@@ -53,6 +54,8 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
   const entry = resolveScenario(invocation.args[0])
   // Checks the flags before the survey, so that a typing error fails at once.
   validateScenarioFlags(entry, invocation.options)
+  if (!isInClusterRequested(invocation) && invocation.options.workers !== undefined)
+    throw usageError('--workers needs --in-cluster', 'add --in-cluster, or leave out --workers')
   const [, name] = invocation.args
   if (name !== undefined && entry.subject !== 'topic')
     throw usageError(

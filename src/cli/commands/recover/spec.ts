@@ -1,6 +1,5 @@
 // The flags and the help of kdr recover: for all scenarios together, and for each one alone.
 import { InvalidArgumentError } from 'commander'
-import { compact } from '../../../collections.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { Scenario, ScenarioFlag } from '../../../scenarios/scenario.ts'
 import { groupFlags } from '../../command-loader.ts'
@@ -17,6 +16,8 @@ import {
   STREAMING_FORMATS,
 } from '../../flags.ts'
 import { type CommandVariant, defineCommand } from '../../invocation.ts'
+import { wrapText } from '../../output/text.ts'
+import { RESTORE_FLAGS } from '../backup/restore/flags.ts'
 
 /** Reads everything that kdr itself prints after `--gone`: broker ids, names of nodes and volumes, data directories. */
 const parseGoneFlag = (value: string): readonly (number | string)[] =>
@@ -44,7 +45,10 @@ const SCENARIO_FLAGS = {
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
   '--retained-only': defineScenarioFlag('retainedOnly'),
+  '--restore-retention': defineScenarioFlag('restoreRetention'),
 } as const
+
+const REBUILD_FLAGS = groupFlags('How complete-loss restores the backup:', RESTORE_FLAGS)
 
 const SHARED_FLAGS = {
   ...DRY_RUN_FLAG,
@@ -65,24 +69,26 @@ const listOwnFlags = ({ flags }: Scenario): FlagTable =>
     }),
   )
 
+const HELP_COLUMNS = 80
+
 const formatScenarioRows = (scenario: Scenario): readonly string[] => {
   const { id, aliases = [], title } = scenario
   const flags = Object.keys(listOwnFlags(scenario)).map((syntax) => syntax.replace(/ .*/, ''))
-  return compact([
+  return [
     `  ${id.padEnd(17)}${title}`,
-    flags.length > 0 && `${' '.repeat(21)}${flags.join(', ')}`,
+    ...(flags.length > 0 ? wrapText(flags.join(', '), HELP_COLUMNS, ' '.repeat(21)) : []),
     ...aliases.map((alias) => `  ${alias.padEnd(17)}the same as ${id}`),
-  ])
+  ]
 }
 
 const describeScenario = (word: string): CommandVariant | undefined => {
   const scenario = ALL_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(word))
   if (scenario === undefined) return undefined
-  const { title, subject, usages } = scenario
+  const { title, subject, usages, rebuilds } = scenario
   return {
     summary: `${title}: kdr shows the plan, asks before every change, and verifies`,
     ...(subject === 'topic' && { syntax: '<name>', arguments: { name: 'the name of the topic' } }),
-    flags: { ...listOwnFlags(scenario), ...SHARED_FLAGS },
+    flags: { ...listOwnFlags(scenario), ...(rebuilds && REBUILD_FLAGS), ...SHARED_FLAGS },
     moreHelp: () => `\nIts steps: kdr show ${word}`,
     examples: usages.map((usage) => `kdr recover ${word} ${usage}`),
   }
@@ -90,7 +96,7 @@ const describeScenario = (word: string): CommandVariant | undefined => {
 
 export const spec = defineCommand({
   arguments: { name: 'topic: the name of the topic' },
-  flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS) },
+  flags: { ...SHARED_FLAGS, ...groupFlags('Only for these scenarios:', SCENARIO_FLAGS), ...REBUILD_FLAGS },
   moreHelp: () =>
     [
       '',

@@ -4,12 +4,10 @@
 // This kdr is the coordinator: it checks, asks, keeps the journal and verifies. So it reads the store, too: lists,
 // settings, and single records of topics that already exist.
 
-import { existsSync } from 'node:fs'
 import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
 import { listVerifications } from '../../../../backup/verify/results.ts'
-import { omitUndefined, sumBy } from '../../../../collections.ts'
-import { isBucketLocation } from '../../../../config/backup.ts'
-import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
+import { sumBy } from '../../../../collections.ts'
+import { errorMessage, KdrError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/kdr-command.ts'
 import { raceAbort } from '../../../../ports/async.ts'
 import type { BackupStore, BackupStoreReader } from '../../../../ports/backup-store.ts'
@@ -24,7 +22,7 @@ import {
   isRunTakenOver,
   type WorkerMessage,
 } from '../../../jobs/follow-job.ts'
-import type { PodInvocation, WorkerCommand } from '../../../jobs/job-spec.ts'
+import type { WorkerCommand } from '../../../jobs/job-spec.ts'
 import { type JobSupervisor, openJobSupervisor } from '../../../jobs/supervisor.ts'
 import type { ChosenStore } from '../../../wiring/backup-store.ts'
 import type { World } from '../../../wiring/world-type.ts'
@@ -267,21 +265,6 @@ export class RestorePods implements RestoreWorkerPods {
       throw jobs.addSecretHint(error)
     }
   }
-}
-
-const unmountedStoreError = (where: string, claim: string | null): KdrError => {
-  const volume = claim === null ? 'with the backups' : `of claim ${claim}`
-  return usageError(
-    `this machine has no folder ${where}, and kdr leads the restore from here`,
-    `use a bucket (--store s3://bucket/prefix), or mount the volume ${volume} at ${where} here, too`,
-  )
-}
-
-/** Throws `usageError` for a folder that only the pods can see. */
-export const parseRestorePodOptions = ({ options }: PodInvocation, { where }: ChosenStore): RestorePodOptions => {
-  const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = options
-  if (!isBucketLocation(where) && !existsSync(where)) throw unmountedStoreError(where, claim)
-  return { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) }
 }
 
 interface RestoreCoordinator {

@@ -25,7 +25,6 @@ import {
   type ApprovalOptions,
   CLUSTER_FLAGS,
   collectRepeated,
-  createIntegerParser,
   createTimeoutParser,
   DRY_RUN_FLAG,
   parseTimeFlag,
@@ -35,7 +34,7 @@ import {
 } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { CoordinatorLock } from '../../../jobs/follow-job.ts'
-import { IN_CLUSTER_FLAGS, isInClusterRequested, parseWorkersFlag, readJobWorker } from '../../../jobs/job-spec.ts'
+import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
@@ -54,8 +53,9 @@ import {
 import { identifyCluster } from '../../../wiring/latest-backup.ts'
 import { type LocalState, loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
-import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
+import { BACKUP_ARGUMENT, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
+import { RESTORE_FLAGS, readRestoreFlags } from './flags.ts'
 
 export const spec = defineCommand({
   arguments: {
@@ -68,7 +68,6 @@ export const spec = defineCommand({
   flags: {
     ...STORE_FLAG,
     ...STORE_AS_OF_FLAG,
-    ...IN_CLUSTER_FLAGS,
     '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
     '--topic-prefix <prefix>': 'put this before the name of every restored topic',
     '--to-time <time>': { help: 'go back to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
@@ -78,16 +77,7 @@ export const spec = defineCommand({
       choices: ['refuse', 'recreate'],
       default: 'refuse',
     },
-    '--offsets <how>': {
-      help: 'auto: keep the offsets if possible; mapped: new offsets, and translated offsets for the groups',
-      choices: ['auto', 'mapped'],
-      default: 'auto',
-    },
-    '--replication-factor <n>': {
-      help: 'replicas of each restored topic (default: as in the backup)',
-      parse: createIntegerParser(1, 32_767),
-    },
-    '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
+    ...RESTORE_FLAGS,
     '--lossy': 'accept an archive of the old script (text only: no headers, no binary values)',
     '--no-groups': 'do not restore the offsets of consumer groups',
     '--shard <k/n>': {
@@ -100,10 +90,6 @@ export const spec = defineCommand({
         'others: wait this long for shard 1 (default: 24h)',
       parse: createTimeoutParser(24),
     },
-    '--workers <n>': {
-      help: 'with --in-cluster: number of pods that load the records (default: 1)',
-      parse: parseWorkersFlag,
-    },
     '--run <run>': { help: 'of a pod: the restore that it works for', hidden: true },
     ...DRY_RUN_FLAG,
     ...APPROVAL_FLAGS,
@@ -115,6 +101,7 @@ export const spec = defineCommand({
     'kdr backup restore full_backup_20261123_031500 data --cluster new',
     "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",
     'kdr backup restore latest all --cluster new --non-interactive --allow change --output json',
+    "kdr backup restore latest all --cluster new --first 'payments*' --exclude-topic clicks",
     'kdr backup restore latest all --cluster new --shard 1/4',
     'kdr backup restore latest all --cluster new --in-cluster --workers 4 --image registry.example/kdr:0.3.0',
   ],
@@ -405,7 +392,7 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   if (options.shardTimeout !== undefined && shard === undefined)
     throw usageError('--shard-timeout needs --shard', formatShardExample())
   const chosen = chooseBackupStore(invocation, given)
-  const pods = inPods ? (await import('./in-cluster.ts')).parseRestorePodOptions(invocation, chosen) : null
+  const flags = readRestoreFlags(invocation, chosen)
   const isCoordinator = !isWorker && (shard === undefined || shard.shard === 1)
   // Replaces `latest` by the exact name, so that a resumed run restores the same backup. Another shard takes the one
   // that is being restored.
@@ -424,21 +411,15 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const damage = await withStore(chosen, (store) => describeKnownDamage(store, name, interruption.signal))
   if (damage !== null) printWrapped(invocation.terminal, `note: ${damage}`)
   const restore: RestoreOptions = {
-    store: chosen.where,
+    ...flags,
     name,
     what: parseRestoreScope(what),
     topics: options.topic ?? [],
     topicPrefix: options.topicPrefix ?? null,
-    toTime: options.toTime ?? null,
     existing: options.existing,
-    offsets: options.offsets,
-    replicationFactor: options.replicationFactor ?? null,
-    bytesPerSecond: options.rate ?? null,
     acceptLossy: options.lossy === true,
     groups: options.groups !== false,
-    ...(options.retainedOnly === true && { retainedOnly: true }),
     ...(shard === undefined || shard.of === 1 ? {} : { shards: shard.of }),
-    ...(pods === null ? {} : { pods }),
   }
   if (isCoordinator || shard === undefined) {
     const checked = await completeFromStore(chosen, restore, latest, interruption.signal)

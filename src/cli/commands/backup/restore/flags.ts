@@ -1,0 +1,73 @@
+// The flags that kdr backup restore and kdr recover complete-loss share, and the options of a restore that they give.
+import { existsSync } from 'node:fs'
+import { DEFAULT_RESTORE_OPTIONS, type RestorePodOptions } from '../../../../backup/restore/options.ts'
+import { omitUndefined } from '../../../../collections.ts'
+import { isBucketLocation } from '../../../../config/backup.ts'
+import { type KdrError, usageError } from '../../../../errors.ts'
+import type { Instant } from '../../../../units.ts'
+import { type CommonOptions, collectRepeated, createIntegerParser, type OptionsOf } from '../../../flags.ts'
+import type { Invocation } from '../../../invocation.ts'
+import { IN_CLUSTER_FLAGS, type PodInvocation, parseWorkersFlag } from '../../../jobs/job-spec.ts'
+import { type ChosenStore, readFirstTopics } from '../../../wiring/backup-store.ts'
+import { parseRateFlag } from '../flags.ts'
+
+/** None has a `default`: kdr recover must see which of them the operator has given. */
+export const RESTORE_FLAGS = {
+  '--first <glob>': {
+    help: 'restore and open matching topics before the others (repeatable; else restore.first of the configuration)',
+    parse: collectRepeated,
+  },
+  '--exclude-topic <glob>': {
+    help: 'leave the records of these topics for a later restore (repeatable)',
+    parse: collectRepeated,
+  },
+  '--offsets <how>': {
+    help: 'auto (the default): keep the offsets if possible; mapped: new offsets, and translated offsets for the groups',
+    choices: ['auto', 'mapped'],
+  },
+  '--replication-factor <n>': {
+    help: 'replicas of each restored topic (default: as in the backup)',
+    parse: createIntegerParser(1, 32_767),
+  },
+  '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
+  ...IN_CLUSTER_FLAGS,
+  '--in-cluster':
+    'load the records on Kubernetes beside the brokers, in a Job; the store is a bucket or a shared volume claim',
+  '--workers <n>': {
+    help: 'with --in-cluster: number of pods that load the records (default: 1)',
+    parse: parseWorkersFlag,
+  },
+} as const
+
+/** kdr recover topic has --to-time and --retained-only too, with a help of its own. */
+export type RestoreFlagValues = CommonOptions &
+  OptionsOf<typeof RESTORE_FLAGS> & { readonly toTime?: Instant; readonly retainedOnly?: boolean }
+
+const unmountedStoreError = (where: string, claim: string | null): KdrError => {
+  const volume = claim === null ? 'with the backups' : `of claim ${claim}`
+  return usageError(
+    `this machine has no folder ${where}, and kdr leads the restore from here`,
+    `use a bucket (--store s3://bucket/prefix), or mount the volume ${volume} at ${where} here, too`,
+  )
+}
+
+const readPodFlags = ({ options }: PodInvocation, { where }: ChosenStore): RestorePodOptions => {
+  const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = options
+  if (!isBucketLocation(where) && !existsSync(where)) throw unmountedStoreError(where, claim)
+  return { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) }
+}
+
+/** The options to restore all of a backup, without its name. Throws `usageError` for a folder that only pods can see. */
+export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>, chosen: ChosenStore) => {
+  const { toTime, offsets, replicationFactor, rate, excludeTopic, retainedOnly, inCluster } = invocation.options
+  const first = invocation.options.first ?? readFirstTopics(invocation)
+  return {
+    store: chosen.where,
+    topics: [],
+    ...DEFAULT_RESTORE_OPTIONS,
+    ...omitUndefined({ toTime, offsets, replicationFactor, bytesPerSecond: rate, excludeTopics: excludeTopic }),
+    ...(first.length > 0 && { first }),
+    ...(retainedOnly && { retainedOnly }),
+    ...(inCluster && { pods: readPodFlags(invocation, chosen) }),
+  }
+}

@@ -1,7 +1,7 @@
 // The settings for backups and the location of their store. Those of the cluster override the general ones.
 import { omitUndefined } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
-import { formatInstant, type Instant, toInstantOrNull } from '../units.ts'
+import { formatInstant, type Instant, type Millis, toInstantOrNull } from '../units.ts'
 import { type ConfigRequest, findClusterSection, getConfigBaseDir, type LoadedConfig } from './load.ts'
 import { createReferenceResolver, resolveConfigPath } from './references.ts'
 import type { BackupSection } from './section-schemas.ts'
@@ -114,6 +114,7 @@ export interface BackupSettings {
   readonly hasPassphrase: boolean
   readonly keep: { readonly days: number | null; readonly full: number | null }
   readonly protect: NonNullable<BackupSection['protect']>
+  readonly retryTimeout?: Millis | undefined
   readonly shareRuns: boolean
 }
 
@@ -148,6 +149,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     encryption = {},
     keep = {},
     protect = {},
+    retryTimeout,
     shareRuns = true,
   } = mergeBackupSections(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
@@ -166,6 +168,7 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
     hasPassphrase: encryption.passphrase !== undefined,
     keep: { days: keep.days ?? null, full: keep.full ?? null },
     protect,
+    retryTimeout,
     shareRuns,
   }
 }

@@ -159,6 +159,7 @@ export const backupSectionSchema = strictObjectSchema({
     strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),
   ),
   protect: v.optional(protectSchema),
+  retryTimeout: v.optional(durationSchema),
   shareRuns: v.optional(booleanSchema),
 })
 export type BackupSection = v.InferOutput<typeof backupSectionSchema>

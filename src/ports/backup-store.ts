@@ -1,6 +1,9 @@
 // A store for backups: a folder, or a bucket with a prefix. Every object is written once and completely: it is not
 // visible before `put` has resolved, and it is never overwritten.
-import type { Instant, Millis } from '../units.ts'
+import { type Instant, type Millis, minutes } from '../units.ts'
+
+/** How long kdr waits for a bucket that has answered before, and is now busy or unreachable. */
+export const DEFAULT_STORE_RETRY_TIMEOUT_MS = minutes(10)
 
 export interface StoredObject {
   /** Relative to the store, with `/` if it is in a folder. */

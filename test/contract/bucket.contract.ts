@@ -80,6 +80,47 @@ export const describeBucketContract = (name: string, service: BucketService): vo
       },
     )
 
+    it('continues an upload and a download after an outage', async () => {
+      const reports: (string | null)[] = []
+      const waiting = open({ attempts: 1, outage: { report: (problem) => reports.push(problem) } }, proxy.endpoint)
+      await listObjectNames(waiting)
+      const chunks: Buffer[] = []
+      let writes = 0
+      proxy.break((line) => isWrite(line) && ++writes % 3 !== 0, { kind: 'answer', status: 503 }, 10)
+      await waiting.put(
+        'a',
+        makeRecycledSource(49 * MIB, MIB, { seen: (one) => chunks.push(Buffer.from(one)) }),
+        signal,
+      )
+      proxy.break(() => true, { kind: 'cut' }, 6)
+      expect((await readObject(waiting, 'a', { start: 0, end: 49 * MIB })).equals(Buffer.concat(chunks))).toBe(true)
+      expect([reports[0], reports.at(-1)]).toEqual([expect.stringMatching(/503.*retrying for up to 10 min$/), null])
+    })
+
+    it('keeps a lease through an outage that is longer than the lease', async () => {
+      const waiting = open({ attempts: 1 }, proxy.endpoint)
+      await listObjectNames(waiting)
+      const lease = await waiting.lease('chain', 'ann', 4000, signal)
+      proxy.break(() => true, { kind: 'answer', status: 503 })
+      await Promise.all([waiting.put('a', toSource('x'), signal), sleep(5000).then(proxy.heal)])
+      await lease.check()
+      await lease.release()
+    })
+
+    it('neither writes nor deletes after an outage in which another kdr has taken its lease', async () => {
+      const waiting = open({ attempts: 1 }, proxy.endpoint)
+      await waiting.put('old', toSource('x'), signal)
+      const lease = await waiting.lease('chain', 'ann', 2000, signal)
+      proxy.break(() => true, { kind: 'answer', status: 503 })
+      const changes = [waiting.put('new', toSource('x'), signal), waiting.remove(['old'], signal)]
+      const codes = Promise.all(changes.map((change) => captureErrorCode(change)))
+      const held = await open().lock('chain', 'bob', signal)
+      proxy.heal()
+      expect(await codes).toEqual(['store-locked', 'store-locked'])
+      expect(await listObjectNames(store)).toEqual(['old'])
+      await Promise.all([lease.release(), held.release()])
+    })
+
     it('does not overwrite an object that has appeared during an upload in parts', async () => {
       async function* overtaken() {
         // More parts than may be in transfer, so the upload has begun.

@@ -113,7 +113,7 @@ describe('S3', () => {
   let store: BackupStore
   const opened: BackupStore[] = []
   const open = (change: Partial<S3StoreOptions> = {}): BackupStore => {
-    const made = openS3Store({ bucket: 'backups', endpoint: proxy.endpoint, ...change })
+    const made = openS3Store({ bucket: 'backups', endpoint: proxy.endpoint, outage: { timeout: 0 }, ...change })
     opened.push(made)
     return made
   }
@@ -329,7 +329,7 @@ describe('S3', () => {
   it('that is gone midway is unreachable', async () => {
     const own = await startS3Server()
     await own.bucket('backups')
-    const there = openS3Store({ bucket: 'backups', endpoint: own.endpoint })
+    const there = openS3Store({ bucket: 'backups', endpoint: own.endpoint, outage: { timeout: 1 } })
     const source = async function* () {
       yield* makeRecycledSource(20 * MIB, MIB)
       await own.stop()

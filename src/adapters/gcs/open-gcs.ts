@@ -5,6 +5,7 @@ import type { MethodOptions, storage_v1 } from '@googleapis/storage'
 import { omitUndefined } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { crc32c } from '../../model/batches/batch.ts'
+import { createSerialQueue } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toInstantOrNull } from '../../units.ts'
 import { type Bucket, type PartUpload, toModifiedTime } from '../stores/bucket.ts'
@@ -67,7 +68,9 @@ const beginResumableUpload = async (
   const url = session.replace(/^https?:\/\/[^/]+/, gcs.rootUrl)
   let [stored, checksum] = [0, 0]
   let last: Buffer = Buffer.alloc(0)
-  let sending = Promise.resolve()
+  let lastNumber = 0
+  const unsent: Buffer[] = []
+  const enqueue = createSerialQueue()
   // As a stream: after an error, the library would search a Buffer for secrets byte by byte.
   const put = (
     body: Buffer,
@@ -85,7 +88,7 @@ const beginResumableUpload = async (
       redirect: 'manual',
       validateStatus: (status: number) => status === PART_STORED_STATUS,
     } as const
-    for (const end = stored + body.length; stored < end; ) {
+    for (const end = stored - (stored % UPLOAD_PART_BYTES) + body.length; stored < end; ) {
       const range = { 'content-range': `bytes ${stored}-${end - 1}/*` }
       const answer = await put(body.subarray(stored - end), range, signal, unfinished)
       const kept = Number(getHeader(answer, 'range')?.split('-')[1]) + 1
@@ -94,11 +97,20 @@ const beginResumableUpload = async (
     }
   }
   return {
-    sendPart: (_, body, signal) => {
-      checksum = crc32c(body, checksum)
-      if (body.length < UPLOAD_PART_BYTES) last = body
-      else sending = sending.then(() => append(body, signal))
-      return sending
+    sendPart: (number, body, signal) => {
+      if (number > lastNumber) {
+        lastNumber = number
+        checksum = crc32c(body, checksum)
+        if (body.length < UPLOAD_PART_BYTES) last = body
+        else unsent.push(body)
+      }
+      // An earlier part that has failed goes first.
+      return enqueue(async () => {
+        while (unsent[0] !== undefined && stored < number * UPLOAD_PART_BYTES) {
+          await append(unsent[0], signal)
+          unsent.shift()
+        }
+      })
     },
     complete: async (bytes, signal) => {
       const range = `bytes ${last.length === 0 ? '*' : `${stored}-${bytes - 1}`}/${bytes}`

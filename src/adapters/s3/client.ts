@@ -17,10 +17,12 @@ import {
   type BucketOptions,
   DEFAULT_REQUEST_ATTEMPTS,
   FAILING_SERVER_HINT,
+  isOutageStatus,
   noConditionalWritesError,
   type ObjectReference,
   type RangeResponse,
   resolveBucketPrefix,
+  StoreOutageError,
   UNREACHABLE_STORE_HINT,
 } from '../stores/bucket.ts'
 import { noSuchObjectError } from '../stores/objects.ts'
@@ -87,6 +89,12 @@ export const onS3KeyMissing = (error: unknown): null => {
 const isNetworkError = (error: unknown): boolean =>
   NETWORK_ERROR_PATTERN.test(errorCode(error) ?? (errorMessage(error) === 'aborted' ? 'aborted' : getErrorName(error)))
 
+/** S3 may report these errors with the status 200 or 400. */
+const BUSY_SERVER_ERRORS = new Set(['InternalError', 'RequestTimeout', 'SlowDown'])
+
+const isServerBusy = (error: unknown): boolean =>
+  isOutageStatus(getS3Status(error)) || BUSY_SERVER_ERRORS.has(getErrorName(error))
+
 const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknown): KdrError =>
   new KdrError(`no backup store at ${where}: ${server} has no bucket ${bucket}`, {
     code: 'no-such-store',
@@ -107,10 +115,11 @@ const classifyError = (error: unknown): { readonly code: ErrorCode; readonly hin
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
   if (status === 0 && error instanceof ProxyError)
     return { code: 'store-unreachable', hint: 'check HTTPS_PROXY and its login, or add the store to NO_PROXY' }
-  if (status === 0 && isNetworkError(error)) return { code: 'store-unreachable', hint: UNREACHABLE_STORE_HINT }
+  // An answer may also break off after its status.
+  if (status < 300 && isNetworkError(error)) return { code: 'store-unreachable', hint: UNREACHABLE_STORE_HINT }
   return {
     code: 'store-failed',
-    ...(status >= 500 ? { hint: FAILING_SERVER_HINT } : {}),
+    ...(status >= 500 || isServerBusy(error) ? { hint: FAILING_SERVER_HINT } : {}),
   }
 }
 
@@ -143,8 +152,11 @@ const toS3StoreError = (error: unknown, location: S3Location, action: string): u
     .filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at)
     .join(': ')
   const outcome = status === 0 ? 'did not answer' : `answered ${status}`
-  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${outcome} (${message})`, {
-    ...classifyError(error),
+  const failure = classifyError(error)
+  const isOutage = failure.code === 'store-unreachable' || (failure.code === 'store-failed' && isServerBusy(error))
+  const StoreError = isOutage ? StoreOutageError : KdrError
+  return new StoreError(`cannot ${action} in ${location.where}: ${location.server} ${outcome} (${message})`, {
+    ...failure,
     cause: error,
   })
 }

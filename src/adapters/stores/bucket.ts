@@ -4,7 +4,24 @@ import type { Readable } from 'node:stream'
 import { KdrError } from '../../errors.ts'
 import type { BackupStore, ByteRange, StoredObject, StoredVersion } from '../../ports/backup-store.ts'
 import type { Instant, Millis } from '../../units.ts'
+import { isTransientStatus } from '../http/proxy.ts'
 import type { LeaseOwner } from './lease-owner.ts'
+
+/** How kdr waits for a bucket that has answered before, and is now busy or unreachable. */
+export interface OutageOptions {
+  /** For each operation. 0: kdr does not wait. Default: 10 min. */
+  readonly timeout?: Millis
+  /** Ends the wait, also that of an operation whose own signal ignores Ctrl-C. */
+  readonly interrupt?: AbortSignal
+  /** Gets the problem when a wait begins and twice a minute; null when the store works again. */
+  readonly report?: (problem: string | null) => void
+}
+
+/** The server is busy, failing or unreachable: the same request may work later. */
+export class StoreOutageError extends KdrError {}
+
+/** 501 and 507 do not pass by themselves: the server lacks a feature, or is full. */
+export const isOutageStatus = (status: number): boolean => isTransientStatus(status) && status !== 501 && status !== 507
 
 export interface BucketOptions {
   readonly bucket: string
@@ -12,8 +29,9 @@ export interface BucketOptions {
   readonly prefix?: string
   /** A request is retried after the server has been silent for this long. */
   readonly socketTimeout?: Millis
-  /** For each request. Default: 5. */
+  /** For each request, before its failure counts as an outage. Default: 5. */
   readonly attempts?: number
+  readonly outage?: OutageOptions
   /** Shows the backups as they were at this time. The bucket must keep versions. */
   readonly asOf?: Instant
 }
@@ -42,6 +60,7 @@ export interface RangeResponse {
 
 /** An object that exists only after `complete`. All parts but the last have one size; the first has the number 1. */
 export interface PartUpload {
+  /** Call it in the order of the numbers. After a failure, it may be called again for the same part. */
   sendPart(number: number, body: Buffer, signal: AbortSignal): Promise<void>
   /** Throws `object-exists`. */
   complete(bytes: number, signal: AbortSignal): Promise<void>

@@ -9,7 +9,8 @@ import type { ByteRange } from '../../ports/backup-store.ts'
 import { poll } from '../../ports/retry.ts'
 import { MIB } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
-import { type Bucket, type ObjectReference, UNREACHABLE_STORE_HINT } from './bucket.ts'
+import { type Bucket, type ObjectReference, StoreOutageError, UNREACHABLE_STORE_HINT } from './bucket.ts'
+import type { OutageRetry } from './outage.ts'
 
 const RANGE_BYTES = 4 * MIB
 const PREFETCH_RANGES = 4
@@ -27,7 +28,7 @@ export const truncatedObjectError = (bucket: Bucket, name: string, end: number):
   )
 
 const brokenAnswerError = ({ location: { where, server } }: Bucket, name: string, error: unknown): KdrError =>
-  new KdrError(`cannot read ${name} in ${where}: ${server} cut its answer short (${errorMessage(error)})`, {
+  new StoreOutageError(`cannot read ${name} in ${where}: ${server} cut its answer short (${errorMessage(error)})`, {
     code: 'store-unreachable',
     hint: UNREACHABLE_STORE_HINT,
   })
@@ -95,6 +96,7 @@ export async function* streamRange(
   bucket: Bucket,
   object: ObjectReference,
   { start, end }: ByteRange,
+  retryOutage: OutageRetry,
   signal: AbortSignal,
 ): AsyncGenerator<Buffer> {
   const count = Math.ceil((end - start) / RANGE_BYTES)
@@ -107,7 +109,8 @@ export async function* streamRange(
   const fetch = (piece: number): Promise<Buffer> => {
     const from = start + piece * RANGE_BYTES
     const into = (memory[piece % PREFETCH_RANGES] as Buffer).subarray(0, Math.min(RANGE_BYTES, end - from))
-    return suppressUnhandledRejection(downloadRange(bucket, object, from, into, combinedSignal, tags))
+    const download = (own: AbortSignal) => downloadRange(bucket, object, from, into, own, tags)
+    return suppressUnhandledRejection(retryOutage(download, combinedSignal))
   }
   const ahead: Promise<Buffer>[] = memory.map((_, piece) => fetch(piece))
   try {

@@ -9,10 +9,16 @@
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { StoredObject, StoreLease } from '../../ports/backup-store.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
-import { type Bucket, type LegacyLock, noConditionalWritesError, removeAtOnce } from './bucket.ts'
+import {
+  type Bucket,
+  type LegacyLock,
+  noConditionalWritesError,
+  removeAtOnce,
+  StoreOutageError,
+  UNREACHABLE_STORE_HINT,
+} from './bucket.ts'
 import { downloadRange } from './download.ts'
 import {
-  createLeaseOwner,
   isLeaseFree,
   type LeaseOwner,
   LOCK_EXPIRY_MS,
@@ -34,6 +40,12 @@ const MAX_WRITE_ATTEMPTS = 5
 type LeaseObject = StoredObject & { readonly number: number }
 
 const NEVER = () => Number.POSITIVE_INFINITY
+
+const renewalTimeoutError = ({ location: { where, server } }: Bucket): KdrError =>
+  new StoreOutageError(`cannot renew the lock in ${where}: ${server} did not answer`, {
+    code: 'store-unreachable',
+    hint: UNREACHABLE_STORE_HINT,
+  })
 
 class BucketLease {
   readonly #bucket: Bucket
@@ -125,7 +137,9 @@ class BucketLease {
     const [last] = await this.#list(signal)
     const age = this.#bucket.now() - (last?.modified ?? 0)
     const owner = await this.#readOwner(last, signal)
-    if (last !== undefined && !isLeaseFree(owner, age)) throw leaseHeldError(this.#bucket.location.where, owner)
+    // An outage may have ended an earlier attempt of this owner after its write.
+    if (last !== undefined && owner?.id !== this.#owner.id && !isLeaseFree(owner, age))
+      throw leaseHeldError(this.#bucket.location.where, owner)
     await this.#legacy?.requireFree(signal)
     return last?.number ?? START_NUMBER
   }
@@ -156,7 +170,8 @@ class BucketLease {
       await this.#legacy?.hold(signal)
       this.#sinceConfirmed = sinceSent
     } catch (error) {
-      if (!(error instanceof KdrError && hasCode(error, 'store-locked'))) throw error
+      if (!(error instanceof KdrError && hasCode(error, 'store-locked')))
+        throw signal.aborted ? renewalTimeoutError(this.#bucket) : error
       this.#lost = error
       clearInterval(this.#timer)
     }
@@ -172,7 +187,8 @@ class BucketLease {
 
   /** Throws `store-locked` if another kdr has the lock, or could have it. */
   async check(): Promise<void> {
-    if (this.#lost === null && !this.#isCertain()) await this.#renew()
+    // Twice: a renewal that began during an outage may be too old when it succeeds.
+    for (let turn = 0; turn < 2 && this.#lost === null && !this.#isCertain(); turn += 1) await this.#renew()
     if (this.#lost !== null) throw lockLostError(this.#lost.message)
     if (!this.#isCertain()) throw lockLostError(`kdr cannot renew it on ${this.#bucket.location.where} in time`)
   }
@@ -217,8 +233,8 @@ export const createBucketLeases = (bucket: Bucket) => {
       for (const lease of held) await lease.check()
     },
     /** Throws `store-locked` (exit 8), `store-unfit` where the server has no conditional writes. */
-    take: async (key: string, holder: string, signal: AbortSignal, length?: Millis): Promise<StoreLease> => {
-      const lease = await acquire(key, createLeaseOwner(holder, length), signal)
+    take: async (key: string, owner: LeaseOwner, signal: AbortSignal): Promise<StoreLease> => {
+      const lease = await acquire(key, owner, signal)
       isServerTested = true
       held.add(lease)
       return {

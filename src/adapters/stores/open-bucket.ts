@@ -1,29 +1,34 @@
 // A bucket of any service, or a prefix of it, as a backup store.
 import { inChunks } from '../../collections.ts'
 import { hasCode, onCode } from '../../errors.ts'
-import type { BackupStore, ByteRange, StoredObject } from '../../ports/backup-store.ts'
+import type { BackupStore, ByteRange, StoredObject, StoredVersion } from '../../ports/backup-store.ts'
 import { viewBucketAsOf } from './as-of.ts'
 import { type Bucket, type BucketOptions, removeAtOnce } from './bucket.ts'
 import { downloadRange, streamRange, truncatedObjectError } from './download.ts'
 import { createBucketLeases } from './lease.ts'
+import { createLeaseOwner } from './lease-owner.ts'
 import {
   allocateRangeBuffer,
+  compareBytewise,
   isValidObjectName,
   lockAfterLeases,
   noSuchObjectError,
   requireObjectName,
   requirePrefixFolder,
 } from './objects.ts'
+import { listThroughOutages, openOutageRetries } from './outage.ts'
 import { MAX_BUCKET_OBJECT_BYTES, uploadObject } from './upload.ts'
 
 /** S3's limit for one request. */
 const MAX_BATCH_OBJECTS = 1000
 
 /** Sends no request until a method is called. */
-export const openBucketStore = (current: Bucket, { asOf }: BucketOptions): BackupStore => {
+export const openBucketStore = (current: Bucket, { asOf, outage }: BucketOptions): BackupStore => {
   const bucket = asOf === undefined ? current : viewBucketAsOf(current, asOf)
   const { where } = bucket.location
   const leases = createBucketLeases(bucket)
+  const { retention, removeUnfinished } = bucket
+  const { retryOutage, close: endWaits } = openOutageRetries(bucket.location, outage)
   let isKnownToExist = false
 
   async function* listValid<Listed extends StoredObject>(prefix: string, objects: AsyncIterable<Listed>) {
@@ -31,14 +36,31 @@ export const openBucketStore = (current: Bucket, { asOf }: BucketOptions): Backu
     for await (const object of objects) if (isValidObjectName(object.name)) yield object
     isKnownToExist = true
   }
+  async function* list(prefix: string, signal: AbortSignal) {
+    let last = ''
+    const isRepeated = ({ name }: StoredObject) => compareBytewise(name, last) <= 0
+    for await (const object of listThroughOutages(retryOutage, (own) => bucket.list(prefix, own), isRepeated, signal)) {
+      last = object.name
+      yield object
+    }
+  }
+  async function* listVersions(prefix: string, signal: AbortSignal) {
+    const seen = new Set<string>()
+    const toId = ({ name, version }: StoredVersion) => `${version} ${name}`
+    const listAll = (own: AbortSignal) => bucket.listVersions(prefix, own)
+    for await (const version of listThroughOutages(retryOutage, listAll, (one) => seen.has(toId(one)), signal)) {
+      seen.add(toId(version))
+      yield version
+    }
+  }
   /** An answer about an object does not show that the bucket is missing, and some servers create it at a write. */
   const requireBucket = async (signal: AbortSignal): Promise<void> => {
     if (isKnownToExist) return
-    await listValid('', bucket.list('.kdr-', signal)).next().catch(onCode(null, 'store-denied'))
+    await listValid('', list('.kdr-', signal)).next().catch(onCode(null, 'store-denied'))
     isKnownToExist = true
   }
   const head = async (name: string, signal: AbortSignal): Promise<StoredObject | null> => {
-    const found = await bucket.head(requireObjectName(name), signal)
+    const found = await retryOutage((own) => bucket.head(requireObjectName(name), own), signal)
     if (found === null) await requireBucket(signal)
     return found
   }
@@ -54,17 +76,23 @@ export const openBucketStore = (current: Bucket, { asOf }: BucketOptions): Backu
     location: where,
     now: bucket.now,
     partLimit: MAX_BUCKET_OBJECT_BYTES,
-    ...(bucket.retention && { retention: bucket.retention }),
-    list: ({ prefix = '' }, signal) => listValid(prefix, bucket.list(prefix, signal)),
+    ...(retention && {
+      retention: {
+        until: retention.until,
+        extend: (names, until, signal) => retryOutage((own) => retention.extend(names, until, own), signal),
+      },
+    }),
+    list: ({ prefix = '' }, signal) => listValid(prefix, list(prefix, signal)),
     ...(asOf === undefined && {
-      listVersions: (prefix, signal) => listValid(prefix, bucket.listVersions(prefix, signal)),
+      listVersions: (prefix, signal) => listValid(prefix, listVersions(prefix, signal)),
     }),
     head,
     read: async (name, range, signal, into) => {
       const memory = allocateRangeBuffer(range, into)
       if (memory.length === 0) return resolveRange(name, range, signal).then(() => memory)
       try {
-        return await downloadRange(bucket, { name: requireObjectName(name) }, range.start, memory, signal)
+        const object = { name: requireObjectName(name) }
+        return await retryOutage((own) => downloadRange(bucket, object, range.start, memory, own), signal)
       } catch (error) {
         if (hasCode(error, 'no-such-object')) await requireBucket(signal)
         throw error
@@ -72,24 +100,36 @@ export const openBucketStore = (current: Bucket, { asOf }: BucketOptions): Backu
     },
     async *stream(name, range, signal) {
       const wanted = range !== null && range.end > range.start ? range : await resolveRange(name, range, signal)
-      yield* streamRange(bucket, { name: requireObjectName(name) }, wanted, signal)
+      yield* streamRange(bucket, { name: requireObjectName(name) }, wanted, retryOutage, signal)
     },
-    close: bucket.close,
+    close: () => {
+      endWaits()
+      return bucket.close()
+    },
     put: async (name, source, signal) => {
       requireObjectName(name)
       await requireBucket(signal)
-      return { bytes: await uploadObject(bucket, name, source, leases, signal) }
+      return { bytes: await uploadObject(bucket, name, source, { leases, retryOutage }, signal) }
     },
     remove: async (names, signal, { hide, atOnce = false } = { hide: false }) => {
       names.forEach(requireObjectName)
       for (const batch of inChunks(names, hide && atOnce ? MAX_BATCH_OBJECTS : 1)) {
         await requireBucket(signal)
-        await leases.check()
-        await (hide ? removeAtOnce(bucket, batch, signal) : bucket.remove(batch[0] as string, false, signal))
+        await retryOutage(async (own) => {
+          await leases.check()
+          await (hide ? removeAtOnce(bucket, batch, own) : bucket.remove(batch[0] as string, false, own))
+        }, signal)
       }
     },
-    removeUnfinished: bucket.removeUnfinished ?? ((_, signal) => requireBucket(signal).then(() => 0)),
-    lock: (key, holder, signal) => lockAfterLeases(() => leases.take(key, holder, signal), signal),
-    lease: (key, holder, length, signal) => leases.take(key, holder, signal, length),
+    removeUnfinished: (what, signal) =>
+      removeUnfinished
+        ? retryOutage((own) => removeUnfinished(what, own), signal)
+        : requireBucket(signal).then(() => 0),
+    lock: (key, holder, signal) =>
+      lockAfterLeases(() => {
+        const owner = createLeaseOwner(holder, undefined)
+        return retryOutage((own) => leases.take(key, owner, own), signal)
+      }, signal),
+    lease: (key, holder, length, signal) => leases.take(key, createLeaseOwner(holder, length), signal),
   }
 }

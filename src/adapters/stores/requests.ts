@@ -17,6 +17,8 @@ import {
   type BucketOptions,
   DEFAULT_REQUEST_ATTEMPTS,
   FAILING_SERVER_HINT,
+  isOutageStatus,
+  StoreOutageError,
   UNREACHABLE_STORE_HINT,
 } from './bucket.ts'
 
@@ -74,6 +76,9 @@ const EXITS_BY_CODE: Readonly<Record<string, ExitName>> = {
   'object-locked': 'refused',
 }
 
+const isOutage = ({ status, code }: RequestFailure): boolean =>
+  code === undefined && (status === 0 || isOutageStatus(status))
+
 /** Has no cause, and no query of a URL: both may have a signature or a token. */
 const toStoreError = (error: unknown, failure: RequestFailure, { where, server }: BucketLocation, action: string) => {
   const { status, code = CODES_BY_STATUS[status] ?? 'store-failed' } = failure
@@ -82,7 +87,8 @@ const toStoreError = (error: unknown, failure: RequestFailure, { where, server }
   const outcome = `${status === 0 ? silence : `answered ${status}`}${detail === '' ? '' : ` (${detail})`}`
   const usualHint = status === 0 ? UNREACHABLE_STORE_HINT : undefined
   const hint = failure.hint ?? (isTransientStatus(status) ? FAILING_SERVER_HINT : usualHint)
-  return new KdrError(`cannot ${action} in ${where}: ${server} ${outcome}`, {
+  const StoreError = isOutage(failure) ? StoreOutageError : KdrError
+  return new StoreError(`cannot ${action} in ${where}: ${server} ${outcome}`, {
     code,
     ...omitUndefined({ exit: EXITS_BY_CODE[code], hint }),
   })
@@ -108,10 +114,7 @@ export const createRequestSender = <Answer>(
       signal.throwIfAborted()
       // Many parallel requests use one signal: that is no leak.
       setMaxListeners(0, signal)
-      const when = (error: unknown): boolean => {
-        const { status, code } = service.classify(error, action)
-        return code === undefined && (status === 0 || isTransientStatus(status))
-      }
+      const when = (error: unknown): boolean => isOutage(service.classify(error, action))
       const every = (attempt: number): Millis => 100 * 2 ** attempt * (0.5 + Math.random())
       try {
         // A library's own request for a token ignores the signal.

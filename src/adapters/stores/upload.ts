@@ -7,8 +7,9 @@ import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { copyIntoShared } from '../../model/memory.ts'
 import type { ChunkSource } from '../../ports/backup-store.ts'
 import { GIB, MIB, seconds } from '../../units.ts'
-import type { Bucket, PartUpload } from './bucket.ts'
+import { type Bucket, type PartUpload, StoreOutageError } from './bucket.ts'
 import { iterateUntilAborted, objectExistsError } from './objects.ts'
+import type { OutageRetry } from './outage.ts'
 
 /** S3's limit for one object. */
 export const MAX_UPLOAD_PARTS = 10_000
@@ -61,6 +62,7 @@ interface UploadTarget {
   /** Marks this upload among objects of this name, to see whether a write with a lost answer succeeded. */
   readonly mark: string
   readonly leases: UploadLeases
+  readonly retryOutage: OutageRetry
   readonly signal: AbortSignal
 }
 
@@ -69,18 +71,26 @@ const alreadyStoredError = ({ bucket, name }: UploadTarget): KdrError =>
 
 /** Without the permission to look, the upload itself finds out. */
 const requireAbsent = async (target: UploadTarget): Promise<void> => {
-  const found = await target.bucket.head(target.name, target.signal).catch(onCode(null, 'store-denied'))
+  const { bucket, name, retryOutage, signal } = target
+  const found = await retryOutage((own) => bucket.head(name, own), signal).catch(onCode(null, 'store-denied'))
   if (found !== null) throw alreadyStoredError(target)
 }
 
+type PublishRequest = (signal: AbortSignal) => Promise<void>
+
 /** Sends the request that stores the object. Its error does not count if this upload's object exists all the same. */
-const publish = async (target: UploadTarget, bytes: number, request: () => Promise<void>): Promise<number> => {
+const publishOnce = async (target: UploadTarget, bytes: number, request: PublishRequest): Promise<number> => {
   const { bucket, name, mark, leases, signal } = target
   await leases.check()
   try {
-    await request()
+    await request(signal)
   } catch (error) {
-    const found = await bucket.head(name, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch(() => null)
+    const found = await bucket.head(name, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch((failure: unknown) => {
+      signal.throwIfAborted()
+      // The object may be this upload's own: the next attempt finds out.
+      if (failure instanceof StoreOutageError && hasCode(error, 'object-exists')) throw failure
+      return null
+    })
     if (found?.mark === mark && found.bytes === bytes) return bytes
     signal.throwIfAborted()
     if (found !== null && found.mark !== mark) throw alreadyStoredError(target)
@@ -91,16 +101,20 @@ const publish = async (target: UploadTarget, bytes: number, request: () => Promi
   return bytes
 }
 
+/** Every attempt checks the locks: another kdr may have taken one during an outage. */
+const publish = (target: UploadTarget, bytes: number, request: PublishRequest): Promise<number> =>
+  target.retryOutage((signal) => publishOnce({ ...target, signal }, bytes, request), target.signal)
+
 const putWhole = async (target: UploadTarget, body: Buffer): Promise<number> => {
-  const { bucket, name, mark, leases, signal } = target
+  const { bucket, name, mark, leases } = target
   if (!leases.isServerTested()) await requireAbsent(target)
-  return publish(target, body.length, () => bucket.create(name, body, mark, signal))
+  return publish(target, body.length, (signal) => bucket.create(name, body, mark, signal))
 }
 
 /** Looks first, so that the server does not refuse an upload of an hour at its end. */
 const beginUpload = async (target: UploadTarget): Promise<PartUpload> => {
   await requireAbsent(target)
-  return target.bucket.beginUpload(target.name, target.mark, target.signal)
+  return target.retryOutage((signal) => target.bucket.beginUpload(target.name, target.mark, signal), target.signal)
 }
 
 /**
@@ -111,10 +125,10 @@ export const uploadObject = async (
   bucket: Bucket,
   name: string,
   source: ChunkSource,
-  leases: UploadLeases,
+  { leases, retryOutage }: Pick<UploadTarget, 'leases' | 'retryOutage'>,
   outer: AbortSignal,
 ): Promise<number> => {
-  const target = { bucket, name, mark: randomBytes(12).toString('hex'), leases, signal: outer }
+  const target = { bucket, name, mark: randomBytes(12).toString('hex'), leases, retryOutage, signal: outer }
   const memory = new UploadBufferPool()
   const failing = new AbortController()
   const stop = (why: unknown) => failing.abort(why)
@@ -127,7 +141,8 @@ export const uploadObject = async (
       throw new KdrError(`${name} is too large for an upload of ${MAX_UPLOAD_PARTS} parts`, { code: 'store-failed' })
     upload ??= beginUpload(target)
     const [begun, number, body] = [upload, ++parts, buffer.subarray(0, filled)]
-    memory.lend(buffer, async () => (await begun).sendPart(number, body, signal), stop)
+    const send = ({ sendPart }: PartUpload) => retryOutage((own) => sendPart(number, body, own), signal)
+    memory.lend(buffer, () => begun.then(send), stop)
     filled = 0
   }
   try {
@@ -148,7 +163,7 @@ export const uploadObject = async (
     await memory.drain()
     signal.throwIfAborted()
     const { complete } = await upload
-    return await publish(target, bytes, () => complete(bytes, outer))
+    return await publish(target, bytes, (own) => complete(bytes, own))
   } catch (error) {
     stop(error)
     // A part that arrives after the end of its upload would stay and cost money.

@@ -21,8 +21,8 @@ import {
   describeStalledBrokers,
   findLoadStallError,
   LEASE_WAIT_MESSAGE,
+  LEASE_WAIT_TIMEOUT_MS,
   LOAD_STALL_NOTICE_MS,
-  LOAD_STALL_TIMEOUT_MS,
   leaseTimeoutError,
   type PartitionSender,
   type PartitionToLoad,
@@ -147,7 +147,7 @@ class RecordLoader {
       this.#options.waiting(
         blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now),
       )
-      const error = blockedFor > LOAD_STALL_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
+      const error = blockedFor > LEASE_WAIT_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
       if (error !== null) this.#fail(error)
     }
   }

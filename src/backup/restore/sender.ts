@@ -1,10 +1,12 @@
 // The producer state of a load: a sender for each partition, a lane for each broker, and the detection of stalls.
 // A sender knows the unacknowledged batches and the offset of the next record, and retries batches after an error.
 // A retried batch keeps its producer id and its sequence number, so that the broker does not store it twice.
+
 import { KdrError } from '../../errors.ts'
 import { patchForProduce } from '../../model/batches/rewrite.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { DEFAULT_STORE_RETRY_TIMEOUT_MS } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
 import { formatDuration, MIB, type Millis, minutes } from '../../units.ts'
@@ -300,10 +302,13 @@ export const LOAD_STALL_TIMEOUT_MS: Millis = minutes(5)
 /** kdr names a broker that has stored nothing for this time. */
 export const LOAD_STALL_NOTICE_MS: Millis = 4000
 
+/** A worker renews its lease in the store, so it must outlast an outage there. */
+export const LEASE_WAIT_TIMEOUT_MS: Millis = DEFAULT_STORE_RETRY_TIMEOUT_MS + minutes(1)
+
 export const LEASE_WAIT_MESSAGE = 'the store and the brokers, to see whether this kdr may still write'
 
 export const leaseTimeoutError = (): KdrError =>
-  new KdrError(`kdr could not see for ${formatDuration(LOAD_STALL_TIMEOUT_MS)} whether it may still write`, {
+  new KdrError(`kdr could not see for ${formatDuration(LEASE_WAIT_TIMEOUT_MS)} whether it may still write`, {
     code: 'load-stuck',
     hint: 'check the store and the brokers; the loaded records stay, and the same command continues from there',
   })

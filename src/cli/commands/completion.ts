@@ -11,7 +11,7 @@ import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { findVariant, loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
-import { chooseBackupStore, withStore } from '../wiring/backup-store.ts'
+import { chooseBackupStore, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { listPairs } from '../wiring/pair.ts'
 import { openLabLookup, openLocalState } from '../wiring/world.ts'
@@ -51,7 +51,7 @@ const listClusterNames = async (invocation: Invocation): Promise<readonly string
 
 /** The names of backups, newest first, from one listing of the store that the line or the configuration names. */
 const listBackupNames = async (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> =>
-  withStore(chooseBackupStore(applyTypedFlags(invocation, words)), async (store) => {
+  withStore(withoutOutageWait(chooseBackupStore(applyTypedFlags(invocation, words))), async (store) => {
     const names: string[] = []
     for await (const { name } of store.list({}, AbortSignal.timeout(LOOKUP_TIMEOUT_MS)))
       if (name.endsWith(MANIFEST_SUFFIX)) names.push(name.slice(0, -MANIFEST_SUFFIX.length))

@@ -65,6 +65,9 @@ const FILE_KEYS: ReadonlySet<string> = new Set([
   'krb5Config',
 ])
 
+/** The keys of `backup` that have been parsed into milliseconds. A file needs their unit. */
+const DURATION_KEYS: ReadonlySet<string> = new Set(['retryTimeout', 'every', 'maxAge', 'survey', 'verify'])
+
 interface PodConfigSources {
   readonly platform: ConfigSection
   readonly backup: ConfigSection
@@ -124,6 +127,7 @@ export const buildPodConfig = (
   }
   const copy = (value: ConfigValue, key: string): ConfigValue => {
     if (typeof value === 'string') return FILE_KEYS.has(key) ? moveToSecret(value) : value
+    if (typeof value === 'number' && DURATION_KEYS.has(key)) return `${value}ms`
     if (Array.isArray(value)) return value.map((each) => copy(each, ''))
     if (!isConfigSection(value)) return value
     if (typeof value['file'] === 'string' && Object.keys(value).length === 1)

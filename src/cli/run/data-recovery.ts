@@ -29,6 +29,7 @@ import {
   openBackupStore,
   openLeasedStore,
   toBackupName,
+  withoutOutageWait,
 } from '../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
 
@@ -69,11 +70,16 @@ export const buildDataOptions = (
   }
 }
 
-/** Opens the store at the first call. `where` is the store as the run's options name it. */
-export const createLazyRecoveryStore = (invocation: Invocation, where: string, create = false) => {
+/** Opens the store at the first call. `where` is the store as the run's options name it. `waits`: for an outage. */
+export const createLazyRecoveryStore = (
+  invocation: Invocation,
+  where: string,
+  { create = false, waits = true } = {},
+) => {
   let opening: Promise<RecoveryStore> | null = null
   const open = async (): Promise<RecoveryStore> => {
-    const chosen = chooseStoreByLocation(invocation, where)
+    const named = chooseStoreByLocation(invocation, where)
+    const chosen = waits ? named : withoutOutageWait(named)
     return {
       keyring: await loadDecryptionKeys(chosen),
       ...(create ? { store: await openBackupStore(chosen, { create }) } : await openLeasedStore(invocation, chosen)),

@@ -149,10 +149,10 @@ export const withPairRun = async <T>(
   const ofPrimary = withClusterName(invocation, primary.cluster)
   const isChosenNow = given === undefined || invocation.options.store !== undefined
   const store = isChosenNow ? (findBackupStore(ofPrimary)?.where ?? null) : given
-  const backups = store === null ? null : createLazyRecoveryStore(ofPrimary, store)
+  const backups = store === null ? null : createLazyRecoveryStore(ofPrimary, store, { waits: false })
   const where = `${(store ?? resolveStateDir(invocation.env)).replace(/\/+$/, '')}/stranded-${name}`
   const inFolder = { ...ofPrimary, options: { ...ofPrimary.options, store: where } }
-  const [existing, created] = [false, true].map((create) => createLazyRecoveryStore(inFolder, where, create))
+  const [existing, created] = [false, true].map((create) => createLazyRecoveryStore(inFolder, where, { create }))
   const stores: PairStores = {
     openBackups: backups?.openStore ?? null,
     openStranded: (create) => ((create ? created : existing) as NonNullable<typeof created>).openStore(),

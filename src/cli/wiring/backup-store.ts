@@ -5,6 +5,7 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import type { S3StoreOptions } from '../../adapters/s3/client.ts'
+import type { OutageOptions } from '../../adapters/stores/bucket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
@@ -34,6 +35,8 @@ export interface ChosenStore {
   /** A folder's absolute path, or `s3://bucket/prefix`. */
   readonly where: string
   readonly settings: BackupSettings
+  /** Left out: kdr does not wait for a bucket that stops answering. */
+  readonly outage?: OutageOptions
   /** Reads the keys, only when a backup needs them. */
   secrets(): BackupSecrets
 }
@@ -85,6 +88,18 @@ const noStoreError = (path: string | null): KdrError =>
     'no-store',
   )
 
+const buildOutageOptions = (invocation: Invocation, where: string, settings: BackupSettings): OutageOptions =>
+  omitUndefined({
+    timeout: settings.retryTimeout,
+    interrupt: invocation.interruption.signal,
+    report: (problem: string | null) => {
+      if (!invocation.terminal.quiet) invocation.terminal.err(problem ?? `${where} works again`)
+    },
+  })
+
+/** For a check or a side task, where a quick "unknown" is better than a late answer. */
+export const withoutOutageWait = ({ outage: _, ...chosen }: ChosenStore): ChosenStore => chosen
+
 /** `backup` is the command's argument; its path may name the store. Throws `no-store` and `bad-store` (both exit 2). */
 export const chooseBackupStore = (invocation: Invocation, backup?: string): ChosenStore => {
   const request = buildConfigRequest(invocation)
@@ -103,6 +118,7 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
   return {
     where: addTimeToLocation(where, invocation.options.storeAsOf),
     settings,
+    outage: buildOutageOptions(invocation, where, settings),
     secrets: () => readBackupSecrets(config, cluster, request),
   }
 }
@@ -130,9 +146,11 @@ export const chooseStoreByLocation = (invocation: Invocation, where: string): Ch
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)
+  const settings = resolveBackupSettings(config, cluster)
   return {
     where,
-    settings: resolveBackupSettings(config, cluster),
+    settings,
+    outage: buildOutageOptions(invocation, where, settings),
     secrets: () => readBackupSecrets(config, cluster, request),
   }
 }
@@ -173,7 +191,7 @@ const toS3Options = ({
  * once and which change every second. So they get no storage class and no Object Lock, and a failure shows at once.
  */
 export const openBackupStore = async (
-  { where, settings }: { readonly where: string; readonly settings: BucketSettings },
+  { where, settings, outage }: Pick<ChosenStore, 'where' | 'outage'> & { readonly settings: BucketSettings },
   { create, forRuns = false }: { readonly create: boolean; readonly forRuns?: boolean },
 ): Promise<BackupStore> => {
   const address = parseBucketLocation(where)
@@ -184,7 +202,7 @@ export const openBackupStore = async (
       forGroup: forRuns,
     })
   const { s3, gcs, azure } = settings
-  const options = { ...address, ...(forRuns && { attempts: 2 }) }
+  const options = { ...address, outage: outage ?? { timeout: 0 }, ...(forRuns && { attempts: 2 }) }
   switch (address.scheme) {
     case 's3': {
       const own = toS3Options(forRuns ? { ...s3, storageClass: null, objectLock: null } : s3)

@@ -39,7 +39,7 @@ const formatPlainValue = (value: unknown): string => (typeof value === 'string' 
 
 /** Settings in milliseconds. */
 const DURATION_PATH_PATTERN =
-  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|timeout|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
+  /\.(?:interval|roundTripP99|uptime|lagInterval|patience|timeout|retryTimeout|readiness\.(?:backup|verified|drill|certificate)|protect\.(?:every|maxAge|survey|verify))$/
 
 const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
   if (typeof value === 'number' && DURATION_PATH_PATTERN.test(path)) return formatDuration(value)

@@ -18,7 +18,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { type RunHistory, type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
-import { type ChosenStore, findBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { type ChosenStore, findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -162,10 +162,12 @@ const diagnoseWithStore = async (
       clock.deadline(STORE_TIMEOUT_MS.usual, signal),
       clock.deadline(STORE_TIMEOUT_MS.slow, signal),
     ]
-    const reading = withStore(chosen, (store) => readEarlierTopics(store, world.name, survey, timeout))
+    const reading = withStore(withoutOutageWait(chosen), (store) =>
+      readEarlierTopics(store, world.name, survey, timeout),
+    )
     // Opening a large or encrypted backup may need the time of --timeout.
     const limit = clock.deadline(invocation.globals.timeout ?? STORE_TIMEOUT_MS.usual, signal)
-    const comparing = findLostSchemas(chosen, survey, limit).catch(errorMessage)
+    const comparing = findLostSchemas(withoutOutageWait(chosen), survey, limit).catch(errorMessage)
     const earlier = await raceAbort(reading, short).catch(async (error: unknown) => {
       if ((await history).views.some(({ problem }) => problem !== null)) throw error
       return raceAbort(reading, timeout)

@@ -21,7 +21,7 @@ import {
 import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatUtcTime } from '../../output/text.ts'
-import { findBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import type { MirrorDiagnosis, RecoveryChoice } from './view.ts'
 
@@ -48,7 +48,7 @@ export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock
   const read = async (): Promise<Instant | null> => {
     const chosen = findBackupStore(invocation)
     if (chosen === null) return null
-    const listing = await withStore(chosen, (store) => scanBackupStore(store, deadline))
+    const listing = await withStore(withoutOutageWait(chosen), (store) => scanBackupStore(store, deadline))
     const ids = unique(compact(listing.backups.map((backup) => backup.cluster_id)))
     const id = ids.length === 1 ? ids[0] : valueOr(survey.clusterId, undefined)
     const last = listRestorableBackups(listing, id ?? '').at(-1)

@@ -9,7 +9,13 @@ import type { Known } from '../../../model/known.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import {
+  type ChosenStore,
+  chooseBackupStore,
+  loadDecryptionKeys,
+  withoutOutageWait,
+  withStore,
+} from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { listOwnBrokerAddresses } from '../recover/choose-backup.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
@@ -37,7 +43,7 @@ const checkNewestBackup = async (
     now: world.ports.clock.now(),
     command: (name) => kdr('backup', 'verify', name),
   }
-  const { selected } = await withStore(chosen, async (store) =>
+  const { selected } = await withStore(withoutOutageWait(chosen), async (store) =>
     chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal),
   )
   if (selected === null) return BACKUP.fail(`${chosen.where} has no backup`, kdr('backup', 'create'))

@@ -11,7 +11,7 @@ import { kdr, nameCommand } from '../../../model/kdr-command.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import { formatInstant } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { type ChosenStore, chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { type ChosenStore, chooseBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const STORE = defineDoctorCheck('backup-store', 'Backup store', 'optional')
@@ -66,7 +66,7 @@ export const checkBackupStore = async (invocation: Invocation): Promise<DoctorFi
   const { signal } = invocation.interruption
   try {
     const chosen = chooseBackupStore(invocation)
-    return await withStore(chosen, (store) => checkOpenStore(store, chosen, signal))
+    return await withStore(withoutOutageWait(chosen), (store) => checkOpenStore(store, chosen, signal))
   } catch (error) {
     signal.throwIfAborted()
     if (hasCode(error, 'no-store'))

@@ -239,7 +239,9 @@ const protectWorld = async (
     clock,
     AbortSignal.any([interruption.signal, ended.signal]),
   )
-  const protecting = withStore(chosen, async (store) => {
+  const report = (problem: string | null) =>
+    problem === null ? status.clearProblem('store') : status.setProblem('store', problem)
+  const protecting = withStore({ ...chosen, outage: { ...chosen.outage, report } }, async (store) => {
     const setup: ProtectSetup = {
       cluster: world.name,
       options: { ...options, holder: 'kdr protect' },

@@ -38,7 +38,7 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { chooseBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -80,7 +80,7 @@ const readFromStore = <T>(
 ): Promise<Known<T>> => {
   const { signal } = invocation.interruption
   return readOrUnknown(signal, 'backup store', () =>
-    withStore(chooseBackupStore(invocation), (store) => work(store, signal)),
+    withStore(withoutOutageWait(chooseBackupStore(invocation)), (store) => work(store, signal)),
   )
 }
 

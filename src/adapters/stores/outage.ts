@@ -1,0 +1,109 @@
+// Waits for a bucket that is busy or unreachable, for the same time on every service. An adapter repeats a request for
+// a few seconds. After that, this repeats the whole operation, so that a write checks its locks again.
+import { KdrError } from '../../errors.ts'
+import { createSharedSignal } from '../../ports/async.ts'
+import { DEFAULT_STORE_RETRY_TIMEOUT_MS } from '../../ports/backup-store.ts'
+import { retry } from '../../ports/retry.ts'
+import { formatDuration, type Millis, seconds } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
+import { type BucketLocation, type OutageOptions, StoreOutageError } from './bucket.ts'
+
+const MAX_PAUSE_MS = seconds(5)
+const REPORT_INTERVAL_MS = seconds(30)
+
+/**
+ * kdr waits only for these: at any other store, the address may be wrong. One set for the process, because a command
+ * opens its store several times.
+ */
+const reachedStores = new Set<string>()
+
+/** `work` must be safe to repeat, and must use the signal that it gets. */
+export type OutageRetry = <T>(work: (signal: AbortSignal) => Promise<T>, signal: AbortSignal) => Promise<T>
+
+const isOutage = (error: unknown): error is StoreOutageError => error instanceof StoreOutageError
+
+const computePause = (attempt: number): Millis => Math.min(MAX_PAUSE_MS, 250 * 2 ** attempt) * (0.5 + Math.random())
+
+const outageTimeoutError = ({ message, code, hint, cause }: StoreOutageError, timeout: Millis): KdrError =>
+  new KdrError(`${message}; kdr gave up after ${formatDuration(timeout)}`, {
+    code,
+    hint: `${hint}; backup.retryTimeout sets how long kdr waits`,
+    cause,
+  })
+
+/** `close` ends all waits. */
+export const openOutageRetries = ({ server, where }: BucketLocation, options: OutageOptions = {}) => {
+  const { timeout = DEFAULT_STORE_RETRY_TIMEOUT_MS, interrupt = new AbortController().signal, report } = options
+  const key = `${server} ${where}`
+  const closed = new AbortController()
+  let waiting = 0
+  let reportedAt: Millis | null = null
+
+  /** One line for all operations that wait. */
+  const onWait = (error: unknown, elapsed: Millis): void => {
+    const now = systemClock.monotonic()
+    if (!isOutage(error) || (reportedAt !== null && now - reportedAt < REPORT_INTERVAL_MS)) return
+    reportedAt = now
+    report?.(`${error.message}; retrying for up to ${formatDuration(seconds(Math.ceil((timeout - elapsed) / 1000)))}`)
+  }
+
+  const waitForStore: OutageRetry = async (work, outer) => {
+    const signal = createSharedSignal(outer, interrupt, closed.signal)
+    const schedule = { when: isOutage, every: computePause, timeout, signal, onWait }
+    waiting += 1
+    try {
+      const result = await retry(systemClock, () => work(signal), schedule)
+      if (waiting === 1) report?.(null)
+      return result
+    } catch (error) {
+      if (!isOutage(error)) throw error
+      // The cleanup after this failure must not wait as long again.
+      reachedStores.delete(key)
+      throw outageTimeoutError(error, timeout)
+    } finally {
+      waiting -= 1
+      if (waiting === 0) reportedAt = null
+    }
+  }
+
+  const retryOutage: OutageRetry = async (work, signal) => {
+    const result = await work(signal).catch((error: unknown) => {
+      const mayWait = timeout > 0 && reachedStores.has(key) && !interrupt.aborted && !closed.signal.aborted
+      if (!isOutage(error) || !mayWait) throw error
+      onWait(error, 0)
+      return waitForStore(work, signal)
+    })
+    reachedStores.add(key)
+    return result
+  }
+  return { retryOutage, close: () => closed.abort() }
+}
+
+/** A listing begins again after an outage. Then `isRepeated` names the items that the caller has already got. */
+export async function* listThroughOutages<Item>(
+  retryOutage: OutageRetry,
+  list: (signal: AbortSignal) => AsyncIterable<Item>,
+  isRepeated: (item: Item) => boolean,
+  signal: AbortSignal,
+): AsyncGenerator<Item> {
+  let iterator: AsyncIterator<Item> | null = null
+  let hasFailed = false
+  const readNext = async (own: AbortSignal): Promise<IteratorResult<Item>> => {
+    iterator ??= list(own)[Symbol.asyncIterator]()
+    try {
+      for (;;) {
+        const next = await iterator.next()
+        if (next.done || !hasFailed || !isRepeated(next.value)) return next
+      }
+    } catch (error) {
+      iterator = null
+      hasFailed = true
+      throw error
+    }
+  }
+  for (;;) {
+    const next = await retryOutage(readNext, signal)
+    if (next.done) return
+    yield next.value
+  }
+}

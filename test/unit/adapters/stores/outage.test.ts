@@ -1,0 +1,68 @@
+// When kdr waits for a bucket, and what ends the wait. The contract of buckets has uploads, downloads and leases.
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { openS3Store } from '../../../../src/adapters/s3/open-s3.ts'
+import type { OutageOptions } from '../../../../src/adapters/stores/bucket.ts'
+import { listStoredNames } from '../../../../src/backup/small-objects.ts'
+
+const PAGES = [
+  '<IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken><Contents><Key>a</Key></Contents>',
+  '<Contents><Key>b</Key></Contents>',
+]
+
+/** A bucket with a listing of two pages. It answers with these statuses, and repeats the last one. */
+const openBucket = async (statuses: readonly number[], outage: OutageOptions = {}) => {
+  let requests = 0
+  const server = createServer(({ url = '' }, response) => {
+    const page = PAGES[url.includes('continuation-token') ? 1 : 0]
+    response.writeHead(statuses[requests++] ?? statuses.at(-1) ?? 0).end(`<Result>${page}</Result>`)
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  vi.stubEnv('AWS_ACCESS_KEY_ID', 'key').stubEnv('AWS_SECRET_ACCESS_KEY', 'secret')
+  const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const store = openS3Store({ bucket: randomUUID(), region: 'us-east-1', endpoint, attempts: 1, outage })
+  onTestFinished(async () => {
+    vi.unstubAllEnvs()
+    await store.close()
+    server.close()
+  })
+  return { list: () => listStoredNames(store, '', new AbortController().signal), countRequests: () => requests }
+}
+
+it('lists every object once through an outage, and reports its beginning and its end', async () => {
+  const reports: (string | null)[] = []
+  const { list } = await openBucket([200, 503, 429, 200], { report: (problem) => reports.push(problem) })
+  expect(await list()).toEqual(['a', 'b'])
+  expect(reports).toEqual([expect.stringMatching(/answered 503.*; retrying for up to 10 min$/), null])
+})
+
+it.each([
+  ['a bucket that has never answered', [503], {}, 'store-failed'],
+  ['wrong credentials', [200, 403], {}, 'store-denied'],
+  ['a full bucket', [200, 507], {}, 'store-full'],
+  ['a missing feature', [200, 501], {}, 'store-failed'],
+  ['a side task', [200, 503], { timeout: 0 }, 'store-failed'],
+  ['the cleanup after Ctrl-C', [200, 503], { interrupt: AbortSignal.abort() }, 'store-failed'],
+])('does not wait for %s', async (_, statuses, outage, code) => {
+  const { list, countRequests } = await openBucket(statuses, outage)
+  await expect(list()).rejects.toMatchObject({ code })
+  expect(countRequests()).toBe(statuses.length)
+})
+
+it('gives up at the timeout, and does not wait a second time', async () => {
+  const { list, countRequests } = await openBucket([200, 503], { timeout: 1 })
+  await expect(list()).rejects.toThrow('kdr gave up after')
+  const before = countRequests()
+  await expect(list()).rejects.toThrow('answered 503')
+  expect(countRequests()).toBe(before + 1)
+})
+
+it('stops waiting at Ctrl-C, although the operation has another signal', async () => {
+  const interrupt = new AbortController()
+  const report = () => setImmediate(() => interrupt.abort(new Error('Ctrl-C')))
+  const { list } = await openBucket([200, 503], { interrupt: interrupt.signal, report })
+  await expect(list()).rejects.toThrow('Ctrl-C')
+})

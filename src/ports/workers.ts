@@ -82,11 +82,11 @@ export interface RestoreWorkerPods {
   /** The command that lists them. */
   readonly command: string
   /**
-   * Starts the pods of this run, unless they already run. Pods first read the whole backup. Resolves when the pods wait
-   * for records to load, or already load them. Throws `archive-corrupt`, and the reason why pods cannot start: then no
-   * pod is left.
+   * Starts the pods of this run, unless they already run. With `verifies`, pods first read the whole backup. Resolves
+   * when the pods wait for records to load, or already load them. Throws `archive-corrupt`, and the reason why pods
+   * cannot start: then no pod is left.
    */
-  start(run: string, onProgress: (detail: string) => void, signal: AbortSignal): Promise<void>
+  start(run: string, onProgress: (detail: string) => void, signal: AbortSignal, verifies?: boolean): Promise<void>
   /**
    * Whether every pod has loaded its share and compared it with the backup. Throws the error with which they have
    * failed.

@@ -175,26 +175,34 @@ export const openBackupChain = async (
   return chain
 }
 
+export interface ArchiveExcerpt {
+  readonly archive: IndexedArchive
+  /** The paths of the segments to read, apart from the metadata; omitted: all. */
+  readonly segments?: () => Iterable<string>
+  /** For the progress. */
+  readonly bytes: number
+}
+
 /** Checks every byte, so that a restore does not begin with a damaged chain. Throws `archive-corrupt` (exit 21). */
 export const verifyChainBytes = async (
   store: BackupStoreReader,
-  chain: readonly IndexedArchive[],
+  chain: readonly ArchiveExcerpt[],
   progress: VerifyProgressListener,
   signal: AbortSignal,
 ): Promise<void> => {
-  const total = sumBy(chain, ({ backupManifest }) => backupManifest.bytes)
+  const total = sumBy(chain, ({ bytes }) => bytes)
   let done = 0
   let damaged = false
-  const problems = await mapConcurrently(chain, PARALLEL_ARCHIVES, async (archive) => {
+  const problems = await mapConcurrently(chain, PARALLEL_ARCHIVES, async ({ archive, segments, bytes }) => {
     if (damaged) return []
     let counted = 0
     const count = (bytesRead: number): void => {
-      done += bytesRead - counted
-      counted = bytesRead
+      done += Math.min(bytesRead, bytes) - counted
+      counted = Math.min(bytesRead, bytes)
       progress(done, total)
     }
-    const found = await checkArchiveCrcs(store, archive, count, signal)
-    done += archive.backupManifest.bytes - counted
+    const found = await checkArchiveCrcs(store, archive, count, signal, segments && new Set(segments()))
+    done += bytes - counted
     damaged ||= found.length > 0
     return found
   })
@@ -210,6 +218,7 @@ export const openVerifiedChain = async (
   signal: AbortSignal,
 ): Promise<readonly BackupArchive[]> => {
   const chain = await openBackupChain(store, name, keyring, signal)
-  await verifyChainBytes(store, chain, progress, signal)
+  const whole = chain.map((archive) => ({ archive, bytes: archive.backupManifest.bytes }))
+  await verifyChainBytes(store, whole, progress, signal)
   return chain
 }

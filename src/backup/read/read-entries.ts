@@ -168,10 +168,10 @@ export const openEntryReader = (
   manifests: IndexedManifestPair,
   keyring: ArchiveKeyring | null,
   verifyCrc: boolean,
+  read = createReadAhead(store, manifests.backupManifest.parts),
 ): ArchiveEntryReader => {
-  const { backupManifest, manifest, index } = manifests
+  const { manifest, index } = manifests
   const mtime = toTarMtime(manifest.backup_date)
-  const read = createReadAhead(store, backupManifest.parts)
   const formatLocation = ({ part, path }: ManifestEntry): string => `${toPartFileName(manifest.name, part)}: ${path}`
   /** Runs `work` on the member. Its memory is reused afterwards. */
   const withMember = <T>(

@@ -253,12 +253,7 @@ class SegmentFeed implements BatchFeed {
 
   constructor({ segments }: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null) {
     this.#toTime = toTime
-    // The record counts of the manifest show in which segment to begin. With --to-time they do not, because records are
-    // left out.
-    const { at, within } =
-      toTime === null
-        ? (locateRecordInSegments(segments, from) ?? { at: segments.length, within: 0 })
-        : { at: 0, within: from }
+    const { at, within } = locateRecordInSegments(segments, from, toTime) ?? { at: segments.length, within: 0 }
     this.#runs = joinSmallSegments(segments.slice(at))
     this.#skip = within
   }

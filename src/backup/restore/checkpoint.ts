@@ -11,7 +11,12 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from './batch-feed.ts'
-import { locateRecordInSegments, readStoredSegment, type StoredPartition } from './stored-partitions.ts'
+import {
+  locateRecordInSegments,
+  readStoredSegment,
+  type StoredPartition,
+  type StoredSegment,
+} from './stored-partitions.ts'
 
 /** The size of one fetch. The broker sends a larger batch completely. */
 const FETCH_BYTES = 64 * KIB
@@ -29,6 +34,29 @@ export const isSameRecordContent = (a: DecodedRecord, b: DecodedRecord): boolean
     return other !== undefined && key.equals(other.key) && isSameBytes(value, other.value)
   })
 
+/** The first and the last record of partitions that this process has loaded, by their numbers. */
+const boundaryRecords = new WeakMap<StoredPartition, ReadonlyMap<number, DecodedRecord>>()
+const MAX_KEPT_VALUE_BYTES = 64 * KIB
+
+/** The same segments. Reading them keeps the first and the last record, so that their comparison reads nothing again. */
+export const keepBoundaryRecords = (stored: StoredPartition): Pick<StoredPartition, 'segments'> => {
+  const [segments, kept] = [[...stored.segments], new Map<number, DecodedRecord>()]
+  boundaryRecords.set(stored, kept)
+  for (const end of segments.length === 0 ? [] : [0, -1]) {
+    const inner = segments.at(end) as StoredSegment
+    const segment: StoredSegment['archive']['segment'] = async (...given) => {
+      const content = await inner.archive.segment(...given)
+      const batch = [...walkBatches(content.bytes)].at(end)
+      const record = copyRecord(batch && decodeRecords(batch).at(end))
+      if (record !== null && (record.value?.length ?? 0) <= MAX_KEPT_VALUE_BYTES)
+        kept.set(end === 0 ? 0 : stored.records - 1, record)
+      return content
+    }
+    segments.splice(end, 1, { ...inner, archive: { ...inner.archive, segment } })
+  }
+  return { segments }
+}
+
 /** The kept record with this number; null if there are fewer. */
 export const readBackupRecord = async (
   stored: StoredPartition,
@@ -36,8 +64,10 @@ export const readBackupRecord = async (
   toTime: Instant | null,
   signal: AbortSignal,
 ): Promise<DecodedRecord | null> => {
+  const loaded = boundaryRecords.get(stored)?.get(index)
+  if (loaded !== undefined && (toTime === null || stored.maxTimestamp <= toTime)) return loaded
   const { segments } = stored
-  const whole = toTime === null ? locateRecordInSegments(segments, index) : { at: 0, within: index }
+  const whole = locateRecordInSegments(segments, index, toTime)
   if (whole === null) return null
   let left = whole.within
   for (const segment of segments.slice(whole.at)) {

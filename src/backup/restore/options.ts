@@ -44,6 +44,8 @@ export interface RestoreOptions {
   readonly retainedOnly?: true | undefined
   /** A rebuilt cluster gets the retention of its topics without a question, although restored records then expire. */
   readonly restoreRetention?: true
+  /** Reads every byte of the chain before the first change, even if it is verified. */
+  readonly verifyFirst?: true
   /** The number of workers that load the records together; missing for one. */
   readonly shards?: number
   /** Pods in the cluster load all records, and the coordinating kdr loads none; missing: there are no pods. */
@@ -100,6 +102,22 @@ export interface DeletedRecords {
   readonly isExact: boolean
 }
 
+export interface PrecheckRequest {
+  readonly archives: readonly RestoreArchive[]
+  /** The topics whose records to read; `all`: every byte. */
+  readonly topics: readonly string[] | 'all'
+  /** Leaves out the archives that the store records as verified lately. */
+  readonly skipsVerified: boolean
+}
+
+/** Reads archives before a restore changes anything. */
+export interface ChainPrecheck {
+  /** Whether `run` would read anything. */
+  isNeeded(request: PrecheckRequest, signal: AbortSignal): Promise<boolean>
+  /** Throws `archive-corrupt` and the store's errors. */
+  run(request: PrecheckRequest, progress: VerifyProgressListener, signal: AbortSignal): Promise<void>
+}
+
 export interface RestoreChain {
   /** The full backup first, the requested one last. */
   readonly archives: readonly RestoreArchive[]
@@ -110,10 +128,12 @@ export interface RestoreChain {
   readonly unrewound?: readonly string[]
   /** What Kafka had deleted by the restored moment. With `retainedOnly`, `archives` no longer has it. */
   readonly deleted?: DeletedRecords
+  /** Missing if opening the chain has read its records. */
+  readonly precheck?: ChainPrecheck
 }
 
 /**
- * Opens chains of backups. Has the key, and checks every backup of the chain. Throws `chain-broken`, `archive-corrupt`,
+ * Opens chains of backups. Has the key, and checks every link of the chain. Throws `chain-broken`, `archive-corrupt`,
  * `no-such-backup`, `wrong-key`.
  */
 export interface ArchiveSource {

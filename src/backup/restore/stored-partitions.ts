@@ -224,14 +224,19 @@ export const findRestartsInChain = (
   return [...restarts.values()]
 }
 
-/** The segment with this record (0 is the first), and the number of the record in that segment. */
+/**
+ * The segment with this record (0 is the first), and the number of the record counted from there. The search ends at a
+ * segment with records after `toTime`, because only reading tells how many it keeps.
+ */
 export const locateRecordInSegments = (
   segments: readonly StoredSegment[],
   index: number,
+  toTime: number | null,
 ): { readonly at: number; readonly within: number } | null => {
   let before = 0
   for (const [at, { segment }] of segments.entries()) {
-    if (index < before + segment.records) return { at, within: index - before }
+    const isCut = toTime !== null && segment.maxTimestamp > toTime
+    if (isCut || index < before + segment.records) return { at, within: index - before }
     before += segment.records
   }
   return null

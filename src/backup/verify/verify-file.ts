@@ -4,7 +4,7 @@
 import { compact } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
-import { forEachConcurrently } from '../../ports/async.ts'
+import { forEachConcurrently, mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { MIB } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
@@ -30,6 +30,7 @@ import { parseArchiveManifest } from '../format/manifest-json.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { type IndexedManifestPair, openEntryReader, withBorrowedBuffer } from '../read/read-entries.ts'
 import { PART_END_MEMBER } from './check-manifest.ts'
+import { createJoinedReader, type FileRange, type JoinedReader, joinAdjacentRanges } from './joined-reads.ts'
 
 /** The problems of a segment, one line each. */
 export const findSegmentProblems = (bytes: Buffer, segment: ArchiveSegment): readonly string[] => {
@@ -69,9 +70,8 @@ const MAX_PROVISIONAL_BYTES = 64 * MIB
 /** Reports the bytes read so far and the total. */
 export type VerifyProgressListener = (bytesRead: number, total: number) => void
 
-interface GzipMemberCheck {
+interface GzipMemberCheck extends FileRange {
   readonly where: string
-  readonly length: number
   /** The problems of the member, one line each. Throws ArchiveDamageError. */
   check(): Promise<readonly string[]>
 }
@@ -105,12 +105,13 @@ const checkProvisionalManifest = async (member: Buffer, manifest: ArchiveManifes
 /** Returns the problems of one entry, one line each. Throws ArchiveDamageError. */
 type ArchiveEntryCheck = (found: IndexedEntry) => Promise<readonly string[]>
 
-/** The members of all parts, in order, without the final manifest, which kdr has already read. */
+/** The members of all parts, in order, without unwanted entries and the final manifest, which kdr has already read. */
 function* listMemberChecks(
-  store: BackupStoreReader,
+  store: JoinedReader,
   archive: IndexedManifestPair,
   checkEntry: ArchiveEntryCheck,
   signal: AbortSignal,
+  isWanted: (found: IndexedEntry) => boolean = () => true,
 ): Generator<GzipMemberCheck> {
   const { backupManifest, manifest, index } = archive
   const rows = manifest.entries[Symbol.iterator]()
@@ -122,20 +123,26 @@ function* listMemberChecks(
     const begin = row.done !== true && row.value.part === partIndex + 1 ? row.value.offset : rest
     yield {
       where: `${name}: provisional ${MANIFEST_ENTRY_PATH}`,
-      length: begin,
+      file: name,
+      start: 0,
+      end: begin,
       check: async () => checkProvisionalManifest(await read(0, begin), manifest),
     }
     for (; row.done !== true && row.value.part === partIndex + 1; row = rows.next()) {
       const entry: ManifestEntry = row.value
+      const found = index.find(entry.path) ?? { entry, segment: null }
+      if (!isWanted(found)) continue
       yield {
         where: `${name}: ${entry.path}`,
-        length: entry.length,
-        check: () => checkEntry(index.find(entry.path) ?? { entry, segment: null }),
+        file: name,
+        start: entry.offset,
+        end: entry.offset + entry.length,
+        check: () => checkEntry(found),
       }
     }
     const checkEnd = async () =>
       (await read(endOffset, bytes)).equals(PART_END_MEMBER) ? [] : ['it does not end like a tar']
-    yield { where: `${name}: end`, length: PART_END_MEMBER.length, check: checkEnd }
+    yield { where: `${name}: end`, file: name, start: endOffset, end: bytes, check: checkEnd }
   }
 }
 
@@ -153,7 +160,7 @@ function* filterBySpan(members: Iterable<GzipMemberCheck>, { from, to }: VerifyB
   for (const member of members) {
     if (at >= to) return
     if (at >= from) yield member
-    at += member.length
+    at += member.end - member.start
   }
 }
 
@@ -170,6 +177,7 @@ const toProblem = (error: unknown, where: string): ArchiveProblem => {
 
 /** The problems in the order of the members. */
 const runMemberChecks = async (
+  reader: JoinedReader,
   members: Iterable<GzipMemberCheck>,
   { backupManifest }: IndexedManifestPair,
   progress: VerifyProgressListener,
@@ -178,16 +186,22 @@ const runMemberChecks = async (
 ) => {
   const found: { readonly at: number; readonly problems: readonly ArchiveProblem[] }[] = []
   let bytesRead = 0
-  await forEachConcurrently(members, concurrency, async ({ where, length, check }, at) => {
+  const checkMember = async ({ where, start, end, check }: GzipMemberCheck) => {
     signal.throwIfAborted()
     const problems = await check().then(
       (faults) => toArchiveProblems(where, faults),
       (error: unknown) => [toProblem(error, where)],
     )
-    if (problems.length > 0) found.push({ at, problems })
-    bytesRead += length
+    bytesRead += end - start
     progress(bytesRead, countVerifiableBytes(backupManifest))
-  })
+    return problems
+  }
+  await forEachConcurrently(joinAdjacentRanges(members), concurrency, (run, at) =>
+    reader.withRanges(run, signal, async () => {
+      const problems = (await mapConcurrently(run, CHECK_CONCURRENCY, checkMember)).flat()
+      if (problems.length > 0) found.push({ at, problems })
+    }),
+  )
   return found.sort((one, other) => one.at - other.at).flatMap(({ problems }) => problems)
 }
 
@@ -210,7 +224,8 @@ export const verifyArchiveFiles = async (
   if ('what' in archive) return [archive]
   // With wrong offsets in the manifest, kdr cannot separate the entries.
   if (archive.problems.length > 0) return archive.problems
-  const entries = openEntryReader(store, archive, keyring, true)
+  const reader = createJoinedReader(store)
+  const entries = openEntryReader(store, archive, keyring, true, reader.read)
   const checkDigest: ArchiveEntryCheck = (found) => {
     const { entry, segment } = found
     if (entry.encrypted && keyring === null) return withBorrowedBuffer(entries.readRaw(entry, signal), () => [])
@@ -219,7 +234,8 @@ export const verifyArchiveFiles = async (
     )
   }
   return runMemberChecks(
-    filterBySpan(listMemberChecks(store, archive, checkDigest, signal), span),
+    reader,
+    filterBySpan(listMemberChecks(reader, archive, checkDigest, signal), span),
     archive,
     progress,
     signal,
@@ -235,24 +251,36 @@ export const checkPartBoundaries = (
   archive: IndexedManifestPair,
   signal: AbortSignal,
 ): Promise<readonly ArchiveProblem[]> => {
-  const members = listMemberChecks(store, archive, async () => [], signal)
-  return runMemberChecks(members, archive, () => {}, signal)
+  const reader = createJoinedReader(store)
+  const members = listMemberChecks(
+    reader,
+    archive,
+    async () => [],
+    signal,
+    () => false,
+  )
+  return runMemberChecks(reader, members, archive, () => {}, signal)
 }
 
 /**
  * Checks an open archive like `verifyArchiveFiles`, but only by tar headers and CRC-32. This finds all accidental
- * damage, as fast as kdr can read the store.
+ * damage, as fast as kdr can read the store. With `segments`, it leaves out the segments with other paths.
  */
 export const checkArchiveCrcs = (
   store: BackupStoreReader,
   archive: IndexedManifestPair,
   progress: VerifyProgressListener,
   signal: AbortSignal,
+  segments?: ReadonlySet<string>,
 ) => {
-  const entries = openEntryReader(store, archive, null, true)
+  const reader = createJoinedReader(store)
+  const entries = openEntryReader(store, archive, null, true, reader.read)
+  const isWanted = ({ entry, segment }: IndexedEntry): boolean =>
+    segment === null || (segments?.has(entry.path) ?? true)
   const checkCrc: ArchiveEntryCheck = ({ entry }) => entries.checkCrc(entry, signal).then(() => [])
   return runMemberChecks(
-    listMemberChecks(store, archive, checkCrc, signal),
+    reader,
+    listMemberChecks(reader, archive, checkCrc, signal, isWanted),
     archive,
     progress,
     signal,

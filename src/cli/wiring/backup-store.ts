@@ -267,40 +267,14 @@ export const loadDecryptionKeys = async ({ secrets }: ChosenStore): Promise<Arch
   })
 }
 
-/**
- * Opens archives of kdr and of the old script. Checks every backup of the chain and every byte, or throws. Without
- * `whole`, another kdr has done that, and each segment is checked when it is read. A lease keeps the archives in the
- * store after a merge; a dry run takes none.
- */
+/** `openArchiveSource` with the configured keys. */
 export const createArchiveSource = async (
   chosen: ChosenStore,
   store: BackupStore,
-  { whole = true, dryRun = false } = {},
+  { dryRun = false } = {},
 ): Promise<ArchiveSource> => {
-  const opener = await loadDecryptionKeys(chosen)
-  const { findChainRoute, openBackupChain, verifyChainBytes } = await import('../../backup/read/chain.ts')
-  const { openIfLegacyArchive } = await import('../../backup/legacy/loose-archives.ts')
-  const lease = (await import('../../backup/read/read-leases.ts')).createReadLease(store, systemClock)
-  return {
-    open: async (name, progress, signal, before) => {
-      const legacy = await openIfLegacyArchive(store, name, signal)
-      if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
-      const archives = await openBackupChain(
-        lease.store,
-        name,
-        opener,
-        signal,
-        await findChainRoute(store, name, signal, before),
-      )
-      if (!dryRun)
-        await lease.hold(
-          archives.map(({ manifest }) => manifest.name),
-          signal,
-        )
-      if (whole) await verifyChainBytes(lease.store, archives, progress, signal)
-      return { archives, lossy: null }
-    },
-  }
+  const { openArchiveSource } = await import('../../backup/restore/archive-source.ts')
+  return openArchiveSource(store, await loadDecryptionKeys(chosen), systemClock, { dryRun })
 }
 
 /**

@@ -29,7 +29,8 @@ import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
-import { formatBytes, hours, MIB, minutes, plural } from '../../units.ts'
+import { hours, MIB, minutes, plural } from '../../units.ts'
+import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
 export interface ChosenBackup {
   readonly name: string
@@ -52,21 +53,14 @@ export interface RestoreContext {
   readonly sharing?: ShardedLoadSetup
 }
 
-/** Opens a chain on the first call and reads every byte of it then. A failed attempt is not cached. */
+/** Opens a chain on the first call. A failed attempt is not cached. */
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
   return (options) => (world, signal, chosen) => {
     const key = JSON.stringify([options.name, options.earlier, options.toTime, options.topics, options.retainedOnly])
     const before = opened.get(key)
     if (before !== undefined) return before
-    const since = world.clock.monotonic()
-    const progress = (done: number, total: number): void => {
-      const rate = (done * 1000) / Math.max(1, world.clock.monotonic() - since)
-      world.reportProgress({
-        detail: `${formatBytes(rate)}/s`,
-        measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
-      })
-    }
+    const progress = createReadReporter(world)
     const open = (name: string, route: ChosenBackup['archives']) => source.open(name, progress, signal, route)
     const opening = openRestoreChain(open, options, chosen ?? [], signal).catch((error) => {
       opened.delete(key)
@@ -134,8 +128,10 @@ export const openChosenChain = async (
 }
 
 /** For steps that delete: a resumed run has not read the backup yet, and may have other keys or another store. */
-export const requireReadableChain = (restore: Pick<RestoreContext, 'open' | 'chosen'>, world: ProgressWorld) =>
-  openChosenChain(restore, world, world.clock.deadline(hours(24)))
+export const requireReadableChain = async (restore: RestoreContext, world: ReadWorld): Promise<void> => {
+  const chain = await openChosenChain(restore, world, world.clock.deadline(hours(24)))
+  if (chain.precheck !== undefined) await precheckReplacedTopics(world, chain, restore.options, restore.plan.value())
+}
 
 export const readChosenMetadata = async (
   restore: Pick<RestoreContext, 'open' | 'chosen'>,

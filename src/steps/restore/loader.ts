@@ -2,7 +2,7 @@
 // checkpoint: kdr waits until the followers have caught up, reads how far each partition is, compares the last records
 // and continues there.
 import { estimateFeedMemory, openPartitionFeed } from '../../backup/restore/batch-feed.ts'
-import { readRestoreCheckpoint } from '../../backup/restore/checkpoint.ts'
+import { keepBoundaryRecords, readRestoreCheckpoint } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
@@ -221,6 +221,16 @@ export const isSchemasPartition = ({ topic }: Pick<PartitionRestorePlan, 'topic'
 
 const hasUnloadedRecords = (now: Survey, plan: PartitionRestorePlan): boolean => countUnloadedRecords(now, plan) > 0n
 
+/** Each compared partition costs up to two segments. */
+const MAX_SAMPLED_PARTITIONS = 200
+
+/** Every n-th partition, so that about `MAX_SAMPLED_PARTITIONS` of them are compared. */
+export const samplePartitionPlans = (partitions: readonly PartitionRestorePlan[]): readonly PartitionRestorePlan[] => {
+  const all = partitions.filter(({ records }) => records > 0)
+  const stride = Math.max(1, Math.ceil(all.length / MAX_SAMPLED_PARTITIONS))
+  return all.filter((_, index) => index % stride === 0)
+}
+
 /** Loads what these partitions still lack. */
 export const loadPlannedPartitions = async (
   world: LoadWorld,
@@ -234,6 +244,7 @@ export const loadPlannedPartitions = async (
   const { now, leaders } = await waitForHighWatermarks(world, plans, hasUnloadedRecords, signal)
   const left = plans.filter((plan) => hasUnloadedRecords(now, plan))
   await verifyLoadedRecords(world, source, left, now, signal)
+  const sampled = new Set(samplePartitionPlans(plans))
   const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {
     const restored = plan.records - Number(countUnloadedRecords(now, plan))
     const partitionBackup = getStoredPartition(source.stored, plan)
@@ -244,7 +255,8 @@ export const loadPlannedPartitions = async (
       next: plan.base + BigInt(restored),
       end: getPlannedEndOffset(plan),
       memory: estimateFeedMemory(partitionBackup),
-      feed: () => openPartitionFeed(partitionBackup, restored, cut),
+      feed: () =>
+        openPartitionFeed(sampled.has(plan) ? keepBoundaryRecords(partitionBackup) : partitionBackup, restored, cut),
     }
   }
   const ports = { clock: world.clock, restore: world.change.restore }

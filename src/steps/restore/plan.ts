@@ -49,6 +49,7 @@ import {
   TOPICS_UNREADABLE,
 } from './context.ts'
 import { describeTargetLimits, fitToTarget } from './fit-target.ts'
+import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
 import type { TargetTrial } from './trial.ts'
 
@@ -58,18 +59,16 @@ const formatShowCommand = ({ name, store }: RestoreOptions): string =>
 export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext['open']): Decision<ChosenBackup> =>
   decide<ChosenBackup>({
     id: 'choose-backup',
-    ...(options.pods === undefined
-      ? {
-          title: 'Read the whole backup',
-          why: 'kdr refuses a chain with a missing backup or a corrupted byte before it creates anything.',
-        }
-      : {
-          title: 'Read the lists of the backup',
-          why: 'kdr refuses a chain with a missing backup before it creates anything. Pods read the records.',
-        }),
+    title: options.pods === undefined ? 'Check the backup' : 'Read the lists of the backup',
+    why:
+      'kdr refuses a missing archive or a wrong key before it creates anything. ' +
+      `${options.pods === undefined ? 'It also reads' : 'Pods read'} ` +
+      `${options.verifyFirst ? 'every byte' : 'the records, unless they were verified within 7 days'}.`,
     budget: { expected: seconds(5), deadline: hours(24) },
     resolve: async (world) => {
-      const { archives, lossy } = await open(world, world.clock.deadline(hours(24)))
+      const signal = world.clock.deadline(hours(24))
+      const chain = await open(world, signal)
+      const { archives, lossy } = chain
       const newest = archives.at(-1)
       if (newest === undefined) return { blocked: `${options.name} is empty` }
       if (lossy !== null && !options.acceptLossy)
@@ -78,6 +77,12 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
           hint: 'to restore what it has, run the command again with --lossy',
         }
       if (options.toTime !== null && Number.isNaN(options.toTime)) return { blocked: '--to-time is not a valid time' }
+      // The plan refuses a pattern that matches nothing, so reading would only delay that answer.
+      if (
+        chain.precheck &&
+        selectTopicsToRestore((await newest.metadata(signal)).topics, options).unmatchedGlobs.length === 0
+      )
+        await precheckChosenTopics(world, chain, options)
       const broken = archives.flatMap(({ manifest }) =>
         manifest.status === 'complete' ? [] : manifest.incomplete.map((why) => `${manifest.name}: ${why}`),
       )
@@ -420,7 +425,12 @@ export const checkRestoreTarget = (
     why: 'kdr looks for existing topics, full disks, limits and missing brokers before it creates anything.',
     aspects: ['contents'],
     budget: { expected: minutes(1), deadline: hours(12) },
-    resolve: (world) => resolveRestorePlan(world, options, open, target),
+    resolve: async (world) => {
+      const planned = await resolveRestorePlan(world, options, open, target)
+      if ('target' in planned)
+        await precheckReplacedTopics(world, await open(world, world.clock.deadline(hours(12))), options, planned.target)
+      return planned
+    },
     // Journals of kdr 246e94d have no `beyond`: that version restored retention at once. They have no `replaces`
     // either.
     migrate: ({ topics, ...journalled }) => ({

@@ -57,25 +57,16 @@ import {
 } from './context.ts'
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
-import type { LoadSource, LoadWorld } from './loader.ts'
+import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
 import { explainNoAcls, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
 import { restoresSchemas } from './schemas.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
 
-/** Each compared partition costs up to two segments. */
-const MAX_SAMPLED_PARTITIONS = 200
 /** After these attempts, a dead broker's partitions have a new leader. */
 const MAX_SURVEY_ATTEMPTS = 30
 
 type CompareWorld = Pick<LoadWorld, 'survey' | 'reportProgress' | 'clock' | 'backup'>
-
-/** Every n-th partition, so that about `MAX_SAMPLED_PARTITIONS` of them are compared. */
-export const samplePartitionPlans = (partitions: readonly PartitionRestorePlan[]): readonly PartitionRestorePlan[] => {
-  const all = partitions.filter(({ records }) => records > 0)
-  const stride = Math.max(1, Math.ceil(all.length / MAX_SAMPLED_PARTITIONS))
-  return all.filter((_, index) => index % stride === 0)
-}
 
 /** A survey that shows the contents and settings of every partition in `plans`. Throws `not-compared`. */
 const surveyUntilReadable = async (

@@ -53,7 +53,13 @@ import { poll } from '../../ports/retry.ts'
 import type { RestoreWorkerPods } from '../../ports/workers.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
-import { isFullyLoaded, needsReplacement, type RestoreContext, restoresData } from '../restore/context.ts'
+import {
+  isFullyLoaded,
+  needsReplacement,
+  openChosenChain,
+  type RestoreContext,
+  restoresData,
+} from '../restore/context.ts'
 import {
   assignPartitionsToShards,
   isSchemasPartition,
@@ -61,6 +67,7 @@ import {
   type LoadWorld,
   loadPlannedPartitions,
 } from '../restore/loader.ts'
+import { buildPrecheckRequest } from '../restore/precheck.ts'
 import { LoaderPodMonitor, monitorWhile, WorkerShardMonitor } from './monitors.ts'
 
 export const readClusterId = async (
@@ -322,11 +329,20 @@ export const coordinateLoaderPods = async (
 // The pods start before the first change: a missing image, Secret or Kubernetes node must not leave a cluster half
 // restored.
 
+/** A resumed run has read the backup before, but does so again before it deletes a topic. */
+const mustPodsVerify = async (restore: RestoreContext, world: WriteWorld, signal: AbortSignal): Promise<boolean> => {
+  const now = await world.survey(['partitions'])
+  if (restore.plan.value().topics.some((topic) => needsReplacement(now, topic))) return true
+  if (world.hasSettled?.('start-pods') === true) return false
+  const chain = await openChosenChain(restore, world, signal)
+  return chain.precheck?.isNeeded(buildPrecheckRequest(chain, restore.options), signal) ?? false
+}
+
 export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Step =>
   perform<{ readonly workers: number }, void>({
     id: 'start-pods',
     title: 'Start the pods that load the records',
-    why: 'Pods first read the whole backup. If it is corrupted, or pods cannot start, kdr has changed nothing yet.',
+    why: 'Pods first read a backup that is not verified. If it is corrupted, or they cannot start, no topic has changed.',
     effect: 'probe',
     aspects: ['partitions', 'contents'],
     guards: [],
@@ -347,7 +363,8 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
       commands: [loaders.command],
     }),
     act: async (world, _, signal) => {
-      await loaders.start(world.run, reportTo(world), withInterrupt(world, signal))
+      const verifies = await mustPodsVerify(restore, world, signal)
+      await loaders.start(world.run, reportTo(world), withInterrupt(world, signal), verifies)
     },
     summary: (_, { workers }) => `${plural(workers, 'pod')} will load the records`,
   })

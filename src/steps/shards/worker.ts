@@ -25,8 +25,13 @@ import { poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../restore/context.ts'
-import { assignPartitionsToShards, type LoadWorld, loadPlannedPartitions } from '../restore/loader.ts'
-import { compareBoundaryRecords, samplePartitionPlans } from '../restore/verify.ts'
+import {
+  assignPartitionsToShards,
+  type LoadWorld,
+  loadPlannedPartitions,
+  samplePartitionPlans,
+} from '../restore/loader.ts'
+import { compareBoundaryRecords } from '../restore/verify.ts'
 import { createCoordinatorCheck } from './monitors.ts'
 
 export interface RestoreWorkerOptions {

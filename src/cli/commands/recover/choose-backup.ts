@@ -90,10 +90,8 @@ export const withNextBestBackupHint = (
   world: World,
   backup: RestoreOptions,
 ): ArchiveSource => ({
-  open: async (name, progress, signal) => {
-    try {
-      return await source.open(name, progress, signal)
-    } catch (error) {
+  open: async (name, progress, signal, route) => {
+    const explain = async (error: unknown): Promise<never> => {
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
       const chosen = chooseStoreByLocation(invocation, backup.store)
       throw await withStore(chosen, async (store) => {
@@ -105,5 +103,8 @@ export const withNextBestBackupHint = (
         return explainReadFailure({ store, criteria, opener: await loadDecryptionKeys(chosen), signal }, error)
       })
     }
+    const { precheck, ...chain } = await source.open(name, progress, signal, route).catch(explain)
+    if (precheck === undefined) return chain
+    return { ...chain, precheck: { ...precheck, run: (...given) => precheck.run(...given).catch(explain) } }
   },
 })

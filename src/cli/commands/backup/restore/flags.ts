@@ -30,6 +30,7 @@ export const RESTORE_FLAGS = {
     parse: createIntegerParser(1, 32_767),
   },
   '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
+  '--verify-first': 'read every byte of the backup before the first change, even if it was verified within 7 days',
   ...IN_CLUSTER_FLAGS,
   '--in-cluster':
     'load the records on Kubernetes beside the brokers, in a Job; the store is a bucket or a shared volume claim',
@@ -68,6 +69,7 @@ export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>, chos
     ...omitUndefined({ toTime, offsets, replicationFactor, bytesPerSecond: rate, excludeTopics: excludeTopic }),
     ...(first.length > 0 && { first }),
     ...(retainedOnly && { retainedOnly }),
+    ...(invocation.options.verifyFirst && { verifyFirst: true as const }),
     ...(inCluster && { pods: readPodFlags(invocation, chosen) }),
   }
 }

@@ -1,20 +1,17 @@
-// kdr backup restore --in-cluster: pods beside the brokers verify the backup, unless that was done within the last
-// day, and then load its records. The names of their Jobs come from the run, so a resumed run finds them again.
+// kdr backup restore --in-cluster: pods beside the brokers verify the backup if it needs a precheck,
+// and then load its records. The names of their Jobs come from the run, so a resumed run finds them again.
 //
 // This kdr is the coordinator: it checks, asks, keeps the journal and verifies. So it reads the store, too: lists,
 // settings, and single records of topics that already exist.
 
 import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
-import { listVerifications } from '../../../../backup/verify/results.ts'
 import { sumBy } from '../../../../collections.ts'
 import { errorMessage, KdrError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/kdr-command.ts'
 import { raceAbort } from '../../../../ports/async.ts'
-import type { BackupStore, BackupStoreReader } from '../../../../ports/backup-store.ts'
-import type { Clock } from '../../../../ports/clock.ts'
 import type { RestoreWorkerPods } from '../../../../ports/workers.ts'
 import { isNoCoordinatorError } from '../../../../steps/shards/monitors.ts'
-import { hours, type Millis, plural } from '../../../../units.ts'
+import { plural } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import {
   type CoordinatorLock,
@@ -29,8 +26,6 @@ import type { World } from '../../../wiring/world-type.ts'
 
 interface RestoreJobContext {
   readonly jobs: JobSupervisor
-  readonly store: BackupStoreReader
-  readonly clock: Pick<Clock, 'now'>
   readonly backup: string
   readonly workers: number
 }
@@ -61,19 +56,6 @@ const startRestoreJob = async (
   }
 }
 
-const VERIFICATION_MAX_AGE_MS: Millis = hours(24)
-
-const wasVerifiedRecently = async (
-  { store, clock, backup }: RestoreJobContext,
-  signal: AbortSignal,
-): Promise<boolean> => {
-  const verifications = (await listVerifications(store, signal)).filter(
-    (each) => each.backup === backup && clock.now() - each.at < VERIFICATION_MAX_AGE_MS,
-  )
-  // A store that keeps every object also keeps results from before the damage.
-  return verifications.length > 0 && verifications.every(({ outcome }) => outcome !== 'corrupt')
-}
-
 /** Throws `archive-corrupt`, and the errors of starting pods. */
 const verifyBackupInPods = async (
   context: RestoreJobContext,
@@ -81,7 +63,6 @@ const verifyBackupInPods = async (
   report: (detail: string) => void,
   signal: AbortSignal,
 ): Promise<void> => {
-  if (await wasVerifiedRecently(context, signal)) return
   const { jobs, backup, workers } = context
   report('waiting for a pod to read the backup')
   const job = getRestoreJobName('verify', run)
@@ -180,10 +161,10 @@ export class RestorePods implements RestoreWorkerPods {
     this.command = context.jobs.runner.commands.list
   }
 
-  async start(run: string, report: (detail: string) => void, signal: AbortSignal): Promise<void> {
+  async start(run: string, report: (detail: string) => void, signal: AbortSignal, verifies = false): Promise<void> {
     if (this.#loading !== null && typeof this.#loading.state === 'string') return
     const { jobs } = this.#context
-    await verifyBackupInPods(this.#context, run, report, signal)
+    if (verifies) await verifyBackupInPods(this.#context, run, report, signal)
     report('waiting for the first pod')
     const running = await jobs.listRunning(getRestoreJobName('load', ''), 'other pods load a restore', signal)
     for (const { job, by } of running)
@@ -269,7 +250,6 @@ export class RestorePods implements RestoreWorkerPods {
 
 interface RestoreCoordinator {
   readonly chosen: ChosenStore
-  readonly store: BackupStore
   readonly backup: string
   readonly pods: RestorePodOptions
   readonly lock: CoordinatorLock
@@ -280,7 +260,7 @@ interface RestoreCoordinator {
 export const openRestoreJobs = async (
   invocation: Invocation,
   world: World,
-  { chosen, store, backup, pods, lock, note }: RestoreCoordinator,
+  { chosen, backup, pods, lock, note }: RestoreCoordinator,
 ) => {
   const { workers, ...flags } = pods
   // A resumed run has the flags in its journal.
@@ -294,7 +274,7 @@ export const openRestoreJobs = async (
   const hint = `on machines of your own, start ${kdr('backup', 'restore', 'NAME', 'all', '--shard', '1/4')} on one, and so on`
   const jobs = await openJobSupervisor(given, world, { store: chosen, note, hint, lock })
   return {
-    loaders: new RestorePods({ jobs, store, clock: world.ports.clock, backup, workers }),
+    loaders: new RestorePods({ jobs, backup, workers }),
     close: () => jobs.runner.close(),
   }
 }

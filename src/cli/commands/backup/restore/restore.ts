@@ -227,15 +227,14 @@ const openRestoreSession = async (
   const store = await openBackupStore(chosen, { create: false })
   const { pods } = options
   try {
-    // Pods read the whole backup, so that its records do not pass through this machine.
-    const source = await createArchiveSource(chosen, store, { whole: pods === undefined, dryRun })
+    const source = await createArchiveSource(chosen, store, { dryRun })
     const baseWorld = await openWorld(invocation, dryRun ? 'read' : 'write')
     const lock = new CoordinatorLock(baseWorld.lock)
     const world = { ...baseWorld, lock }
     const session = await openRunSession(invocation, world, dryRun, report)
     const note = (text: string): void =>
       session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
-    const coordinator = pods && { chosen, store, backup: options.name, pods, lock, note }
+    const coordinator = pods && { chosen, backup: options.name, pods, lock, note }
     const jobs =
       coordinator === undefined
         ? null
@@ -367,7 +366,7 @@ const completeFromStore = (
   signal: AbortSignal,
 ): Promise<RestoreOptions> =>
   withStore(chosen, async (store) => {
-    const source = await createArchiveSource(chosen, store, { whole: false, dryRun: true })
+    const source = await createArchiveSource(chosen, store, { dryRun: true })
     const pinned = await withEarlierChain(store, source, options, signal)
     return latest === null
       ? pinned

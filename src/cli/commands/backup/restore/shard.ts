@@ -26,7 +26,7 @@ import type { ShardFlag } from '../flags.ts'
 
 type RestoreShardInvocation = Invocation<CommonOptions & { readonly dryRun?: boolean; readonly shardTimeout?: Millis }>
 
-/** The coordinator first reads the whole backup. */
+/** The coordinator may first read the whole backup. */
 const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
 
 /** The options that change what is loaded, with their flags. */
@@ -137,7 +137,7 @@ export const runRestoreShard = async (
     ),
   )
   try {
-    const source = await createArchiveSource(chosen, store, { whole: false })
+    const source = await createArchiveSource(chosen, store)
     await preloadAllModules()
     const began = clock.monotonic()
     const processes = await loadLocalProcesses()

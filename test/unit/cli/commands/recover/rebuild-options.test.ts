@@ -173,7 +173,10 @@ it('names the next best backup if a run finds the damage only while it reads', a
   )
   whole.writeUInt8(whole.readUInt8(3000) ^ 0xff, 3000)
   writeFileSync(join(folder, `${NEWER}.tar.gz`), whole)
-  await expect(source.open(NEWER, () => {}, never)).rejects.toMatchObject({
+  const chain = await source.open(NEWER, () => {}, never)
+  await expect(
+    chain.precheck?.run({ ...chain, topics: 'all', skipsVerified: true }, () => {}, never),
+  ).rejects.toMatchObject({
     exit: 'corrupt',
     hint: expect.stringContaining(`--backup ${folder}/${OLDER}`),
   })

@@ -9,28 +9,19 @@ import type { KdrPodSettings } from '../../../../../../src/cli/jobs/job-spec.ts'
 import { createJobSupervisor } from '../../../../../../src/cli/jobs/supervisor.ts'
 import { KdrError } from '../../../../../../src/errors.ts'
 import type { JobRunner, JobState } from '../../../../../../src/ports/workers.ts'
-import { hours } from '../../../../../../src/units.ts'
-import { createMemoryStore } from '../../../../../helpers/memory-store.ts'
 
 const BACKUP = 'full_backup_20261123_031500'
 const RUN = '20261124-031500-restore-backup-a1b2c3'
-const NOW = Date.UTC(2026, 10, 24, 3, 15)
 const never = new AbortController().signal
 const silent = new KdrError('the API server does not answer', { code: 'kubernetes-unreachable' })
 const invocation = { interruption: { signal: never } } as unknown as Invocation
 
-const traced = (hoursAgo: number, outcome: string): string =>
-  `verified/${BACKUP}.${new Date(NOW - hours(hoursAgo)).toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z-${outcome}.json`
-
 /** Pods that say these lines. */
 const stage = (
-  traces: readonly string[],
   lines: readonly object[],
   more: Partial<JobRunner> = {},
   guard: (jobs: JobRunner) => JobRunner = (jobs) => jobs,
 ) => {
-  const store = createMemoryStore()
-  for (const name of traces) store.objects.set(name, Buffer.from('{}'))
   const there = new Map<string, JobState>()
   const created: string[] = []
   const notes: string[] = []
@@ -65,17 +56,14 @@ const stage = (
     there,
     created,
     notes,
-    loaders: new RestorePods({ jobs: supervisor, store, clock: { now: () => NOW }, backup: BACKUP, workers: 1 }),
+    loaders: new RestorePods({ jobs: supervisor, backup: BACKUP, workers: 1 }),
   }
 }
 
-it('reads a backup again if a result of the last day says that it is damaged', async () => {
+it('starts no loader if the pods that verify the backup find damage', async () => {
   const problems = [{ what: 'wrong digest', where: BACKUP }]
-  const { loaders, there, created } = stage(
-    [traced(20, 'intact'), traced(1, 'corrupt')],
-    [{ schema: 'kdr/backup-verification/1', outcome: 'corrupt', problems }],
-  )
-  await expect(loaders.start(RUN, () => {}, never)).rejects.toMatchObject({ code: 'archive-corrupt' })
+  const { loaders, there, created } = stage([{ schema: 'kdr/backup-verification/1', outcome: 'corrupt', problems }])
+  await expect(loaders.start(RUN, () => {}, never, true)).rejects.toMatchObject({ code: 'archive-corrupt' })
   expect([...there]).toEqual([])
   // A kdr that follows such a Job removes it at its end, and would take it from the restore.
   expect(created).toEqual([expect.not.stringMatching(/^kdr-backup-verify-/)])
@@ -87,7 +75,7 @@ it('removes a Job that the API server has created without an answer', async () =
     there.push((manifest as { readonly metadata: { readonly name: string } }).metadata.name)
     throw silent
   }
-  const { loaders } = stage([traced(1, 'intact')], [], {
+  const { loaders } = stage([], {
     start,
     remove: async (job) => void there.splice(there.indexOf(job), 1),
   })
@@ -96,7 +84,7 @@ it('removes a Job that the API server has created without an answer', async () =
 })
 
 it('starts pods although kdr cannot list those of other machines', async () => {
-  const { loaders, notes } = stage([traced(1, 'intact')], [{ schema: 'kdr/restore-shard/1' }], {
+  const { loaders, notes } = stage([{ schema: 'kdr/restore-shard/1' }], {
     list: () => Promise.reject(silent),
   })
   await loaders.start(RUN, () => {}, never)
@@ -105,10 +93,10 @@ it('starts pods although kdr cannot list those of other machines', async () => {
 })
 
 it('removes pods that ended while no kdr led them', async () => {
-  const { loaders, there } = stage([traced(1, 'intact')], [{ schema: 'kdr/restore-shard/1' }])
+  const { loaders, there } = stage([{ schema: 'kdr/restore-shard/1' }])
   await loaders.start(RUN, () => {}, never)
   for (const job of there.keys()) there.set(job, 'complete')
-  const later = stage([], [], {
+  const later = stage([], {
     state: async (job) => there.get(job) ?? null,
     remove: async (job) => void there.delete(job),
   }).loaders
@@ -131,7 +119,7 @@ const led = async (seen = () => {}) => {
   const lead = new CoordinatorLock({ ...lock, inspect })
   const held = await lead.acquire(target, RUN, null)
   const takeOver = () => createSimLock(table, new ProcessLife(2), () => 0).acquire(target, RUN, RUN)
-  const all = stage([traced(1, 'intact')], [{ type: 'restore.worker' }], {}, (jobs) => lead.guard(jobs))
+  const all = stage([{ type: 'restore.worker' }], {}, (jobs) => lead.guard(jobs))
   await all.loaders.start(RUN, () => {}, never)
   return { ...all, held, takeOver }
 }
@@ -178,7 +166,7 @@ it('leaves its pods, and says how to remove them, if it cannot see who led the r
 })
 
 it('starts new pods, and says so, where those of a killed kdr have given up', async () => {
-  const { loaders, there, created, notes } = stage([traced(1, 'intact')], [{ type: 'restore.worker' }])
+  const { loaders, there, created, notes } = stage([{ type: 'restore.worker' }])
   there.set('kdr-restore-load-a1b2c3', 'failed')
   await loaders.start(RUN, () => {}, never)
   expect(created).toEqual(['kdr-restore-load-a1b2c3'])
@@ -193,7 +181,7 @@ it('starts new pods where those of a killed kdr give up while it finds them', as
     tell({ type: 'line', worker: 1, text: JSON.stringify(tries === 1 ? unled : { schema: 'kdr/restore-shard/1' }) })
     return tries === 1 ? { complete: false, why: 'PodFailurePolicy' } : { complete: true, why: null }
   }
-  const { loaders, there, created, notes } = stage([traced(1, 'intact')], [], { follow })
+  const { loaders, there, created, notes } = stage([], { follow })
   there.set('kdr-restore-load-a1b2c3', 'at-work')
   await loaders.start(RUN, () => {}, never)
   expect(loaders.done()).toBe(true)
@@ -202,7 +190,7 @@ it('starts new pods where those of a killed kdr give up while it finds them', as
 })
 
 it('removes pods that still compare records when nothing is left to load', async () => {
-  const { loaders, there } = stage([], [])
+  const { loaders, there } = stage([])
   there.set('kdr-restore-load-a1b2c3', 'at-work')
   expect(await loaders.finished(RUN, never)).toBe(false)
   await loaders.end(invocation)
@@ -214,12 +202,12 @@ it('finds pods again whose log has lost its first lines', async () => {
     tell({ type: 'line', worker: 1, text: JSON.stringify({ type: 'restore.progress', done: 5 }) })
     return new Promise(() => {})
   }
-  const { loaders } = stage([traced(1, 'intact')], [], { follow, state: async () => 'at-work' })
+  const { loaders } = stage([], { follow, state: async () => 'at-work' })
   await loaders.start(RUN, () => {}, AbortSignal.timeout(1000))
   expect(loaders.done()).toBe(false)
 })
 
 it('lets kdr compare the records itself if it cannot see the pods', async () => {
-  const { loaders } = stage([], [], { state: () => Promise.reject(silent) })
+  const { loaders } = stage([], { state: () => Promise.reject(silent) })
   expect(await loaders.finished(RUN, never)).toBe(false)
 })

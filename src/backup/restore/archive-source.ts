@@ -1,0 +1,80 @@
+// Opens the backups of a store for a restore. Opening reads only manifests. The precheck reads what a restore must not
+// find damaged after its first change, and one process reads nothing twice for that.
+import { sumBy } from '../../collections.ts'
+import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { ArchiveKeyring } from '../format/encryption.ts'
+import { openIfLegacyArchive } from '../legacy/loose-archives.ts'
+import { type ArchiveExcerpt, findChainRoute, openBackupChain, verifyChainBytes } from '../read/chain.ts'
+import type { IndexedArchive } from '../read/read-archive.ts'
+import { createReadLease } from '../read/read-leases.ts'
+import { findVerifiedArchives } from '../verify/verified-archives.ts'
+import type { ArchiveSource, ChainPrecheck, PrecheckRequest, RestoreArchive } from './options.ts'
+
+/** `view`: the archive as the restore sees it, perhaps without expired segments or later records. */
+const selectSegments = (archive: IndexedArchive, view: RestoreArchive, topics: ReadonlySet<string>): ArchiveExcerpt => {
+  function* listPaths(): Generator<string> {
+    for (const row of view.manifest.partitions)
+      if (topics.has(row.topic)) for (const { path } of row.segments) yield path
+  }
+  return {
+    archive,
+    segments: listPaths,
+    bytes: sumBy(listPaths(), (path) => archive.index.find(path)?.entry.length ?? 0),
+  }
+}
+
+/** `opened`: the archives by name. */
+const createPrecheck = (
+  store: BackupStoreReader,
+  clock: Pick<Clock, 'now'>,
+  opened: ReadonlyMap<string, IndexedArchive>,
+): ChainPrecheck => {
+  /** The topics that this process has checked in each archive. */
+  const checked = new WeakMap<RestoreArchive, ReadonlySet<string> | 'all'>()
+  const listUnchecked = async ({ archives, topics, skipsVerified }: PrecheckRequest, signal: AbortSignal) => {
+    const verified = skipsVerified ? await findVerifiedArchives(store, archives, clock.now(), signal) : new Set()
+    return archives.flatMap((view) => {
+      const [archive, before] = [opened.get(view.manifest.name) as IndexedArchive, checked.get(view)]
+      if (before === 'all' || verified.has(view.manifest.name)) return []
+      if (topics === 'all') return [{ view, archive, bytes: archive.backupManifest.bytes }]
+      const left = new Set(topics.filter((topic) => !before?.has(topic)))
+      return before !== undefined && left.size === 0 ? [] : [{ view, ...selectSegments(archive, view, left) }]
+    })
+  }
+  return {
+    isNeeded: async (request, signal) => (await listUnchecked(request, signal)).length > 0,
+    run: async (request, progress, signal) => {
+      const excerpts = await listUnchecked(request, signal)
+      await verifyChainBytes(store, excerpts, progress, signal)
+      const topics = request.topics === 'all' ? 'all' : new Set(request.topics)
+      for (const { view } of excerpts) {
+        const before = checked.get(view)
+        checked.set(view, topics !== 'all' && before instanceof Set ? new Set([...before, ...topics]) : topics)
+      }
+    },
+  }
+}
+
+/** Also opens archives of the old script. A lease keeps the archives in the store after a merge; a dry run takes none. */
+export const openArchiveSource = (
+  store: BackupStore,
+  keyring: ArchiveKeyring | null,
+  clock: Pick<Clock, 'now' | 'randomHex'>,
+  { dryRun = false } = {},
+): ArchiveSource => {
+  const lease = createReadLease(store, clock)
+  const opened = new Map<string, IndexedArchive>()
+  const precheck = createPrecheck(lease.store, clock, opened)
+  return {
+    open: async (name, _progress, signal, before) => {
+      const legacy = await openIfLegacyArchive(store, name, signal)
+      if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
+      const route = await findChainRoute(store, name, signal, before)
+      const archives = await openBackupChain(lease.store, name, keyring, signal, route)
+      for (const archive of archives) opened.set(archive.manifest.name, archive)
+      if (!dryRun) await lease.hold([...opened.keys()], signal)
+      return { archives, lossy: null, precheck }
+    },
+  }
+}

@@ -1,0 +1,59 @@
+// Reads neighbouring members of an archive with one request. An increment has a member for each partition, and a
+// request to a bucket takes about as long for 50 KB as for a megabyte.
+import { AlignedBufferPool } from '../../model/memory.ts'
+import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
+
+/** Less than two full segments, which are read by themselves and not copied. */
+const MAX_JOINED_BYTES = 6 * MIB
+
+const joinedBuffers = new AlignedBufferPool(32 * MIB, MIB)
+
+export interface FileRange extends ByteRange {
+  readonly file: string
+}
+
+/** Groups ranges that follow each other without a gap. */
+export function* joinAdjacentRanges<T extends FileRange>(ranges: Iterable<T>): Generator<readonly [T, ...T[]]> {
+  let run: [T, ...T[]] | null = null
+  for (const range of ranges) {
+    const follows = run?.[0].file === range.file && run.at(-1)?.end === range.start
+    if (run !== null && follows && range.end - run[0].start <= MAX_JOINED_BYTES) run.push(range)
+    else {
+      if (run !== null) yield run
+      run = [range]
+    }
+  }
+  if (run !== null) yield run
+}
+
+export interface JoinedReader {
+  readonly read: BackupStoreReader['read']
+  /** During `work`, `read` takes these adjacent ranges from memory. */
+  withRanges(run: readonly [FileRange, ...FileRange[]], signal: AbortSignal, work: () => Promise<void>): Promise<void>
+}
+
+export const createJoinedReader = (store: BackupStoreReader): JoinedReader => {
+  const held = new Map<FileRange, Buffer>()
+  return {
+    read: async (name, range, signal, into) => {
+      for (const [{ file, start, end }, joined] of held) {
+        if (file !== name || range.start < start || end < range.end) continue
+        const bytes = joined.subarray(range.start - start, range.end - start)
+        return into === undefined || into.length < bytes.length
+          ? Buffer.from(bytes)
+          : into.subarray(0, bytes.copy(into))
+      }
+      return store.read(name, range, signal, into)
+    },
+    withRanges: (run, signal, work) => {
+      if (run.length === 1) return work()
+      const [{ file, start }, { end }] = [run[0], run.at(-1) as FileRange]
+      const range = { file, start, end }
+      return joinedBuffers.withBuffer(end - start + PAGE_PADDING_BYTES, async (memory) => {
+        held.set(range, await store.read(file, { start, end }, signal, memory))
+        await work().finally(() => held.delete(range))
+      })
+    },
+  }
+}

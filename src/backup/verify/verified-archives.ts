@@ -1,0 +1,76 @@
+// Finds the archives that a restore need not read before its first change: the store records them as verified lately,
+// and their files have not been written since. In every doubt, an archive counts as not verified.
+import { onCode } from '../../errors.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { days, type Instant, minutes, parseInstant } from '../../units.ts'
+import { toManifestFileName } from '../format/backup-manifest.ts'
+import { scanBackupStore } from '../read/catalog.ts'
+import { findArchiveOrStandIn, linkBackups, listChain } from '../read/links.ts'
+import type { BackupArchive } from '../read/read-archive.ts'
+import { listStoredObjects } from '../small-objects.ts'
+import { findCorruptBackups, listVerifications, toVerificationFileName, VERIFIED_FOLDER } from './results.ts'
+
+const VERIFICATION_MAX_AGE_MS = days(7)
+/** Between the clocks of two machines, or the end of a backup and that of its upload. */
+const TIME_TOLERANCE_MS = minutes(10)
+
+/** A complete reading of some archives, and the file that records it. */
+interface ArchiveReading {
+  readonly at: Instant
+  readonly file: string
+  readonly archives: ReadonlySet<string>
+}
+
+/** A result counts for the whole chain of its backup. A merge verifies its archive before it lists it. */
+const listReadings = async (store: BackupStoreReader, archives: readonly BackupArchive[], signal: AbortSignal) => {
+  const records = await listVerifications(store, signal)
+  const merges = archives.flatMap(({ manifest: { name, merged } }): ArchiveReading[] =>
+    merged ? [{ at: parseInstant(merged.at), file: toManifestFileName(name), archives: new Set([name]) }] : [],
+  )
+  if (records.length === 0) return merges
+  const listing = await scanBackupStore(store, signal)
+  const [links, corrupt] = [linkBackups(listing), findCorruptBackups(records)]
+  const chains = new Set(archives.map(({ manifest }) => manifest.chain.id))
+  if (listing.backups.some(({ name, chain }) => corrupt.has(name) && chains.has(chain.id))) return []
+  const results = records.flatMap((record): ArchiveReading[] => {
+    const last = findArchiveOrStandIn(record.backup, listing, links)
+    if (record.outcome === 'corrupt' || last === undefined || !chains.has(last.chain.id)) return []
+    const names = listChain(last, links).map(({ name }) => name)
+    return [{ at: record.at, file: toVerificationFileName(record), archives: new Set(names) }]
+  })
+  return [...merges, ...results]
+}
+
+/**
+ * kdr protect writes its result again after every backup, with the time of its oldest reading. So a file that is younger
+ * than this time counts only if it is still the one that the backup wrote. `getModified`: NaN for a missing file.
+ */
+const isUnchangedSince = (
+  { backupManifest: { name, parts }, manifest }: BackupArchive,
+  { at, file }: ArchiveReading,
+  getModified: (file: string) => Instant,
+): boolean => {
+  const written = Math.max(...parts.map((part) => getModified(part.name)))
+  const finished = parseInstant(manifest.merged?.at ?? manifest.finished_at ?? '')
+  const isOriginal = written <= getModified(toManifestFileName(name)) && written <= finished + TIME_TOLERANCE_MS
+  return written <= getModified(file) && (written <= at || isOriginal)
+}
+
+/** Their names; none in a store that kdr may not list. Throws the store's other errors. */
+export const findVerifiedArchives = async (
+  store: BackupStoreReader,
+  archives: readonly BackupArchive[],
+  now: Instant,
+  signal: AbortSignal,
+): Promise<ReadonlySet<string>> => {
+  const readings = (await listReadings(store, archives, signal).catch(onCode([], 'store-denied'))).filter(
+    ({ at }) => now - VERIFICATION_MAX_AGE_MS <= at && at <= now + TIME_TOLERANCE_MS,
+  )
+  if (readings.length === 0) return new Set()
+  const folders = await Promise.all(['', VERIFIED_FOLDER].map((folder) => listStoredObjects(store, folder, signal)))
+  const times = new Map(folders.flat().map(({ name, modified }) => [name, modified]))
+  const getModified = (file: string): Instant => times.get(file) ?? Number.NaN
+  const isVerified = (archive: BackupArchive): boolean =>
+    readings.some((one) => one.archives.has(archive.manifest.name) && isUnchangedSince(archive, one, getModified))
+  return new Set(archives.filter(isVerified).map(({ manifest }) => manifest.name))
+}

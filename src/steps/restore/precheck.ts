@@ -1,0 +1,59 @@
+// What a restore reads of its backup before the first change. Every segment is checked again when it is loaded, so this
+// only decides whether damage shows early. That is a must where kdr deletes a topic, which may be the last good copy.
+import type { PrecheckRequest, RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
+import type { RestorePlan } from '../../backup/restore/plan.ts'
+import { createTopicMatcher } from '../../backup/topic-selection.ts'
+import type { VerifyProgressListener } from '../../backup/verify/verify-file.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { days, formatBytes } from '../../units.ts'
+
+type PrecheckWorld = Pick<ReadWorld, 'clock' | 'reportProgress'>
+
+const PRECHECK_TIMEOUT_MS = days(7)
+
+export const createReadReporter = (world: PrecheckWorld): VerifyProgressListener => {
+  const since = world.clock.monotonic()
+  return (done, total) => {
+    const rate = (done * 1000) / Math.max(1, world.clock.monotonic() - since)
+    world.reportProgress({
+      detail: `reading the backup, ${formatBytes(rate)}/s`,
+      measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
+    })
+  }
+}
+
+/** The records that the restore loads, unless they are verified. */
+export const buildPrecheckRequest = ({ archives }: RestoreChain, options: RestoreOptions): PrecheckRequest => {
+  if (options.verifyFirst) return { archives, topics: 'all', skipsVerified: false }
+  const { what, excludeTopics = [] } = options
+  const isExcluded = excludeTopics.length === 0 ? () => false : createTopicMatcher({ topics: excludeTopics })
+  const chosen = what === 'metadata' ? [] : (archives.at(-1)?.manifest.topics ?? []).filter(createTopicMatcher(options))
+  return { archives, topics: chosen.filter((topic) => !isExcluded(topic)), skipsVerified: true }
+}
+
+const runPrecheck = async (world: PrecheckWorld, { precheck }: RestoreChain, request: PrecheckRequest) =>
+  precheck?.run(request, createReadReporter(world), world.clock.deadline(PRECHECK_TIMEOUT_MS))
+
+/** Throws `archive-corrupt`. With pods, these read instead: see `startLoaderPods`. */
+export const precheckChosenTopics = async (world: PrecheckWorld, chain: RestoreChain, options: RestoreOptions) => {
+  if (options.pods === undefined) await runPrecheck(world, chain, buildPrecheckRequest(chain, options))
+}
+
+/** Reads what replaces a topic with records, even if it is verified. Otherwise like `precheckChosenTopics`. */
+export const precheckReplacedTopics = async (
+  world: PrecheckWorld & Pick<ReadWorld, 'survey'>,
+  chain: RestoreChain,
+  { pods, what }: RestoreOptions,
+  plan: RestorePlan,
+): Promise<void> => {
+  const replaced = plan.topics.filter(({ was }) => was === 'replace')
+  if (replaced.length === 0 || chain.precheck === undefined || (pods !== undefined && what !== 'metadata')) return
+  const { contents } = await world.survey(['contents'])
+  const mayHaveRecords = (topic: string) =>
+    !contents.known ||
+    contents.value.topics
+      .get(topic)
+      ?.partitions.some((extent) => !extent.known || extent.value.start < extent.value.end)
+  const topics = replaced.filter(({ target }) => mayHaveRecords(target)).map(({ topic }) => topic)
+  if (topics.length > 0) await runPrecheck(world, chain, { archives: chain.archives, topics, skipsVerified: false })
+}

@@ -2,6 +2,7 @@
 // completion, diagnosis, drills and printed pages follow from the list in index.ts. A scenario with a missing part
 // does not compile.
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
+import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { type RecoveryObjectives, type Runbook, type RunbookPart, UndecidedError } from '../engine/step.ts'
 import type { ScenarioDiagnosis } from '../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
@@ -110,6 +111,8 @@ export interface ScenarioSources {
   readonly archives: ArchiveSource
   readonly passwordOf: ScramPasswordLookup
   readonly openStore: RecoveryStoreOpener
+  /** How pods take part in the restore of a rebuilt cluster; omitted where none can. */
+  readonly sharing?: ShardedLoadSetup
 }
 
 /** For pages without a chosen backup: steps that would read one have no preview. */

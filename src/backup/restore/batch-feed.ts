@@ -357,6 +357,13 @@ let cachedFillerBatch: Buffer | null = null
 export const estimateFillerMemory = (count: bigint): number =>
   count < BigInt(FILLER_BATCH_RECORDS) ? MIN_FEED_BYTES : MIB / 2
 
+/** What a filler feed of this length takes on a broker's disk. Less than one batch counts as nothing. */
+export const estimateFillerBytes = (count: number): number => {
+  if (count < FILLER_BATCH_RECORDS) return 0
+  cachedFillerBatch ??= buildFillerBatch(FILLER_BATCH_RECORDS)
+  return Math.round((count / FILLER_BATCH_RECORDS) * cachedFillerBatch.length)
+}
+
 /** Empty records that take up `count` offsets. */
 export const openFillerFeed = (count: bigint): BatchFeed => {
   let left = count

@@ -1,7 +1,9 @@
 // Checks for each broker whether its disks have space for the rest of a restore: one full disk stops a partition, even
 // if the others have space. Unknown disks cause a note, not a refusal. Pure.
 import { compact, sumBy } from '../../collections.ts'
-import type { LogDir } from '../../model/survey.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
+import type { LogDir, Survey } from '../../model/survey.ts'
 import { formatBytes, MIB, plural } from '../../units.ts'
 
 export interface BrokerFreeSpace {
@@ -21,15 +23,39 @@ const isSameDisk = (a: LogDir, b: LogDir): boolean =>
 /**
  * The free space in all log directories of a broker; null if one does not report it. Several directories on one disk
  * each report the space of the whole disk (KIP-827), without saying that it is the same disk. So kdr counts equal ones
- * once. Failed directories do not count.
+ * once. Failed directories do not count. `totalBytes`: the space once the disks are empty.
  */
-export const computeLogDirFreeBytes = (dirs: readonly LogDir[]): number | null => {
+export const computeLogDirFreeBytes = (
+  dirs: readonly LogDir[],
+  key: 'usableBytes' | 'totalBytes' = 'usableBytes',
+): number | null => {
   const online = dirs.filter(({ error }) => error === null)
   const disks = online.filter((dir, at) => !online.slice(0, at).some((other) => isSameDisk(dir, other)))
   return disks.reduce<number | null>(
-    (sum, { usableBytes }) => (sum === null || usableBytes === null ? null : sum + usableBytes),
+    (sum, { [key]: bytes }) => (sum === null || bytes === null ? null : sum + bytes),
     0,
   )
+}
+
+/** The space that the brokers would have after a complete loss, on disks like the present ones. */
+export const predictEmptyDisks = ({ brokers, members }: Survey): readonly BrokerFreeSpace[] => {
+  const byKafka = valueOr(brokers, []).map(({ id, logDirs }) => ({
+    broker: id,
+    freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value, 'totalBytes') : null,
+  }))
+  if (byKafka.length > 0 && byKafka.every(({ freeBytes }) => freeBytes !== null)) return byKafka
+  return filterNodesByRole(members, 'broker').map(({ id, volumes }, at) => {
+    const dirs = volumes.map(({ path, state, usableBytes, totalBytes }) => ({
+      path,
+      error: null,
+      usableBytes: valueOr(usableBytes, null),
+      totalBytes: valueOr(isKnownAs(state, 'blank') ? usableBytes : totalBytes, null),
+    }))
+    return {
+      broker: valueOr(id, at + 1),
+      freeBytes: dirs.length === 0 ? null : computeLogDirFreeBytes(dirs, 'totalBytes'),
+    }
+  })
 }
 
 export interface PartitionSpaceNeed {

@@ -46,10 +46,24 @@ export interface RestoreOptions {
   readonly restoreRetention?: true
   /** Reads every byte of the chain before the first change, even if it is verified. */
   readonly verifyFirst?: true
+  /** Earlier loads from this store, the newest first; missing: the plan has no forecast. */
+  readonly measuredLoads?: readonly MeasuredLoad[]
   /** The number of workers that load the records together; missing for one. */
   readonly shards?: number
   /** Pods in the cluster load all records, and the coordinating kdr loads none; missing: there are no pods. */
   readonly pods?: RestorePodOptions
+}
+
+/** How fast one restore has loaded its records, without --rate and without a pause. */
+export interface MeasuredLoad {
+  readonly run: string
+  /** RFC 3339. */
+  readonly at: string
+  readonly bytes: number
+  readonly seconds: number
+  readonly workers: number
+  /** The rate of the empty records that keep offsets; null: it wrote too few of them. */
+  readonly offsetsPerSecond: number | null
 }
 
 /** What a resumed run needs to start the pods again. */

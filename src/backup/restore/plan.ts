@@ -1,7 +1,7 @@
 // Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those
 // to continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire
 // right afterwards. Pure.
-import { compact, sumBy, unique } from '../../collections.ts'
+import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { type ClusterContents, hasLoadModeConfigs, type TopicContents } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { valueOr } from '../../model/known.ts'
@@ -12,7 +12,16 @@ import { isExpiredGap } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
-import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
+import {
+  adviseOnDiskSpace,
+  describeFillCost,
+  MAX_FILLED_OFFSETS,
+  type PartitionCost,
+  sumRestoreWork,
+  toSpaceNeed,
+} from './costs.ts'
+import { type BrokerFreeSpace, checkRestoreDiskSpace } from './disk-space.ts'
+import { describeForecast, forecastRestore, type RestoreForecast } from './forecast.ts'
 import type { NotRestoredItem, RestoreOptions } from './options.ts'
 import type { StoredPartition } from './stored-partitions.ts'
 import {
@@ -66,6 +75,10 @@ export interface RestorePlan {
   readonly notRestored: readonly NotRestoredItem[]
   /** Notes for the operator before the approval, one line each. */
   readonly notes: readonly string[]
+  /** null: none was asked for, or there is nothing to load. */
+  readonly forecast: RestoreForecast | null
+  /** Why the disks of a cluster that is not built yet seem too small, and what helps; null: they do not. */
+  readonly diskWarning: string | null
   readonly producer: ProducerKind
 }
 
@@ -105,6 +118,10 @@ interface RestorePlanInput {
   readonly ids: ReadonlyMap<string, string>
   /** null if kdr could see no broker. */
   readonly disks: readonly BrokerFreeSpace[] | null
+  /** The brokers do not run yet and may get other disks, so too little space is only a warning. */
+  readonly areDisksPredicted?: boolean
+  /** The bytes of the chain that --retained-only would leave out. */
+  readonly expiredBytes?: number
   /** The brokers with replicas of existing partitions, by partition (`orders-3`); unknown ones are missing. */
   readonly replicas: ReadonlyMap<string, readonly number[]>
   readonly now: Instant
@@ -302,11 +319,10 @@ const planTopic = (
   }
 }
 
-/**
- * The most offsets that kdr fills in one partition, to preserve the offsets after them. This takes some minutes, and
- * less than 1 GB until Kafka deletes the segments.
- */
-const MAX_FILLED_OFFSETS = 1_000_000_000n
+const findEndOffset = ({ contents }: RestorePlanInput, topic: TopicRestorePlan, partition: number): bigint => {
+  const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[partition] : undefined
+  return extent?.known === true ? extent.value.end : 0n
+}
 
 /** A compacted topic refuses the empty records, and their deletion. */
 const explainUnfillable = ({ fit }: RestorePlanInput, { load }: TopicRestorePlan): string | null =>
@@ -330,9 +346,7 @@ const planPartition = (
   })
   if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole'))
     return buildPlan(checkpoint.how, checkpoint.base)
-  const extent =
-    topic.was === 'there' ? input.contents.topics.get(topic.target)?.partitions[stored.partition] : undefined
-  const end = extent?.known === true ? extent.value.end : 0n
+  const end = findEndOffset(input, topic, stored.partition)
   const fillable = explainUnfillable(input, topic) === null ? MAX_FILLED_OFFSETS : 0n
   if (preserve !== null && preserve >= end && preserve - end <= fillable) return buildPlan('preserved', preserve)
   return buildPlan('mapped', end)
@@ -418,20 +432,43 @@ const estimateMissingBytes = (
   return stored.records === 0 ? 0 : (stored.bytes * (records - restored)) / stored.records
 }
 
-const listSpaceNeeds = (
-  { replicas }: RestorePlanInput,
+const computePartitionCost = (
+  input: RestorePlanInput,
   topic: TopicRestorePlan,
-  facts: readonly PartitionRestoreFacts[],
-): readonly PartitionSpaceNeed[] =>
-  facts.map((one) => ({
-    bytes: estimateMissingBytes(one, topic.was),
+  facts: PartitionRestoreFacts,
+): PartitionCost => {
+  const plan = planPartition(input, topic, facts)
+  return {
+    topic: topic.topic,
+    bytes: estimateMissingBytes(facts, topic.was),
+    filledOffsets: Math.max(0, Number(plan.base - findEndOffset(input, topic, plan.partition))),
     replicationFactor: topic.replicationFactor,
     replaced: topic.was === 'replace',
-    replicas:
-      topic.was === 'there'
-        ? (replicas.get(formatPartition({ topic: topic.target, partition: one.stored.partition })) ?? null)
-        : null,
-  }))
+    replicas: topic.was === 'there' ? (input.replicas.get(formatTargetPartition(plan)) ?? null) : null,
+  }
+}
+
+/** The disk space and the time that the records need. */
+const planCosts = (input: RestorePlanInput, costs: readonly PartitionCost[], deleted: number) => {
+  const { options, disks, areDisksPredicted } = input
+  const work = sumRestoreWork(costs, input.expiredBytes ?? 0)
+  const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted })
+  if (refused !== null && !areDisksPredicted)
+    return {
+      refused,
+      hint: `${adviseOnDiskSpace(work)}; kdr counts log directories with the same free space as one disk`,
+    }
+  const diskWarning = refused && `the disks are TOO SMALL: ${refused}; ${adviseOnDiskSpace(work)}`
+  const loads = options.measuredLoads
+  const forecast = loads === undefined || work.bytes === 0 ? null : forecastRestore(work, loads, options)
+  return {
+    forecast,
+    diskWarning,
+    notes: compact([...notes, diskWarning, describeFillCost(work, loads), ...describeForecast(forecast)]),
+  }
+}
+
+const NO_COSTS = { forecast: null, diskWarning: null, notes: [] }
 
 const describeShortenedPartitions = (count: number): string =>
   `${plural(count, 'partition')} will end at a lower offset than the source, ` +
@@ -454,6 +491,27 @@ const describeUnfilled = (input: RestorePlanInput, topics: readonly TopicRestore
   return unique(compact(reasons)).map((why) => `kdr translates offsets, as with --offsets mapped: ${why}`)
 }
 
+/** Why partitions get new offsets, where the reason is in the backup. */
+const explainNewOffsets = (
+  { options }: RestorePlanInput,
+  plans: readonly PartitionRestorePlan[],
+  facts: readonly PartitionRestoreFacts[],
+): readonly string[] => {
+  const explain = ([at, { how, base }]: readonly [number, PartitionRestorePlan]): string | null => {
+    const { preserve = null, stored } = facts[at] ?? {}
+    if (how === 'preserved' || options.offsets === 'mapped') return null
+    if (preserve === null)
+      return stored?.dense ? '--to-time leaves gaps' : 'the records have gaps, as from compaction or transactions'
+    if (preserve < base) return 'the topic is already past the first offset'
+    return preserve - base > MAX_FILLED_OFFSETS ? `the first offset is above the limit of ${MAX_FILLED_OFFSETS}` : null
+  }
+  return [...groupBy(plans.entries(), explain)].flatMap(([why, same]) =>
+    why === null
+      ? []
+      : [`the offsets of ${joinTruncatedBy(same, ([, plan]) => formatTargetPartition(plan), 3)} are not kept: ${why}`],
+  )
+}
+
 export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const comparisons = input.selected.map((selected) => compareTopic(input, selected))
   const refused = findRefusal(input, comparisons)
@@ -465,16 +523,9 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const loaded = withData ? topics : []
   const rows = loaded.flatMap(factsOf)
   const partitions = loaded.flatMap((topic) => factsOf(topic).map((one) => planPartition(input, topic, one)))
-  const needs = loaded.flatMap((topic) => listSpaceNeeds(input, topic, factsOf(topic)))
-  const deleted = topics.filter(({ was }) => was === 'replace').length
-  const space = withData ? checkRestoreDiskSpace({ needs, disks: input.disks, deleted }) : { notes: [], refused: null }
-  if (space.refused !== null)
-    return {
-      refused: space.refused,
-      hint:
-        'free disk space, restore fewer topics (--topic), or use a lower --replication-factor; ' +
-        'kdr counts log directories with the same free space as one disk',
-    }
+  const costs = loaded.flatMap((topic) => factsOf(topic).map((one) => computePartitionCost(input, topic, one)))
+  const space = withData ? planCosts(input, costs, topics.filter(({ was }) => was === 'replace').length) : NO_COSTS
+  if (space.notes === undefined) return space
   const mapped = partitions.filter(({ how }) => how === 'mapped').length
   const gone = listDeletedSinceRestore(partitions)
   const beyond = findExpiringByTopic(input, loaded)
@@ -499,7 +550,10 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
         moved !== 0 && describeMovedRecords(moved),
         ...describeUnfilled(input, loaded),
         mapped !== 0 && describeNewOffsets(mapped, partitions.length),
+        ...explainNewOffsets(input, partitions, rows),
       ]),
+      forecast: space.forecast,
+      diskWarning: space.diskWarning,
       producer: input.fit?.producer ?? 'unassigned',
     },
   }

@@ -1,7 +1,9 @@
 // The steps before a cluster is rebuilt. kdr decides once whether everything is lost: while any data is left, another
 // scenario can save it. Records that are not in the backup are lost for good, and the operator accepts this before kdr
 // creates anything.
+import { describeForecast } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
@@ -188,7 +190,7 @@ interface TopicPartitionCount {
 const countPartitions = (topics: readonly TopicPartitionCount[]): number =>
   sumBy(topics, ({ partitions }) => partitions)
 
-interface RebuildCoverage {
+interface RebuildCoverage extends Pick<RestorePlan, 'forecast' | 'diskWarning'> {
   readonly topics: readonly TopicPartitionCount[]
   readonly records: number
   /** The cluster already has every topic of the backup. */
@@ -214,6 +216,9 @@ const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
 const describeCoverage = ({ topics, records }: RebuildCoverage): string =>
   `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`
 
+const describeOutlook = (coverage: RebuildCoverage | null): readonly string[] =>
+  coverage === null ? [] : compact([coverage.diskWarning, ...describeForecast(coverage.forecast)])
+
 export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContext['open']): Decision<RebuildCoverage> =>
   decide<RebuildCoverage>({
     id: 'check-coverage',
@@ -223,7 +228,7 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
     resolve: async (world) => {
       const planned = await resolveRestorePlan(world, options, open, getFutureContents)
       if (!('target' in planned)) return planned
-      const { topics, records, partitions: plans } = planned.target
+      const { topics, records, partitions: plans, forecast, diskWarning } = planned.target
       const { archives } = await open(world, world.clock.deadline(hours(12)))
       const backup = archives.at(-1)?.manifest
       const now = await world.survey()
@@ -237,12 +242,15 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
           topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })),
           records,
           whole,
+          forecast,
+          diskWarning,
           leftOut,
         },
       }
     },
+    migrate: (journalled) => ({ forecast: null, diskWarning: null, ...journalled }),
     preview: (coverage) => `restore ${describeCoverage(coverage)}`,
-    summary: describeCoverage,
+    summary: (coverage) => [describeCoverage(coverage), ...describeOutlook(coverage)].join('; '),
   })
 
 interface AcceptedLossWindow extends Pick<RebuildCoverage, 'topics' | 'leftOut'> {
@@ -324,6 +332,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     },
     preview: (target) => ({
       sentence: describeRestoreWithLoss(target, chosen.value().name),
+      changes: describeOutlook(coverage.valueOrNull()),
       commands: [kdr('backup', 'list')],
     }),
     // This step only records the decision in the journal.

@@ -11,7 +11,7 @@ import {
   readRestoreCheckpoint,
   readTargetRecord,
 } from '../../backup/restore/checkpoint.ts'
-import { type BrokerFreeSpace, computeLogDirFreeBytes } from '../../backup/restore/disk-space.ts'
+import { type BrokerFreeSpace, computeLogDirFreeBytes, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
@@ -32,6 +32,7 @@ import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { kdr } from '../../model/kdr-command.ts'
+import { isKnownAs } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -253,6 +254,9 @@ const listBrokerDisks = ({ brokers }: Survey): readonly BrokerFreeSpace[] | null
   }))
 }
 
+const hasAnsweringDisks = ({ brokers }: Survey): boolean =>
+  brokers.known && brokers.value.some(({ reachable, logDirs }) => !isKnownAs(reachable, false) && logDirs.known)
+
 const mapReplicasByPartition = (
   now: Survey,
   topics: readonly TopicToRestore[],
@@ -372,7 +376,10 @@ export const resolveRestorePlan = async (
         ? now.partitions.value.topics.flatMap(({ name, id }) => (id === null ? [] : [[name, id]]))
         : [],
     ),
-    disks: listBrokerDisks(now),
+    ...(rebuilt === null || hasAnsweringDisks(now)
+      ? { disks: listBrokerDisks(now) }
+      : { disks: predictEmptyDisks(now), areDisksPredicted: true }),
+    expiredBytes: options.retainedOnly ? 0 : (chain.deleted?.bytes ?? 0),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
     emptyTopics,
@@ -435,6 +442,8 @@ export const checkRestoreTarget = (
     // either.
     migrate: ({ topics, ...journalled }) => ({
       beyond: [],
+      forecast: null,
+      diskWarning: null,
       producer: 'unassigned',
       ...journalled,
       topics: Array.isArray(topics)

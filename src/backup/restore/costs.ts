@@ -1,0 +1,89 @@
+// What a restore writes, on which its time and its disk space depend: the records, and the empty records that keep
+// their offsets. A plan counts it for its target, and kdr readiness for an empty cluster.
+import { compact, groupBy, sumBy } from '../../collections.ts'
+import { formatBytes, MIB, plural } from '../../units.ts'
+import { selectTopicsToRestore } from '../topic-selection.ts'
+import { estimateFillerBytes } from './batch-feed.ts'
+import type { PartitionSpaceNeed } from './disk-space.ts'
+import { estimateFillSeconds, formatRoughSeconds, type RestoreWork } from './forecast.ts'
+import type { MeasuredLoad, RestoreArchive } from './options.ts'
+import { applyLogStarts } from './retained.ts'
+import { computePreservedBaseOffset, listStoredPartitions } from './stored-partitions.ts'
+
+/**
+ * The most offsets that kdr fills in one partition, to preserve the offsets after them. This takes some minutes, and
+ * about 1 GB until Kafka deletes the segments.
+ */
+export const MAX_FILLED_OFFSETS = 1_000_000_000n
+
+/** Its `bytes` are those of the records alone. */
+export interface PartitionCost extends PartitionSpaceNeed {
+  readonly topic: string
+  readonly filledOffsets: number
+}
+
+export const toSpaceNeed = (cost: PartitionCost): PartitionSpaceNeed => ({
+  ...cost,
+  bytes: cost.bytes + estimateFillerBytes(cost.filledOffsets),
+})
+
+export const sumRestoreWork = (costs: readonly PartitionCost[], expiredBytes: number): RestoreWork => {
+  const sumBytes = (some: readonly PartitionCost[]): number => Math.round(sumBy(some, ({ bytes }) => bytes))
+  const topics = [...groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => ({ topic, bytes: sumBytes(own) }))
+  return {
+    bytes: sumBytes(costs),
+    filledOffsets: sumBy(costs, ({ filledOffsets }) => filledOffsets),
+    expiredBytes: Math.min(expiredBytes, sumBytes(costs)),
+    largestTopics: topics.sort((a, b) => b.bytes - a.bytes),
+  }
+}
+
+const isFillNotable = ({ filledOffsets }: RestoreWork): boolean => estimateFillerBytes(filledOffsets) >= MIB
+
+/** null: it costs next to nothing. */
+export const describeFillCost = (work: RestoreWork, loads?: readonly MeasuredLoad[]): string | null =>
+  isFillNotable(work)
+    ? `keeping the offsets takes ${plural(work.filledOffsets, 'empty record')}: about ` +
+      `${formatRoughSeconds(estimateFillSeconds(work.filledOffsets, loads))}, and ` +
+      `${formatBytes(estimateFillerBytes(work.filledOffsets))} for each replica, which --offsets mapped saves`
+    : null
+
+/** What to do about disks that are too small, with the flags that lose least first. */
+export const adviseOnDiskSpace = (work: RestoreWork): string => {
+  const flags = compact([
+    work.expiredBytes > 0 &&
+      `--retained-only (leaves out ${formatBytes(work.expiredBytes)} for each replica that Kafka had already deleted)`,
+    isFillNotable(work) &&
+      `--offsets mapped (saves ${formatBytes(estimateFillerBytes(work.filledOffsets))} for each replica)`,
+    '--exclude-topic',
+  ])
+  return `start a new run with ${flags.join(', ')} or a lower --replication-factor; or use larger disks`
+}
+
+export interface ChainCosts {
+  readonly work: RestoreWork
+  readonly needs: readonly PartitionSpaceNeed[]
+}
+
+/** The costs of restoring a whole chain into an empty cluster, without flags. Reads no record. */
+export const measureChainCosts = async (
+  archives: readonly RestoreArchive[],
+  signal: AbortSignal,
+): Promise<ChainCosts> => {
+  const saved = (await archives.at(-1)?.metadata(signal))?.topics ?? []
+  const { topics } = selectTopicsToRestore(saved, { topics: [], topicPrefix: null })
+  const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
+  const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
+  const costs = listStoredPartitions(archives, [...factors.keys()]).map((stored): PartitionCost => {
+    const base = computePreservedBaseOffset(stored, stored.records) ?? 0n
+    return {
+      topic: stored.topic,
+      bytes: stored.bytes,
+      filledOffsets: base > MAX_FILLED_OFFSETS ? 0 : Number(base),
+      replicationFactor: factors.get(stored.topic) ?? 1,
+      replicas: null,
+      replaced: false,
+    }
+  })
+  return { work: sumRestoreWork(costs, deleted?.bytes ?? 0), needs: costs.map(toSpaceNeed) }
+}

@@ -1,0 +1,153 @@
+// How long the load of a restore takes: its bytes and the offsets to fill, at the rates of an earlier restore. Pure.
+import { compact } from '../../collections.ts'
+import { kdr } from '../../model/kdr-command.ts'
+import { formatBytes, formatDuration, hours, type Millis, plural, seconds } from '../../units.ts'
+import type { MeasuredLoad, RestoreOptions } from './options.ts'
+
+/** The time target of a complete loss, and so of a restore. */
+export const RESTORE_RTO_MS: Millis = hours(4)
+
+/** A smaller load mostly measures its own start. It says something only about a backup of a similar size. */
+export const MIN_TRIAL_BYTES = 500e6
+
+/** A broker checks every record: one core of Kafka 4.3 takes 20 s for 200 million empty ones. */
+const ASSUMED_OFFSETS_PER_SECOND = 10e6
+
+/** What a restore has to write, for one replica. */
+export interface RestoreWork {
+  readonly bytes: number
+  /** The empty records that give the first record of each partition its old offset. */
+  readonly filledOffsets: number
+  /** The part of `bytes` that --retained-only would leave out. */
+  readonly expiredBytes: number
+  /** The topics with the most bytes, the largest first. */
+  readonly largestTopics: readonly { readonly topic: string; readonly bytes: number }[]
+}
+
+/** `forecast` in JSON; see docs/json.md. */
+export interface RestoreForecast extends RestoreWork {
+  /** To fill the offsets and load the records; null: no restore has measured a rate. */
+  readonly seconds: number | null
+  readonly fillSeconds: number
+  readonly targetSeconds: number
+  readonly bytesPerSecond: number | null
+  readonly workers: number
+  /** --rate is below the measured rate. */
+  readonly isRateLimited: boolean
+  readonly measured: MeasuredLoad | null
+  /** The topics of a trial that is large enough to measure the rate; empty: all. */
+  readonly trialTopics: readonly string[]
+}
+
+type LoadMeans = Pick<RestoreOptions, 'pods' | 'shards' | 'bytesPerSecond'>
+
+export const countLoadWorkers = ({ pods, shards = 1 }: LoadMeans): number => pods?.workers ?? shards
+
+export const estimateFillSeconds = (offsets: number, loads: readonly MeasuredLoad[] = []): number =>
+  offsets / (loads.find((load) => load.offsetsPerSecond !== null)?.offsetsPerSecond ?? ASSUMED_OFFSETS_PER_SECOND)
+
+const MAX_TRIAL_TOPICS = 10
+
+/** The smallest topic that is large enough; else the fewest topics that are together. */
+const chooseTrialTopics = (bySize: RestoreWork['largestTopics']): readonly string[] => {
+  const single = bySize.findLast(({ bytes }) => bytes >= MIN_TRIAL_BYTES)
+  if (single !== undefined) return [single.topic]
+  let sum = 0
+  const last = bySize.slice(0, MAX_TRIAL_TOPICS).findIndex(({ bytes }) => {
+    sum += bytes
+    return sum >= MIN_TRIAL_BYTES
+  })
+  return bySize.slice(0, last + 1).map(({ topic }) => topic)
+}
+
+/** `loads`: the newest first. `means` null: with as many workers as the newest of them had. */
+export const forecastRestore = (
+  work: RestoreWork,
+  loads: readonly MeasuredLoad[],
+  means: LoadMeans | null,
+): RestoreForecast => {
+  const usable = loads.filter(({ bytes }) => bytes >= Math.min(MIN_TRIAL_BYTES, work.bytes / 2))
+  const workers = means === null ? (usable[0]?.workers ?? 1) : countLoadWorkers(means)
+  const measured = usable.find((load) => load.workers === workers) ?? usable[0] ?? null
+  const fastest = measured && (measured.bytes / measured.seconds) * (workers / measured.workers)
+  // --rate limits each shard, but all pods together.
+  const limit = (means?.bytesPerSecond ?? Number.POSITIVE_INFINITY) * (means?.shards ?? 1)
+  const bytesPerSecond = fastest && Math.min(fastest, limit)
+  const fillSeconds = estimateFillSeconds(work.filledOffsets, loads)
+  return {
+    ...work,
+    largestTopics: work.largestTopics.slice(0, 3),
+    seconds: bytesPerSecond && work.bytes / bytesPerSecond + fillSeconds,
+    fillSeconds,
+    targetSeconds: RESTORE_RTO_MS / 1000,
+    bytesPerSecond,
+    workers,
+    isRateLimited: fastest !== null && limit < fastest,
+    measured,
+    trialTopics: chooseTrialTopics(work.largestTopics),
+  }
+}
+
+export const missesTimeTarget = (forecast: RestoreForecast): boolean =>
+  (forecast.seconds ?? forecast.fillSeconds) > forecast.targetSeconds
+
+export const formatRoughSeconds = (count: number): string => formatDuration(seconds(Math.ceil(count)))
+
+export const formatTrialCommand = ({ trialTopics }: RestoreForecast): string => {
+  const topics = trialTopics.flatMap((topic) => ['--topic', topic])
+  return kdr('backup', 'restore', 'latest', 'all', ...topics, '--topic-prefix', 'trial.', '--no-groups')
+}
+
+export const describeForecastTime = (forecast: RestoreForecast): string => {
+  const { seconds: total, bytes, bytesPerSecond, measured, workers } = forecast
+  const target = `the target of ${formatRoughSeconds(forecast.targetSeconds)}`
+  const isMissed = missesTimeTarget(forecast)
+  if (total === null || bytesPerSecond === null || measured === null)
+    return isMissed
+      ? `keeping the offsets alone takes about ${formatRoughSeconds(forecast.fillSeconds)}: OVER ${target}`
+      : `no restore has measured how long ${formatBytes(bytes)} take to load, against ${target}`
+  const scaled = workers === measured.workers ? '' : ` with ${measured.workers} and extrapolated`
+  const basis = forecast.isRateLimited ? 'the limit of --rate' : `measured on ${measured.at.slice(0, 10)}${scaled}`
+  const by = workers === 1 && scaled === '' ? '' : ` by ${plural(workers, 'worker')}`
+  return (
+    `loading ${formatBytes(bytes)} takes about ${formatRoughSeconds(total)}: ${isMissed ? 'OVER' : 'within'} ${target} ` +
+    `(${formatBytes(bytesPerSecond)}/s${by}, ${basis})`
+  )
+}
+
+/** Workers are advised for a load within this share of the target: the rest is for the rebuild and the checks. */
+const LOAD_SHARE_OF_TARGET = 0.75
+/** A smaller share of the time, or of the target, is not worth a flag. */
+const NOTABLE_SHARE = 0.1
+
+/** The flags that would shorten a long restore, each with its effect. */
+export const listForecastRemedies = (forecast: RestoreForecast): readonly string[] => {
+  const { bytes, bytesPerSecond, fillSeconds, targetSeconds, workers, isRateLimited } = forecast
+  const total = forecast.seconds ?? fillSeconds
+  if (total < targetSeconds * NOTABLE_SHARE) return []
+  const toSeconds = (count: number): number => (bytesPerSecond === null ? 0 : count / bytesPerSecond)
+  const describeSaving = (flag: string, saved: number) =>
+    saved >= total * NOTABLE_SHARE && `${flag} saves ${formatRoughSeconds(saved)}`
+  const needed = Math.max(2 * workers, Math.ceil((toSeconds(bytes) * workers) / (targetSeconds * LOAD_SHARE_OF_TARGET)))
+  const byWorkers = describeSaving(`--in-cluster --workers ${needed}`, toSeconds(bytes) * (1 - workers / needed))
+  const [largest, second] = forecast.largestTopics
+  return compact([
+    isRateLimited ? 'a higher --rate' : byWorkers && `${byWorkers} on Kubernetes, if brokers and store keep up`,
+    describeSaving('--offsets mapped', fillSeconds),
+    describeSaving('--retained-only', toSeconds(forecast.expiredBytes)),
+    largest && second && describeSaving(`--exclude-topic ${largest.topic}`, toSeconds(largest.bytes)),
+    second && '--first opens chosen topics early',
+  ])
+}
+
+/** For a plan and its first question, one line each. */
+export const describeForecast = (forecast: RestoreForecast | null): readonly string[] => {
+  if (forecast === null) return []
+  const remedies = listForecastRemedies(forecast)
+  const needsTrial = forecast.measured === null && forecast.bytes >= MIN_TRIAL_BYTES
+  return compact([
+    describeForecastTime(forecast),
+    remedies.length > 0 && `to shorten it: ${remedies.join('; ')}`,
+    needsTrial && `a trial on a running cluster measures it: ${formatTrialCommand(forecast)}`,
+  ])
+}

@@ -19,12 +19,23 @@ closedPort.unref()
 /** Node cuts small Buffers from a pool, which cannot be moved. In Node 24 this pool has 64 KiB. */
 const NODE_POOL_BYTES = Math.max(64 * KIB, Buffer.poolSize)
 
+/** Node 20 has no `transfer`. There, moving the memory to a closed port frees it. */
+const detach = (buffer: ArrayBuffer & { transfer?(bytes: number): unknown }): void => {
+  if (buffer.transfer === undefined) closedPort.postMessage(null, [buffer])
+  else buffer.transfer(0)
+}
+
 /**
- * Frees memory at once that is no longer used, by moving it to a closed port. A garbage collector would let 64 MiB of
- * it pile up. Every view of it is empty after that. Shared memory stays.
+ * Frees memory at once that is no longer used. A garbage collector would let 64 MiB of it pile up. Every view of it is
+ * empty after that. Shared memory stays.
  */
 export const freeBuffer = ({ buffer }: Buffer): void => {
-  if (buffer instanceof ArrayBuffer && buffer.byteLength > NODE_POOL_BYTES) closedPort.postMessage(null, [buffer])
+  if (buffer instanceof ArrayBuffer && buffer.byteLength > NODE_POOL_BYTES) detach(buffer)
+}
+
+/** The same for a chunk of any size, unless it is only a part of its memory. */
+export const freeChunk = ({ buffer, length }: Buffer): void => {
+  if (buffer instanceof ArrayBuffer && length > 0 && buffer.byteLength === length) detach(buffer)
 }
 
 /** The same pieces, each valid only until the next one: then its memory is free. */

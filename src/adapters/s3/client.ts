@@ -26,6 +26,7 @@ import {
   UNREACHABLE_STORE_HINT,
 } from '../stores/bucket.ts'
 import { noSuchObjectError } from '../stores/objects.ts'
+import { SHARED_READ_OPTIONS } from '../stores/receive.ts'
 import { getSecureContext } from '../system/tls.ts'
 
 interface S3Location extends BucketLocation {
@@ -189,7 +190,12 @@ const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined =>
   endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
 
 /** As the SDK's own agents, but they also trust the system's authorities. */
-const buildAgentOptions = () => ({ keepAlive: true, maxSockets: 50, secureContext: getSecureContext({}) })
+const buildAgentOptions = () => ({
+  keepAlive: true,
+  maxSockets: 50,
+  secureContext: getSecureContext({}),
+  ...SHARED_READ_OPTIONS,
+})
 
 /** Requests for credentials, as to STS, use the agents of this client, too. */
 const createClient = async (
@@ -211,6 +217,7 @@ const createClient = async (
       connectionTimeout: CONNECT_TIMEOUT_MS,
       socketTimeout,
       throwOnRequestTimeout: true,
+      httpAgent: buildAgentOptions(),
       httpsAgent: buildAgentOptions(),
       ...(await openProxyAgents(process.env, buildAgentOptions())),
     },

@@ -1,5 +1,6 @@
 // Reads an object of a bucket by ranges, directly into given or reused memory. When a response breaks off, kdr requests
 // the rest, and makes sure that it is still the same object.
+import type { Readable } from 'node:stream'
 import { omitUndefined } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { kdr } from '../../model/kdr-command.ts'
@@ -11,6 +12,7 @@ import { MIB } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
 import { type Bucket, type ObjectReference, StoreOutageError, UNREACHABLE_STORE_HINT } from './bucket.ts'
 import type { OutageRetry } from './outage.ts'
+import { receiveBody } from './receive.ts'
 
 const RANGE_BYTES = 4 * MIB
 const PREFETCH_RANGES = 4
@@ -42,7 +44,7 @@ const requestRange = async (
   range: ByteRange,
   tags: SeenTags,
   signal: AbortSignal,
-): Promise<AsyncIterable<Buffer>> => {
+): Promise<Readable> => {
   const { name } = object
   const response = await bucket.download(object, range, signal)
   if (response === null) throw truncatedObjectError(bucket, name, range.end)
@@ -69,11 +71,11 @@ export const downloadRange = async (
   const download = async (attempt: number): Promise<'ended' | 'failed'> => {
     const body = await requestRange(bucket, object, { start: start + filled, end: start + into.length }, tags, signal)
     try {
-      for await (const chunk of body) {
+      await receiveBody(body, (chunk) => {
         if (filled + chunk.length > into.length) throw new Error('more bytes than asked for')
         copyIntoShared(into, filled, chunk)
         filled += chunk.length
-      }
+      })
     } catch (error) {
       signal.throwIfAborted()
       if (attempt >= MAX_ATTEMPTS) throw brokenAnswerError(bucket, object.name, error)

@@ -21,6 +21,7 @@ import {
   StoreOutageError,
   UNREACHABLE_STORE_HINT,
 } from './bucket.ts'
+import { SHARED_READ_OPTIONS } from './receive.ts'
 
 const SOCKET_TIMEOUT_MS: Millis = seconds(20)
 
@@ -39,7 +40,13 @@ const endSilentRequests = (agent: HttpAgent, timeout: Millis): void => {
 
 /** `chooseAgent` knows the proxy only once `ready` has resolved. */
 const openAgents = ({ socketTimeout: timeout = SOCKET_TIMEOUT_MS }: BucketOptions) => {
-  const options = { keepAlive: true, maxSockets: 50, timeout, secureContext: getSecureContext({}) }
+  const options = {
+    keepAlive: true,
+    maxSockets: 50,
+    timeout,
+    secureContext: getSecureContext({}),
+    ...SHARED_READ_OPTIONS,
+  }
   const agents = { httpAgent: new HttpAgent(options), httpsAgent: new HttpsAgent(options) }
   return {
     ready: openProxyAgents(process.env, options).then((proxied) => {

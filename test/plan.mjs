@@ -89,7 +89,12 @@ const CI = {
   runbook: { minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
   pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
   docker: { minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
-  contract: { minutes: 3, workers: 1, ...NEEDS_KAFKA, files: take('contract/real-(directory|registry|s3|system)') },
+  contract: {
+    minutes: 3,
+    workers: 1,
+    ...NEEDS_KAFKA,
+    files: take('contract/real-(directory|registry|released-leases|s3|system)'),
+  },
   kubernetes: {
     minutes: 10,
     workers: 1,

@@ -29,6 +29,7 @@ const VALUES: Readonly<Record<string, string>> = {
   '--offsets': 'auto',
   '--gone': '3,4',
   '--to-time': '2026-11-23T03:15:00Z',
+  '--store-as-of': '2026-11-23T03:15:00Z',
   '--rate': '10MB',
   '--timeout': '30s',
   '--shard-timeout': '10m',
@@ -80,7 +81,7 @@ it.each(typed)('kdr $command, with each of its flags', async ({ command, before,
 })
 
 /** By command: its flags, long and short, without their values. */
-const releasedFlags = (['7d68559', '1cfabf4'] as const).flatMap((commit) => {
+const releasedFlags = (['7d68559', '1cfabf4', '63d993d'] as const).flatMap((commit) => {
   const samples = unpackReleasedSamples(commit)
   const flags: Record<string, readonly string[]> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
   samples.remove()

@@ -19,7 +19,9 @@ export interface ReleasedSamples {
   remove(): void
 }
 
-export const unpackReleasedSamples = (commit: ReleasedCommit | '1cfabf4' | 'merged-full'): ReleasedSamples => {
+export const unpackReleasedSamples = (
+  commit: ReleasedCommit | '1cfabf4' | '63d993d' | 'merged-full',
+): ReleasedSamples => {
   const home = mkdtempSync(join(tmpdir(), 'kdr-released-'))
   execFileSync('tar', ['-xzf', join(import.meta.dirname, `${commit}.tar.gz`), '-C', home])
   return { folder: join(home, commit), remove: () => rmSync(home, { recursive: true, force: true }) }

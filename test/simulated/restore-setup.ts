@@ -151,7 +151,7 @@ export const findRestoreReport = (events: ReturnType<typeof composeRestore>['eve
 
 /** The offset range, then one line for each record. */
 export const dumpPartition = async (
-  simulation: Simulation,
+  simulation: Pick<Simulation, 'ports'>,
   topic: string,
   partition: number,
 ): Promise<readonly string[]> => {

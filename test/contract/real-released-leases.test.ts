@@ -1,0 +1,26 @@
+// The leases that kdr wrote at 63d993d still count, on a real S3 server.
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { PutObjectCommand } from '@aws-sdk/client-s3'
+import { expect, it, onTestFinished } from 'vitest'
+import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
+import { startS3Server } from '../lab/s3.ts'
+import { newDeadline } from '../real/waiting.ts'
+import { unpackReleasedSamples } from '../released/release-samples.ts'
+
+it('respects a held lease of 63d993d, and takes a released one', async () => {
+  const [samples, server] = [unpackReleasedSamples('63d993d'), await startS3Server()]
+  onTestFinished(() => server.stop().then(samples.remove))
+  const bucket = await server.bucket('leases')
+  const objects: Record<string, string> = JSON.parse(readFileSync(join(samples.folder, 'leases.json'), 'utf8'))
+  // Without the lock for still older versions, which would hide a lease that is not read.
+  for (const [Key, Body] of Object.entries(objects).filter(([name]) => name.startsWith('.kdr-leases/')))
+    await server.client.send(new PutObjectCommand({ Bucket: bucket, Key, Body }))
+  const store = openS3Store({ bucket, region: 'us-east-1', endpoint: server.endpoint })
+  onTestFinished(() => store.close())
+  await expect(store.lease('held', 'test', 60_000, newDeadline())).rejects.toMatchObject({
+    code: 'store-locked',
+    message: expect.stringContaining('kdr protect'),
+  })
+  await (await store.lease('released', 'test', 60_000, newDeadline())).release()
+})

@@ -254,6 +254,8 @@ export interface ClusterNode {
   /** Why a PodDisruptionBudget does not permit a stop now; null: it does. */
   readonly disruption: Known<string | null>
   readonly workload: Known<NodeWorkload | null>
+  /** Set if its workload deletes volume claims: the command that keeps them. */
+  readonly retainCommand?: string
   /** Client listeners as `host:port`, as clients inside the platform use them. */
   readonly addresses: readonly string[]
   /**

@@ -30,6 +30,10 @@ export interface KafkaApplication {
   readonly owner: Known<ManagingTool | null>
   /** Only that tool can scale it. */
   readonly isUnscalable?: true
+  /** Set if a scale-down deletes its volume claims: the command that keeps them. */
+  readonly retainCommand?: string
+  /** What `RebuildWriter.prepare` would do for it, such as `start redis`. Omitted: nothing. */
+  readonly prerequisites?: readonly string[]
 }
 
 /** A volume that no node uses and that may have data of this cluster. */
@@ -81,6 +85,14 @@ export interface DeploymentPlan {
   readonly createsTopics?: true
   /** Omitted: every node starts on a new, empty disk. */
   readonly keptVolumes?: KeptVolumes
+  /** Services of the files that do not run, apart from the cluster's nodes, and what to do. Omitted: there are none. */
+  readonly stoppedServices?: { readonly names: readonly string[]; readonly advice: string }
+}
+
+/** Something that would stop a rebuild if nothing were left of the cluster. */
+export interface RebuildObstacle {
+  readonly why: string
+  readonly fix: string
 }
 
 /** What a survey asks the platform when a cluster is rebuilt. */

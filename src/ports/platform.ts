@@ -16,6 +16,7 @@ import type {
   DeploymentPlan,
   KafkaApplication,
   OperatorSupport,
+  RebuildObstacle,
   SavedDeployment,
   UnusedVolume,
 } from '../model/rebuild.ts'
@@ -439,6 +440,10 @@ export interface RebuildReader {
    * platform knows about the cluster. Throws `no-deployment`, `bad-deployment` (exit usage).
    */
   plan(files: readonly string[], signal: AbortSignal): Promise<DeploymentPlan>
+  /** What `plan` cannot show while the cluster exists. Changes nothing, and throws like `plan`. */
+  readonly findObstacles?: (files: readonly string[], signal: AbortSignal) => Promise<readonly RebuildObstacle[]>
+  /** From now on, the cluster has an identity even if its namespace is gone: `deploy` creates that. */
+  readonly allowLostNamespace?: () => void
   /** Omitted if the platform has no operators that build clusters. */
   readonly saved?: SavedDeploymentAccess
 }
@@ -477,9 +482,12 @@ export interface SavedDeploymentSource extends SavedDeployment {
 export interface RebuildWriter {
   /**
    * Scales the application to 0 and stores its old number of instances on the object, in a single write. Throws
-   * `application-changed`. `grace`: a platform that waits for the stop kills the program after this time.
+   * `application-changed`, `deletes-claims`. `grace`: a platform that waits for the stop kills the program after this
+   * time.
    */
   hold(application: Pick<KafkaApplication, 'name' | 'version'>, signal: AbortSignal, grace?: Millis): Promise<void>
+  /** Creates and starts what the application depends on, and waits for it. Omitted if the platform declares none. */
+  readonly prepare?: (application: string, signal: AbortSignal) => Promise<void>
   /** Scales the application up again and removes the stored number. Throws `application-changed`. */
   release(application: Pick<KafkaApplication, 'name' | 'version'>, replicas: number, signal: AbortSignal): Promise<void>
   /**

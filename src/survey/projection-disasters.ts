@@ -205,7 +205,7 @@ export const projectRebuiltCluster = (now: Survey): Survey => {
   const defaults = unknown('no broker answers yet', PROJECTED_SOURCE)
   const none = asProjected(new Set<string>())
   return {
-    ...projectPart(started, 'deployment', (plan) => ({ ...plan, changes: [] })),
+    ...projectPart(started, 'deployment', ({ stoppedServices: _, ...plan }) => ({ ...plan, changes: [] })),
     clusterId: asProjected(PROJECTED_SOURCE),
     brokers: asProjected(brokers),
     partitions: asProjected(PartitionTable.of([], [])),

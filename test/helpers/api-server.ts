@@ -27,6 +27,7 @@ interface FakeApiServer {
   readonly log: string[]
   readonly set: () => Record<string, unknown> | null
   readonly headers: IncomingMessage['headers'][]
+  changeSpec(change: object): void
   close(): Promise<void>
 }
 
@@ -131,6 +132,9 @@ export const startFakeApiServer = async (
     log,
     headers,
     set: () => set,
+    changeSpec: (change: object) => {
+      set = { ...STATEFUL_SET, spec: { ...STATEFUL_SET.spec, ...change } }
+    },
     close: async () => {
       for (const channels of sockets.clients) channels.terminate()
       server.closeAllConnections()

@@ -2,7 +2,7 @@
 // containers stay, and a marker on the engine stores how many ran.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { known } from '../../model/known.ts'
+import { known, valueOr } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { detectNodeRoles, listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
@@ -12,16 +12,24 @@ import {
   type SurveyedApplication,
   toApplicationRole,
 } from '../system/platforms.ts'
-import type { ComposeClient } from './compose.ts'
+import { type ComposeClient, mustComplete } from './compose.ts'
 import { type DockerContainer, getStopTimeoutSeconds, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, stopContainer } from './control.ts'
 import type { DockerEngine } from './engine.ts'
 import { findAbsentServices } from './nodes.ts'
+import {
+  createMissingExternals,
+  describeExternal,
+  findMissingExternals,
+  isServiceUp,
+  listDependencies,
+  startDependencies,
+} from './prerequisites.ts'
 import { type HeldAppMarker, readRebuildMarkers, removeMarker, writeHeldMarker } from './rebuild-markers.ts'
 import type { ComposeSnapshot } from './volumes.ts'
 
 // Finds the services that use a cluster: Schema Registry and Connect by their configuration, and
-// programs whose environment or command names one of the brokers.
+// programs whose environment, command or `depends_on` names one of the brokers.
 
 /** A service of a compose project. */
 export interface ProjectService {
@@ -113,6 +121,22 @@ export const findBrokerReference = (
   return address === undefined ? null : `its command names ${address}`
 }
 
+const DEPENDS_ON_LABEL = 'com.docker.compose.depends_on'
+
+/** A program that has the brokers' address in a file shows only this. The label stands in for files that are not here. */
+const findBrokerDependency = (
+  { service, containers }: ProjectService,
+  own: readonly ProjectService[],
+  { services }: ComposeSnapshot,
+): string | null => {
+  const declared = valueOr(services, []).find((each) => each.service === service)
+  const names =
+    declared?.dependsOn.map((each) => each.service) ??
+    (containers[0]?.labels[DEPENDS_ON_LABEL] ?? '').split(',').map((entry) => entry.split(':')[0])
+  const broker = own.find((each) => names.includes(each.service) && detectNodeRoles(each.env).includes('broker'))
+  return broker === undefined ? null : `it depends on ${broker.service}`
+}
+
 const ROLE_REASONS = { 'schema-registry': 'it is a Schema Registry', connect: 'it is Kafka Connect' } as const
 
 const explainSelection = (
@@ -150,7 +174,7 @@ export const findClientServices = async (
     const isNamed = named.includes(name)
     const isForeign = name !== service.service
     if (role === null || (!isNamed && (isForeign || (role === 'application' && named.length > 0)))) return []
-    const why = explainSelection(service, role, bootstrap, isNamed)
+    const why = explainSelection(service, role, bootstrap, isNamed) ?? findBrokerDependency(service, own, snapshot)
     return why === null ? [] : [{ ...service, name, role, because: why }]
   })
 }
@@ -162,6 +186,8 @@ export interface DockerRebuild {
   readonly readSnapshot: (signal: AbortSignal) => Promise<ComposeSnapshot>
   /** For another project, or with other files than the project's own. */
   readonly getCompose: (project: string, files: readonly string[]) => ComposeClient
+  /** Formats a docker command line for this engine. */
+  readonly formatDocker: (...argv: readonly string[]) => string
 }
 
 /** The engine's default stop timeout. */
@@ -178,7 +204,7 @@ const isReady = ({ status, inspected }: DockerContainer): boolean =>
   status === 'running' && ['healthy', undefined].includes(inspected.State.Health?.Status)
 
 /** It exited with 0, and no restart policy says that it should run for good. */
-const hasFinished = ({ status, inspected: { State, HostConfig } }: DockerContainer): boolean =>
+export const hasFinished = ({ status, inspected: { State, HostConfig } }: DockerContainer): boolean =>
   status === 'exited' &&
   State.ExitCode === 0 &&
   !['always', 'unless-stopped'].includes(HostConfig.RestartPolicy?.Name ?? '')
@@ -205,6 +231,29 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
   }
 }
 
+/** A job that has completed does not run again. kdr does not read the files of another project. */
+const listPrerequisites = ({ services, containers }: ComposeSnapshot, application: string) => {
+  const all = valueOr(services, [])
+  const own = all.filter(({ service }) => service === application)
+  const dependencies = listDependencies(
+    all,
+    own,
+    (each) => !mustComplete(each) || !containers.some((job) => job.service === each.service && hasFinished(job)),
+  )
+  return { dependencies, definitions: [...own, ...dependencies.map(({ definition }) => definition)] }
+}
+
+const describePrerequisites = async (snapshot: ComposeSnapshot, application: string, signal: AbortSignal) => {
+  const { dependencies, definitions } = listPrerequisites(snapshot, application)
+  const isDown = ({ service }: { readonly service: string }) => !isServiceUp(service, snapshot.containers)
+  const missing = await findMissingExternals(snapshot.engine, definitions.filter(isDown), signal)
+  const prerequisites = unique([
+    ...missing.map((each) => `create ${describeExternal(each)}`),
+    ...dependencies.filter(isDown).map(({ service }) => `start ${service}`),
+  ])
+  return prerequisites.length === 0 ? {} : { prerequisites }
+}
+
 interface DockerAppStatus {
   readonly client: ClientService
   readonly view: KafkaApplication
@@ -217,10 +266,12 @@ const readAppStatuses = async (
   signal: AbortSignal,
 ): Promise<DockerAppStatus[]> => {
   const [snapshot, { held }] = await Promise.all([readSnapshot(signal), readRebuildMarkers(engine, project, signal)])
-  return (await findClientServices(snapshot, project, named, signal)).map((client) => {
+  const statuses = (await findClientServices(snapshot, project, named, signal)).map(async (client) => {
     const marker = held.find(({ application }) => application === client.name)
-    return { client, view: toApplication(client, marker), marker }
+    const view = { ...toApplication(client, marker), ...(await describePrerequisites(snapshot, client.name, signal)) }
+    return { client, view, marker }
   })
+  return Promise.all(statuses)
 }
 
 /** A person has stopped it: kdr leaves it alone, unless it was named. */
@@ -309,4 +360,27 @@ export const releaseDockerApplication = async (
   if (containers.length < replicas)
     await getCompose(client.project, []).up(client.service, client.containers, signal, replicas)
   await removeMarker(engine, project, `held-${client.name}`, signal)
+}
+
+/** A dependency that kdr has stopped gets its count and its restart policy back. */
+export const createDependencyStarter = (context: DockerRebuild, compose: ComposeClient, signal: AbortSignal) => ({
+  ...context,
+  compose,
+  releaseIfHeld: async (service: string): Promise<boolean> => {
+    const application = (await listDockerApplications(context, [service], signal)).find(({ name }) => name === service)
+    if (application === undefined || application.held === null) return false
+    await releaseDockerApplication(context, application, application.held, signal)
+    return true
+  },
+})
+
+export const prepareDockerApplication = async (
+  context: DockerRebuild,
+  name: string,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { engine, project, readSnapshot, getCompose } = context
+  const { dependencies, definitions } = listPrerequisites(await readSnapshot(signal), name)
+  await createMissingExternals(engine, definitions, signal)
+  await startDependencies(createDependencyStarter(context, getCompose(project, []), signal), dependencies, signal)
 }

@@ -2,7 +2,7 @@
 // compose handles variables, profiles, several files and extensions correctly.
 
 import { existsSync, statSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { delimiter, isAbsolute, join, resolve } from 'node:path'
 import * as v from 'valibot'
 import { unique } from '../../collections.ts'
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
@@ -14,12 +14,35 @@ import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../
 import type { DockerContainer } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
 
+/** An entry of `depends_on`. */
+export interface ComposeDependency {
+  readonly service: string
+  /** `service_started`, `service_healthy` or `service_completed_successfully`. */
+  readonly condition: string
+  readonly required: boolean
+}
+
+export const mustComplete = ({ condition }: ComposeDependency): boolean =>
+  condition === 'service_completed_successfully'
+
+/** A volume or network that the files use, and that compose does not create. */
+export interface ComposeExternal {
+  readonly kind: 'volume' | 'network'
+  readonly name: string
+  /** The service has a fixed address on this network. */
+  readonly needsSubnet: boolean
+}
+
 export interface ComposeService {
   readonly service: string
   /** The name that its container has or will get. */
   readonly name: string
   readonly env: NodeEnvironment
   readonly image: string
+  /** The path that its image is built from; null: it can be pulled, or its source is not on this machine. */
+  readonly dockerfile: string | null
+  readonly dependsOn: readonly ComposeDependency[]
+  readonly externals: readonly ComposeExternal[]
   readonly restart: string
   readonly hostname: string | null
   readonly isOnHostNetwork: boolean
@@ -43,8 +66,19 @@ const EnvironmentSchema = v.nullish(
 const NetworkSchema = v.nullable(
   v.object({ aliases: v.nullish(v.array(v.string())), ipv4_address: v.optional(v.string()) }),
 )
+const BuildSchema = v.object({
+  context: v.optional(v.string(), ''),
+  dockerfile: v.optional(v.string(), 'Dockerfile'),
+  dockerfile_inline: v.optional(v.string()),
+})
+const DependencySchema = v.object({
+  condition: v.optional(v.string(), 'service_started'),
+  required: v.optional(v.boolean(), true),
+})
 const ServiceSchema = v.object({
-  image: v.optional(v.string(), ''),
+  image: v.optional(v.string()),
+  build: v.nullish(BuildSchema),
+  depends_on: v.nullish(v.record(v.string(), DependencySchema), {}),
   container_name: v.optional(v.string()),
   hostname: v.optional(v.string()),
   network_mode: v.optional(v.string()),
@@ -70,8 +104,29 @@ const ComposeConfigSchema = v.object({
   volumes: v.optional(v.record(v.string(), NamedResourceSchema), {}),
 })
 
+type ParsedComposeService = v.InferOutput<typeof ServiceSchema>
+
+const findDockerfile = ({ image, build }: ParsedComposeService): string | null => {
+  if (image || !build || !isAbsolute(build.context)) return null
+  return build.dockerfile_inline === undefined ? resolve(build.context, build.dockerfile) : build.context
+}
+
+const listServiceExternals = (
+  model: v.InferOutput<typeof ComposeConfigSchema>,
+  { networks }: ParsedComposeService,
+  volumes: ComposeService['volumes'],
+): readonly ComposeExternal[] => [
+  ...volumes.flatMap(({ volume: name, external }) =>
+    external ? { kind: 'volume' as const, name, needsSubnet: false } : [],
+  ),
+  ...Object.entries(networks ?? {}).flatMap(([key, endpoint]) => {
+    const { name = key, external } = model.networks[key] ?? {}
+    return external ? { kind: 'network' as const, name, needsSubnet: endpoint?.ipv4_address !== undefined } : []
+  }),
+]
+
 /** Reads the output of `docker compose config --format json`. */
-const parseComposeConfig = (project: string, text: string): readonly ComposeService[] => {
+export const parseComposeConfig = (project: string, text: string): readonly ComposeService[] => {
   const raw: { readonly services?: Readonly<Record<string, unknown>> } = JSON.parse(text)
   const model = v.parse(ComposeConfigSchema, raw)
   return Object.entries(model.services).flatMap(([service, each]) => {
@@ -97,7 +152,11 @@ const parseComposeConfig = (project: string, text: string): readonly ComposeServ
       service,
       name: each.container_name ?? `${project}-${service}-1`,
       env: parseNodeEnvironment(pairs),
-      image: each.image,
+      // Compose gives this name to an image that it builds.
+      image: each.image || `${project}-${service}`,
+      dockerfile: findDockerfile(each),
+      dependsOn: Object.entries(each.depends_on).map(([name, dependency]) => ({ service: name, ...dependency })),
+      externals: listServiceExternals(model, each, volumes),
       restart: each.restart,
       hostname: each.hostname ?? null,
       isOnHostNetwork: each.network_mode === 'host',

@@ -7,7 +7,7 @@ import type { NodeRef } from '../../ports/platform.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
 import { pollUntilTrue } from '../system/clock.ts'
 import { nodeUidChangedError, SIGKILL_TIMEOUT_MS, toGraceSeconds } from '../system/platforms.ts'
-import type { ComposeService } from './compose.ts'
+import { type ComposeDependency, type ComposeService, mustComplete } from './compose.ts'
 import {
   type DockerContainer,
   findMissingNetworks,
@@ -178,4 +178,38 @@ export const waitForComposeServices = async (
     `${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`,
     (await listContainers())[0],
   )
+}
+
+/** A migration of a database may take minutes. */
+const DEPENDENCY_TIMEOUT_MS = minutes(10)
+
+/** Waits for a condition of `depends_on`. Throws `start-failed`, with the last log lines. */
+export const waitForDependency = async (
+  { engine, project }: { readonly engine: DockerEngine; readonly project: string },
+  dependency: ComposeDependency,
+  signal: AbortSignal,
+): Promise<void> => {
+  const { service, condition } = dependency
+  if (condition === 'service_started') return
+  const isMet = ({ status, inspected: { State } }: DockerContainer): boolean =>
+    mustComplete(dependency)
+      ? status === 'exited' && State.ExitCode === 0
+      : status === 'running' && ['healthy', undefined].includes(State.Health?.Status)
+  let pending: DockerContainer | undefined
+  const dependencyError = async (what: string) =>
+    new KdrError(`the dependency ${service} ${what}${await formatLogTail(engine, pending, signal)}`, {
+      code: 'start-failed',
+    })
+  const areMet = async (): Promise<boolean> => {
+    pending = (await listProjectContainers(engine, project, signal)).find(
+      (each) => each.service === service && !isMet(each),
+    )
+    if (pending === undefined) return true
+    const { ExitCode, Health } = pending.inspected.State
+    if (!hasProcess(pending) && hasFailedToStart(pending)) throw await dependencyError(`has exited with ${ExitCode}`)
+    if (!mustComplete(dependency) && Health?.Status === 'unhealthy') throw await dependencyError('is unhealthy')
+    return false
+  }
+  if (await pollUntilTrue(areMet, { every: seconds(1), timeout: DEPENDENCY_TIMEOUT_MS, signal })) return
+  throw await dependencyError(`has not met ${condition} after ${formatDuration(DEPENDENCY_TIMEOUT_MS)}`)
 }

@@ -148,11 +148,22 @@ const buildClientOptions = (endpoint: DockerEndpoint, agent: Agent | null): Dock
   return { ...target, protocol: 'https', ca: pem('ca.pem'), cert: pem('cert.pem'), key: pem('key.pem') }
 }
 
+/**
+ * The engine redirects a path with an empty part, such as that of an image named `/kafka`. docker-modem would follow
+ * without the engine's socket, to a host that it takes from the path.
+ */
+const refuseRedirects = (docker: Docker): Docker => {
+  const modem = docker.modem as unknown as { buildRequest(options: object, ...rest: unknown[]): void }
+  const buildRequest = modem.buildRequest.bind(modem)
+  modem.buildRequest = (options, ...rest) => buildRequest({ ...options, maxRedirects: 0 }, ...rest)
+  return docker
+}
+
 const createClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => {
   try {
     // Loaded only when needed: dockerode with its ssh takes longer to load than the rest of kdr.
     const Client: typeof Docker = require('dockerode')
-    return new Client(buildClientOptions(endpoint, agent))
+    return refuseRedirects(new Client(buildClientOptions(endpoint, agent)))
   } catch (cause) {
     const hint = `look at ${endpoint.by}${endpoint.certs === null ? '' : ` and the certificates in ${endpoint.certs}`}`
     throw invalidEndpointError(

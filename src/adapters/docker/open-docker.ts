@@ -19,6 +19,7 @@ import {
   holdDockerApplication,
   listDockerApplications,
   listServices,
+  prepareDockerApplication,
   releaseDockerApplication,
 } from './applications.ts'
 import { findForeignServices, isBrokerService } from './clusters.ts'
@@ -48,6 +49,7 @@ import { createContainerInventory } from './inventory.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
 import { findLooseDockerVolumes } from './loose-volumes.ts'
 import { findAbsentServices, listDockerNodes, listDockerPrecautions, listServiceAddresses } from './nodes.ts'
+import { findComposeObstacles } from './obstacles.ts'
 import { deployComposeCluster, readComposeDeployment } from './rebuild.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
@@ -216,7 +218,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     return `${project} (cluster of ${brokers.map(({ service }) => service).sort()[0]})`
   }
 
-  const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose }
+  const formatDocker = createDockerFormatter({ host, context })
+  const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose, formatDocker }
 
   /**
    * Asks only the engine if it has the container: the compose command takes seconds, and the container may change
@@ -302,8 +305,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       readContainerMetadataLog(engine, await requireContainer(nodeName, signal), previous, signal),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, inventory, absentNames),
-    precautions: async (signal) =>
-      listDockerPrecautions((await readSnapshot(signal)).containers, createDockerFormatter({ host, context })),
+    precautions: async (signal) => listDockerPrecautions((await readSnapshot(signal)).containers, formatDocker),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
     close: async () => {
@@ -373,9 +375,11 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       applications: (named, signal) => listDockerApplications(rebuildContext, named, signal),
       unusedVolumes: (signal) => findLooseDockerVolumes(rebuildContext, signal),
       plan: async (others, signal) => (await readComposeDeployment(rebuildContext, others, signal)).plan,
+      findObstacles: (others, signal) => findComposeObstacles(rebuildContext, others, signal),
     },
     builder: {
       hold: (application, signal, grace) => holdDockerApplication(rebuildContext, application, signal, grace),
+      prepare: (name, signal) => prepareDockerApplication(rebuildContext, name, signal),
       release: (application, replicas, signal) =>
         releaseDockerApplication(rebuildContext, application, replicas, signal),
       deploy: (others, plan, signal) => deployComposeCluster(rebuildContext, others, plan, signal),

@@ -19,12 +19,21 @@ import {
   keepsClusterData,
   refusedChangeError,
 } from '../system/platforms.ts'
-import type { DockerRebuild } from './applications.ts'
-import { type ComposeClient, type ComposeService, resolveComposeFiles } from './compose.ts'
+import { createDependencyStarter, type DockerRebuild, hasFinished } from './applications.ts'
+import { type ComposeClient, type ComposeService, mustComplete, resolveComposeFiles } from './compose.ts'
 import { type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
 import { startContainer, waitForComposeServices } from './control.ts'
 import type { DockerEngine } from './engine.ts'
 import { listDockerNodes } from './nodes.ts'
+import {
+  createMissingExternals,
+  describeExternal,
+  findMissingExternals,
+  isServiceUp,
+  listDependencies,
+  requireCreatable,
+  startDependencies,
+} from './prerequisites.ts'
 import { readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
 import { listContainerDataPaths, openContainerReader } from './volumes.ts'
 
@@ -118,6 +127,10 @@ interface ComposeDeployment {
   readonly compose: ComposeClient
   readonly containers: readonly DockerContainer[]
   readonly nodes: readonly DockerRebuildNode[]
+  /** Every service of the files, except those of other clusters. */
+  readonly services: readonly ComposeService[]
+  /** The applications that kdr has stopped. */
+  readonly held: readonly string[]
   readonly plan: DeploymentPlan
 }
 
@@ -151,18 +164,56 @@ const listChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
   ]
 }
 
-/** Refuses when an external volume is gone: compose creates only its own volumes. */
-const requireExternalVolumes = (nodes: readonly DockerRebuildNode[]): void => {
-  for (const { definition, view } of nodes) {
-    const lost = definition.volumes.find(
-      ({ volume, external }) => external && view.volumes.some((each) => each.name === volume && isGone(each)),
+const listStoppedDefinitions = (nodes: readonly DockerRebuildNode[]): readonly ComposeService[] =>
+  nodes.filter(({ container }) => container === null || !isContainerUp(container)).map(({ definition }) => definition)
+
+/**
+ * A job runs again, because it may prepare the new disk. An application that kdr has stopped stays stopped, unless it
+ * ends before the node starts.
+ */
+const listNodePrerequisites = (
+  { services, held }: Omit<ComposeDeployment, 'plan'>,
+  nodes: readonly DockerRebuildNode[],
+) => {
+  const stopped = listStoppedDefinitions(nodes)
+  const dependencies = listDependencies(services, stopped, (each) => mustComplete(each) || !held.includes(each.service))
+  return { dependencies, definitions: [...stopped, ...dependencies.map(({ definition }) => definition)] }
+}
+
+const planPrerequisites = async (
+  engine: DockerEngine,
+  deployment: Omit<ComposeDeployment, 'plan'>,
+  signal: AbortSignal,
+): Promise<readonly DeploymentChange[]> => {
+  const { nodes, containers } = deployment
+  const { dependencies, definitions } = listNodePrerequisites(deployment, nodes)
+  const missing = await findMissingExternals(engine, definitions, signal)
+  requireCreatable(missing)
+  const down = unique(dependencies.map(({ service }) => service)).filter((each) => !isServiceUp(each, containers))
+  return [
+    ...missing.map((each): DeploymentChange => ({ what: describeExternal(each), change: 'create', diff: [] })),
+    ...down.map((name): DeploymentChange => {
+      const change = containers.some(({ service }) => service === name) ? 'change' : 'create'
+      return { what: `service ${name}, which starts before the nodes that depend on it`, change, diff: [] }
+    }),
+  ]
+}
+
+/** Without those that kdr holds: only a resumed run gives them their restart policy back. */
+const findStoppedServices = (
+  { project, formatDocker }: DockerRebuild,
+  { services, containers, nodes, held }: Omit<ComposeDeployment, 'plan'>,
+  paths: readonly string[],
+): Pick<DeploymentPlan, 'stoppedServices'> => {
+  const names = services
+    .filter((each) => !held.includes(each.service) && nodes.every(({ definition }) => definition !== each))
+    .map(({ service }) => service)
+    .filter(
+      (name) => !containers.some((each) => each.service === name && (each.status === 'running' || hasFinished(each))),
     )
-    if (lost === undefined) continue
-    const why =
-      `volume ${lost.volume} of ${view.name} is gone, and compose does not create it, ` +
-      'because the files declare it external'
-    throw usageError(why, `Create it as it was: docker volume create ${shellQuote(lost.volume)}`, 'no-deployment')
-  }
+  const files = paths.flatMap((path) => ['-f', path])
+  const advice = `to start them: ${formatDocker('compose', '-p', project, ...files, 'up', '-d', '--no-recreate', ...names)}`
+  return names.length === 0 ? {} : { stoppedServices: { names, advice } }
 }
 
 /** The same before, during and after a rebuild: it covers the service definitions, not the progress of the rebuild. */
@@ -190,9 +241,8 @@ export const readComposeDeployment = async (
       paths.length === 0 ? 'no-deployment' : 'bad-deployment',
     )
   }
-  const services = defined.value.filter(
-    ({ service, env }) => keepsClusterData({ roles: detectNodeRoles(env) }) && !current.foreign?.has(service),
-  )
+  const own = defined.value.filter(({ service }) => !current.foreign?.has(service))
+  const services = own.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
   const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
   if (services.length === 0)
     throw usageError(
@@ -206,10 +256,16 @@ export const readComposeDeployment = async (
     const view = views.find(({ name }) => name === (container?.name ?? definition.name))
     return view === undefined ? [] : [{ definition, view, container }]
   })
-  requireExternalVolumes(nodes)
-  const { rebuilding } = await readRebuildMarkers(engine, project, signal)
+  const { rebuilding, held } = await readRebuildMarkers(engine, project, signal)
   const begun = rebuilding && (await hasOnlyRebuildData(engine, nodes, signal))
-  const changes = nodes.flatMap(listChanges)
+  const deployment = {
+    compose,
+    containers: current.containers,
+    nodes,
+    services: own,
+    held: held.map(({ application }) => application),
+  }
+  const changes = [...(await planPrerequisites(engine, deployment, signal)), ...nodes.flatMap(listChanges)]
   // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new
   // cluster's.
   const remaining: readonly DeploymentChange[] =
@@ -221,8 +277,9 @@ export const readComposeDeployment = async (
     digest: computeDigest(services),
     changes: [...changes, ...remaining],
     ...(begun ? { begun: true as const } : {}),
+    ...findStoppedServices(context, deployment, paths),
   }
-  return { compose, containers: current.containers, nodes, plan }
+  return { ...deployment, plan }
 }
 
 /**
@@ -265,13 +322,17 @@ const startNodes = async (
  */
 const startCluster = async (
   context: DockerRebuild,
-  nodes: readonly DockerRebuildNode[],
+  deployment: ComposeDeployment,
   { registered }: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
+  const { nodes, compose } = deployment
   const quorum = nodes.filter(({ view: { roles } }) => roles.includes('zookeeper') || roles.includes('controller'))
   const brokers = nodes.filter(({ view: { roles } }) => roles.includes('broker'))
   const names = (some: readonly DockerRebuildNode[]) => some.map(({ definition }) => definition.service)
+  const starter = createDependencyStarter(context, compose, signal)
+  const ofQuorum = listNodePrerequisites(deployment, quorum).dependencies
+  await startDependencies(starter, ofQuorum, signal)
   await startNodes(context, quorum, signal)
   for (const node of quorum)
     await waitForComposeServices(
@@ -281,6 +342,10 @@ const startCluster = async (
       signal,
     )
   const plainBrokers = brokers.filter((node) => !quorum.includes(node))
+  const ofBrokers = listNodePrerequisites(deployment, plainBrokers).dependencies.filter(({ service, condition }) =>
+    ofQuorum.every((each) => each.service !== service || each.condition !== condition),
+  )
+  await startDependencies(starter, ofBrokers, signal)
   await startNodes(context, plainBrokers, signal)
   if (registered !== undefined) await waitForComposeServices(context, names(brokers), registered, signal)
 }
@@ -296,13 +361,15 @@ export const deployComposeCluster = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const { digest, lost = [] } = request
-  const { compose, containers, nodes, plan } = await readComposeDeployment(context, files, signal)
+  const deployment = await readComposeDeployment(context, files, signal)
+  const { compose, containers, nodes, plan } = deployment
   if (plan.digest !== digest) throw deploymentChangedError(`${plan.source}: changed since it was shown`)
   const begun = plan.begun === true
   if (!begun) {
     refuseOldData(nodes, lost)
     refuseSurvivors(nodes)
   }
+  await createMissingExternals(context.engine, listNodePrerequisites(deployment, nodes).definitions, signal)
   // Creates all containers before any disk is given up: kdr can read a volume only through its container.
   const missing = nodes
     .filter(({ container }) => container === null || (!begun && !hasProcess(container)))
@@ -313,6 +380,6 @@ export const deployComposeCluster = async (
     refuseOldData(created.nodes, lost)
     await writeRebuildingMarker(context.engine, context.project, signal)
   }
-  await startCluster(context, created.nodes, request, signal)
+  await startCluster(context, created, request, signal)
   await removeMarker(context.engine, context.project, 'rebuilding', signal)
 }

@@ -65,6 +65,8 @@ export interface KubeClient {
   readonly authorization: AuthorizationV1Api
   readonly autoscaling: AutoscalingV2Api
   readonly batch: BatchV1Api
+  /** The file that the operator has named; null: none. */
+  readonly kubeconfig: string | null
   readonly context: string
   readonly server: string
   readonly namespace: string
@@ -241,6 +243,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
     authorization: new AuthorizationV1Api(configuration),
     autoscaling: new AutoscalingV2Api(configuration),
     batch: new BatchV1Api(configuration),
+    kubeconfig: choice.kubeconfig,
     context,
     server,
     namespace,

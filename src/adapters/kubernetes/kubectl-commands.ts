@@ -5,6 +5,7 @@ import { addBootstrapArgs, findLoginOption, KAFKA_TOOL_ENV_PREFIX, pipeToolInput
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { buildLoginScript, buildPrintLoginCommand, type ToolLogin } from './access/secrets.ts'
+import type { KubeClient } from './client.ts'
 
 /** What a command needs to know of a node; all empty for a node that kdr has not seen yet. */
 export interface KubectlNode {
@@ -62,6 +63,10 @@ export const createKubectlFormatter = ({
   return (command, scope = 'namespace') =>
     compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...where, command]).join(' ')
 }
+
+/** Names the context even if it is the current one, which may change before the operator types the command. */
+export const formatClientKubectl = (client: KubeClient, ...args: Parameters<KubectlFormatter>): string =>
+  createKubectlFormatter({ ...client, context: client.inCluster ? null : client.context })(...args)
 
 export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {
   const format = createKubectlFormatter(kubectl)

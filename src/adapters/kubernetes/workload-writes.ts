@@ -10,6 +10,7 @@ import type { WorkloadWriter } from '../../ports/platform.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
 import { systemClock } from '../system/clock.ts'
+import { type DesiredPodRange, refuseClaimDeletion } from './claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 import { createKubeObject, getSpecVersion, type KubeManifest, nullIfNotFound, readKubeObject } from './objects.ts'
 import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest } from './retry.ts'
@@ -69,11 +70,13 @@ export const readKubeWorkload = async (
 
 /**
  * Calls `write` with the present resourceVersion and the object that has it. Calls it again if anything
- * but the spec has changed meanwhile. Throws `workload-changed`, and what `write` throws.
+ * but the spec has changed meanwhile. Every scale-down passes here, so `desired` names the pods after the write; null:
+ * they stay. Throws `workload-changed`, `deletes-claims`, and what `write` throws.
  */
 export const writeAtSpecVersion = <T>(
   client: KubeClient,
   workload: KubeWorkloadRef,
+  desired: DesiredPodRange | null,
   signal: AbortSignal,
   write: (resourceVersion: string, now: KubeWorkloadObject) => Promise<T>,
 ): Promise<T> => {
@@ -83,6 +86,7 @@ export const writeAtSpecVersion = <T>(
     const { metadata } = now
     if (getSpecVersion(metadata) !== workload.version)
       throw workloadChangedError(workload, `${metadata?.generation ?? 'unknown'}`)
+    if (desired !== null) refuseClaimDeletion(client, now as V1StatefulSet, desired)
     return write(metadata?.resourceVersion ?? '', now)
   }
   return retry(systemClock, readAndWrite, {
@@ -102,7 +106,7 @@ export const scaleKubeWorkload = async (
   const { apps, namespace } = client
   const { name } = workload
   const resource = getWorkloadResource(workload)
-  await writeAtSpecVersion(client, workload, signal, (resourceVersion) => {
+  await writeAtSpecVersion(client, workload, { replicas }, signal, (resourceVersion) => {
     const body = {
       apiVersion: 'autoscaling/v1',
       kind: 'Scale',
@@ -151,7 +155,7 @@ export const setOrdinalRange = async (
       ),
     )
   }
-  await writeAtSpecVersion(client, workload, signal, async (resourceVersion) => {
+  await writeAtSpecVersion(client, workload, { first, replicas }, signal, async (resourceVersion) => {
     const { spec } = await patch(resourceVersion, 'All')
     if ((spec?.ordinals?.start ?? 0) !== first) throw noStartOrdinalsError(name)
     await patch(resourceVersion)
@@ -296,9 +300,9 @@ export const recreateKubeStatefulSet = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const workload: KubeWorkloadRef = { kind: 'StatefulSet', ...target }
-  const before = await writeAtSpecVersion(client, workload, signal, async (_, now) => now)
+  const before = await writeAtSpecVersion(client, workload, change, signal, async (_, now) => now)
   await dryRunCreate(client, withSpecChange(toCreatableManifest(before as V1StatefulSet), change), signal)
-  const deleted = await writeAtSpecVersion(client, workload, signal, async (resourceVersion, now) => {
+  const deleted = await writeAtSpecVersion(client, workload, change, signal, async (resourceVersion, now) => {
     const own = now as V1StatefulSet
     saveManifest(`${JSON.stringify(toCreatableManifest(own), null, 2)}\n`)
     await deleteOrphaningPods(client, own, resourceVersion).catch((error: unknown) => {

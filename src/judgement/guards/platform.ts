@@ -3,10 +3,10 @@
 
 import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import type { GuardId } from '../../model/guards.ts'
 import { isKnownAs, isKnownFalse, valueOr } from '../../model/known.ts'
 import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
+import type { KafkaApplication } from '../../model/rebuild.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { isOutOfService } from '../brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, listNames } from '../findings.ts'
@@ -154,6 +154,23 @@ export const noToolManagesStatefulSetGuard = <T extends StatefulSetNodesTarget>(
     compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
 })
 
+const buildClaimsRefusal = (
+  workload: string,
+  when: 'scaled down' | 'deleted',
+  protects: string,
+  instead = 'set its persistentVolumeClaimRetentionPolicy to Retain',
+): GuardRefusal =>
+  buildRefusal(
+    'CLAIMS',
+    `${workload} deletes its volume claims, and so the data, when it is ${when}`,
+    [protects],
+    instead,
+  )
+
+/** The platform refuses such a scale-down itself. This says so before anything is stopped. */
+export const checkApplicationClaims = ({ name, replicas, retainCommand }: KafkaApplication): GuardRefusal | null =>
+  retainCommand === undefined || replicas === 0 ? null : buildClaimsRefusal(name, 'scaled down', name, retainCommand)
+
 /**
  * CLAIMS: kdr does not scale or recreate a StatefulSet if that may delete the data
  * (persistentVolumeClaimRetentionPolicy, KEP-1847). Cannot be forced.
@@ -161,23 +178,14 @@ export const noToolManagesStatefulSetGuard = <T extends StatefulSetNodesTarget>(
 export const claimRetentionGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
   name: 'CLAIMS',
   check: (now, target) => {
-    for (const { name, workload } of listTargetNodes(now, target)) {
+    for (const { name, workload, retainCommand } of listTargetNodes(now, target)) {
       if (!workload.known)
         return buildUnknownRefusal('CLAIMS', `kdr cannot see what creates ${name}: ${workload.why}`, [name])
       const statefulSet = workload.value
       if (statefulSet === null || !(statefulSet.deletesClaims.whenScaled || statefulSet.deletesClaims.whenDeleted))
         continue
       const when = statefulSet.deletesClaims.whenScaled ? 'scaled down' : 'deleted'
-      const policy = JSON.stringify({
-        spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } },
-      })
-      const instead = `kubectl patch statefulset ${shellQuote(statefulSet.name)} -p '${policy}'`
-      return buildRefusal(
-        'CLAIMS',
-        `${statefulSet.kind} ${statefulSet.name} deletes its volume claims, and so the data, when it is ${when}`,
-        [name],
-        instead,
-      )
+      return buildClaimsRefusal(`${statefulSet.kind} ${statefulSet.name}`, when, name, retainCommand)
     }
     return now.members.known
       ? null

@@ -202,7 +202,7 @@ export const buildCompleteLossSteps = ({
         sendCanaryRecords(proof),
         verifyRecovery(proof),
         checkStability({ ...proof, interval: stability }),
-        checkApplicationHealth(() => listExpectedApplications(applications.value()), health, problems),
+        checkApplicationHealth((now) => listExpectedApplications(applications.value(), now), health, problems),
         requireApplicationsBack(applications, problems),
       ),
     ]

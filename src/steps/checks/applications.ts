@@ -1,7 +1,9 @@
 // Checks that every application is back, and names what is left to do if one is not.
-import { type Decision, inspect, perform, type Step } from '../../engine/step.ts'
+import { compact } from '../../collections.ts'
+import { inspect, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -10,6 +12,7 @@ import type { WriteWorld } from '../../ports/world.ts'
 import { MIB, minutes, plural, seconds } from '../../units.ts'
 import {
   type ApplicationHealthUrls,
+  type ApplicationsDecision,
   type ExpectedApplication,
   type FoundApplications,
   findApplicationProblem,
@@ -28,13 +31,17 @@ interface ApplicationNamesTarget {
   readonly names: readonly string[]
 }
 
-export const listExpectedApplications = ({
-  applications,
-  missing,
-}: FoundApplications): readonly ExpectedApplication[] => [
-  ...applications,
-  ...missing.map((name) => ({ name, role: 'application' as const })),
-]
+/** Includes those that the rebuild has created since the search, as in a namespace that was gone. */
+export const listExpectedApplications = (
+  { applications, missing }: FoundApplications,
+  now: Survey,
+): readonly ExpectedApplication[] => {
+  const found = [...applications, ...missing.map((name) => ({ name, role: 'application' as const }))]
+  const created = valueOr(now.applications, []).filter(
+    ({ name, replicas, held }) => (replicas > 0 || held !== null) && found.every((each) => each.name !== name),
+  )
+  return [...found, ...created]
+}
 
 export const checkApplicationHealth = (
   listApplications: (now: Survey) => readonly ExpectedApplication[],
@@ -62,25 +69,36 @@ export const checkApplicationHealth = (
     summary: (healthy, { names }) => `${healthy} of ${plural(names.length, 'application')} ready and healthy`,
   })
 
+/** kdr starts only what uses Kafka, and what that depends on. Empty: every other service runs too. */
+const describeStoppedServices = ({ deployment }: Survey, problems: ApplicationProblems): string => {
+  if (!deployment.known) return `; the other services could not be read: ${deployment.why}`
+  const { names = [], advice } = deployment.value.stoppedServices ?? {}
+  return names.every((name) => problems.has(name)) ? '' : `; STILL DOWN: ${names.join(', ')}; ${advice}`
+}
+
 /** The recovered data stays. The run ends as one that can be resumed once the named problems are repaired. */
-export const requireApplicationsBack = (found: Decision<FoundApplications>, problems: ApplicationProblems): Step =>
-  inspect<ApplicationNamesTarget>({
+export const requireApplicationsBack = (found: ApplicationsDecision, problems: ApplicationProblems): Step =>
+  inspect<ApplicationNamesTarget & { readonly others?: string }>({
     id: 'demand-applications',
     title: 'Check that every application is back',
     why: 'This step lists each application that is not back, with the reason. The others do not wait for it.',
-    budget: { expected: seconds(1), deadline: minutes(1) },
-    resolve: async () => {
-      if (problems.size === 0)
-        return { target: { names: listExpectedApplications(found.value()).map(({ name }) => name) } }
-      const text = Array.from(problems, ([name, problem]) => `${name}: ${problem}`).join('; ')
+    budget: { expected: seconds(1), deadline: minutes(5) },
+    resolve: async (world) => {
+      const now = await world.survey(['applications', 'deployment'])
+      const others = describeStoppedServices(now, problems)
+      const names = listExpectedApplications(found.value(), now).map(({ name }) => name)
+      if (problems.size === 0) return { target: { names, ...(others !== '' && { others }) } }
+      const text = Array.from(problems, ([name, problem]) =>
+        compact([name, problem, found.startErrors.get(name)]).join(': '),
+      ).join('; ')
       return {
-        blocked: `INCOMPLETE: the cluster has its data again, but these applications are not back: ${text}`,
+        blocked: `INCOMPLETE: the cluster has its data again, but these applications are not back: ${text}${others}`,
         hint: 'repair the named problems, then resume this run: it checks again',
       }
     },
     preview: () => 'check that every application is back',
-    summary: ({ names }) =>
-      names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back`,
+    summary: ({ names, others = '' }) =>
+      `${names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back`}${others}`,
   })
 
 // Sends one event through an application and finds it in Kafka by its id. This proves that events are processed again.

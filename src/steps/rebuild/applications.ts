@@ -1,13 +1,13 @@
 // Stops the applications while the cluster is empty: they would create topics with wrong settings and write into the
 // restore. Afterwards kdr starts them in order, each after the previous one is healthy. An application that does not
 // come back is named in the report, and the others start without it.
-import { pick } from '../../collections.ts'
+import { compact, pick, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { buildForcibleRefusal, buildForcibleUnknown } from '../../judgement/guards/platform.ts'
+import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } from '../../judgement/guards/platform.ts'
 import { kdr } from '../../model/kdr-command.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
@@ -16,6 +16,7 @@ import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
 import { checkRegistryServing, withAllInstancesServing } from '../registry/restart.ts'
 
 interface CountedApplication extends Pick<KafkaApplication, 'name' | 'role'> {
@@ -27,6 +28,11 @@ export interface FoundApplications {
   readonly applications: readonly CountedApplication[]
   /** Applications that the configuration names but the platform does not have. */
   readonly missing: readonly string[]
+}
+
+export interface ApplicationsDecision extends Decision<FoundApplications> {
+  /** The platform's error for each application that this process could not start. A resumed run tries again. */
+  readonly startErrors: Map<string, string>
 }
 
 const findSurveyedApplication = ({ applications }: Survey, name: string): KafkaApplication | undefined =>
@@ -53,8 +59,9 @@ const describeApplications = ({ applications, missing }: FoundApplications): str
 }
 
 /** `order`: names in start order; empty: every application that kdr finds. */
-export const discoverApplications = (order: readonly string[]): Decision<FoundApplications> =>
-  decide<FoundApplications>({
+export const discoverApplications = (order: readonly string[]): ApplicationsDecision => ({
+  startErrors: new Map(),
+  ...decide<FoundApplications>({
     id: 'find-applications',
     title: 'Find the applications that use Kafka',
     why: 'kdr counts their instances before it stops them, and later starts the same number again.',
@@ -75,7 +82,8 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
       return { target: { applications: all.toSorted((a, b) => rank(a) - rank(b)), missing } }
     },
     summary: describeApplications,
-  })
+  }),
+})
 
 /** Includes applications that the deployment has created since, scaled to 0 until the data is back. */
 const includeNewApplications = (
@@ -137,6 +145,14 @@ const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
   },
 }
 
+const applicationClaimsGuard: Guard<StopApplicationsTarget> = {
+  name: 'CLAIMS',
+  check: (now, { applications }) =>
+    compact(
+      applications.flatMap(({ name }) => findSurveyedApplication(now, name) ?? []).map(checkApplicationClaims),
+    )[0] ?? null,
+}
+
 const checkApplicationsStopped = (now: Survey, { applications }: StopApplicationsTarget): StepProgress => {
   if (!now.applications.known)
     return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
@@ -163,7 +179,7 @@ export const stopApplications = (found: Pick<Decision<FoundApplications>, 'value
       'and write into topics that kdr is restoring.',
     effect: 'stop',
     aspects: ['applications'],
-    guards: [applicationUnmanagedGuard],
+    guards: [applicationUnmanagedGuard, applicationClaimsGuard],
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => {
       if (isRestored()) return { nothing: 'every record is already restored' }
@@ -295,10 +311,32 @@ export const findApplicationProblem = async (
 const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplications[number]): Survey =>
   projectApplication(now, name, { replicas, held: null, ready: known(replicas, 'projected') })
 
-/** `mustRun`: an application that has finished counts as stopped, because it may have ended long before this run. */
+/** A workload that the rebuild has created may not use Kafka. Once it is started, the platform lists it only by name. */
+const withNamedApplication = (world: WriteWorld, name: string, signal: AbortSignal): WriteWorld => ({
+  ...world,
+  survey: async (...aspects) => {
+    const now = await world.survey(...aspects)
+    if (!now.applications.known || findSurveyedApplication(now, name) !== undefined) return now
+    return {
+      ...now,
+      applications: known((await world.platform.rebuild?.applications([name], signal)) ?? [], now.applications.by),
+    }
+  },
+})
+
+interface StartApplicationsTarget {
+  readonly applications: ScaledApplications
+  /** The journal of an older kdr lacks them. */
+  readonly prerequisites: readonly string[]
+}
+
+/**
+ * `mustRun`, for a move to another cluster: an application that has finished counts as stopped, because it may have
+ * ended long before this run. Its dependencies are left alone, because one may be a mirror that must stay stopped.
+ */
 export const startApplications = (
   role: ApplicationRole,
-  found: Pick<Decision<FoundApplications>, 'value'>,
+  found: Pick<ApplicationsDecision, 'value'> & Partial<ApplicationsDecision>,
   healthUrls: ApplicationHealthUrls,
   { mustRun = false } = {},
 ): Step => {
@@ -307,8 +345,8 @@ export const startApplications = (
     const application = findSurveyedApplication(now, name)
     return application?.replicas === 0 && (mustRun || !application.finished)
   }
-  /** Applications that this process gave up. The report names them, and the others do not wait for them. */
-  const givenUp = new Set<string>()
+  /** Applications that this process gave up, each with the reason. The others do not wait for them. */
+  const givenUp = new Map<string, string>()
   const getReplicas = (now: Survey, name: string): number | null =>
     findSurveyedApplication(now, name)?.held ??
     found.value().applications.find((each) => each.name === name)?.count ??
@@ -318,14 +356,38 @@ export const startApplications = (
       const replicas = getReplicas(now, name)
       return ownRole === role && isStopped(now, name) && replicas !== null && replicas > 0 ? [{ name, replicas }] : []
     })
-  const startOne = async (world: WriteWorld, name: string, signal: AbortSignal): Promise<void> => {
-    const now = await world.survey(['applications'])
-    const [application, replicas] = [findSurveyedApplication(now, name), getReplicas(now, name)]
-    if (application === undefined || replicas === null) return
-    if (isStopped(now, name)) await world.change.platform.builder?.release(application, replicas, signal)
+  const release = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
+    const { builder } = world.change.platform
+    const now = await surveyUntil(world, ({ applications }) => applications.known, {
+      aspects: ['applications'],
+      timeout: minutes(2),
+      signal,
+    })
+    if (!now.applications.known) throw new Error(`it could not be read: ${now.applications.why}`)
+    const application = findSurveyedApplication(now, name)
+    if (application === undefined || !isStopped(now, name)) return
+    try {
+      if (!mustRun) await builder?.prepare?.(name, signal)
+      await builder?.release(application, replicas, signal)
+    } catch (error) {
+      found.startErrors?.set(name, errorMessage(error))
+      throw error
+    }
+  }
+  /** The rebuild has created it, and the configuration gives it no place in the order. */
+  const isUnordered = ({ name }: ScaledApplications[number]): boolean =>
+    !mustRun && !found.value().missing.includes(name) && found.value().applications.every((each) => each.name !== name)
+  const startOne = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
+    await release(world, { name, replicas }, signal)
     const problem = await poll(
       world.clock,
-      () => findApplicationProblem(world, { name, role, count: mustRun ? null : replicas }, healthUrls, signal),
+      () =>
+        findApplicationProblem(
+          withNamedApplication(world, name, signal),
+          { name, role, count: mustRun ? null : replicas },
+          healthUrls,
+          signal,
+        ),
       {
         until: (text) => text === null,
         every: READY_POLL_INTERVAL_MS,
@@ -336,7 +398,7 @@ export const startApplications = (
     )
     if (problem !== null) throw new Error(`${problem}, after ${formatDuration(READY_TIMEOUT_MS)}`)
   }
-  return act<{ readonly applications: ScaledApplications }>({
+  return act<StartApplicationsTarget>({
     ...pick(spec, ['id', 'title', 'why']),
     effect: 'change',
     recheckOnResume: true,
@@ -347,20 +409,26 @@ export const startApplications = (
       const now = await world.survey()
       if (!now.applications.known) return { unknown: `the applications could not be read: ${now.applications.why}` }
       const applications = listStopped(now)
-      return applications.length === 0 ? { nothing: 'no such application is stopped' } : { target: { applications } }
+      if (applications.length === 0) return { nothing: 'no such application is stopped' }
+      const prerequisites = applications.flatMap(({ name }) => findSurveyedApplication(now, name)?.prerequisites ?? [])
+      return { target: { applications, prerequisites: mustRun ? [] : unique(prerequisites) } }
     },
-    preview: ({ applications }) => ({
+    preview: ({ applications, prerequisites = [] }) => ({
       sentence: `start ${describeReplicas(applications)}`,
-      changes: ['each with its old number of instances'],
+      changes: ['each with its old number of instances', ...prerequisites.map((each) => `first ${each}`)],
     }),
     act: async (world, { applications }, signal) => {
-      for (const [done, { name }] of applications.entries()) {
-        world.reportProgress({ detail: name, measure: { done, total: applications.length, unit: 'applications' } })
-        await startOne(world, name, signal).catch((error: unknown) => {
-          signal.throwIfAborted()
-          givenUp.add(name)
-          world.reportProgress({ detail: `${name} is not back: ${errorMessage(error)}` })
-        })
+      givenUp.clear()
+      const giveUp = (name: string) => (error: unknown) => {
+        signal.throwIfAborted()
+        givenUp.set(name, errorMessage(error))
+        world.reportProgress({ detail: `${name} is not back: ${errorMessage(error)}` })
+      }
+      // These start together: one may be the database without which another never becomes ready.
+      for (const each of applications.filter(isUnordered)) await release(world, each, signal).catch(giveUp(each.name))
+      for (const [done, each] of applications.entries()) {
+        world.reportProgress({ detail: each.name, measure: { done, total: applications.length, unit: 'applications' } })
+        if (!givenUp.has(each.name)) await startOne(world, each, signal).catch(giveUp(each.name))
       }
     },
     expect: (now, { applications }) => {
@@ -372,7 +440,7 @@ export const startApplications = (
         return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
       const left = applications.filter(({ name }) => !givenUp.has(name) && isStopped(now, name)).map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
-      const text = givenUp.size === 0 ? '' : `; NOT BACK: ${joinTruncated([...givenUp])}`
+      const text = Array.from(givenUp, ([name, why]) => `; NOT BACK: ${name}: ${why}`).join('')
       return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${text}` }
     },
   })

@@ -14,6 +14,7 @@ import {
   type NodeVolume,
   readContainerSettings,
 } from '../../../model/node.ts'
+import { formatRetainCommand } from '../claim-retention.ts'
 import type { KubeClient } from '../client.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
 import type { KubeconfigChoice } from '../kubeconfig-files.ts'
@@ -231,6 +232,9 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const kubectl = createKubectlFormatter({ ...context.target, namespace })
   const own = getEventsByUid(events, pod?.metadata)
   const repair = findPodRepair({ entry, node: { node, volumes, owner }, snapshot, events: own, kubectl, now })
+  const workload = getPodWorkload(entry, snapshot)
+  const set = valueOr(workload, null)
+  const deletesClaims = set !== null && (set.deletesClaims.whenScaled || set.deletesClaims.whenDeleted)
   return {
     name,
     roles,
@@ -241,7 +245,8 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     node,
     nodeTrouble: findKubeNodeProblem(node, snapshot.nodes),
     disruption: pod === null ? known(null, API_SOURCE) : checkDisruptionBudgets(pod, snapshot.budgets),
-    workload: getPodWorkload(entry, snapshot),
+    workload,
+    ...(deletesClaims && { retainCommand: formatRetainCommand(context.client, set.name) }),
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
     configured: getContainerSettings(entry.declared ?? container, roles),

@@ -12,6 +12,7 @@ import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
 import type { ManagingTool } from '../../../model/node.ts'
 import type { KafkaApplication } from '../../../model/rebuild.ts'
+import { deletesClaimsWhenScaled, formatRetainCommand } from '../claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
 import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
@@ -267,6 +268,10 @@ const toApplication = (
     findScalingManager(workload, scalers, client.namespace),
     'labels, annotations, owner references and autoscalers',
   ),
+  ...(workload.kind === 'StatefulSet' &&
+    deletesClaimsWhenScaled(workload.object) && {
+      retainCommand: formatRetainCommand(client, workload.object.metadata?.name ?? ''),
+    }),
 })
 
 const SERVICE_ROLES = ['schema-registry', 'connect'] as const
@@ -338,10 +343,12 @@ export const listKubeApplications = async (
 
 type KubeApplicationRef = Pick<KafkaApplication, 'name' | 'version'>
 
-/** Returns null where there is nothing to write. An annotation with null is removed. */
-export type KubeScaleChange = (
-  now: KubeWorkloadObject,
-) => { readonly replicas: number; readonly annotations: Readonly<Record<string, string | null>> } | null
+interface KubeScaleChange {
+  /** null: the workload keeps its scale. */
+  readonly replicas: number | null
+  /** Returns null where there is nothing to write. An annotation with null is removed. */
+  readonly annotate: (now: KubeWorkloadObject) => Readonly<Record<string, string | null>> | null
+}
 
 /** Throws `workload-changed`. */
 export const scaleAndAnnotate = async (
@@ -352,13 +359,11 @@ export const scaleAndAnnotate = async (
 ): Promise<void> => {
   const { apps, namespace } = client
   const { kind, name } = workload
-  await writeAtSpecVersion(client, workload, signal, async (resourceVersion, now) => {
-    const desired = change(now)
-    if (desired === null) return
-    const body = {
-      metadata: { resourceVersion, annotations: desired.annotations },
-      spec: { replicas: desired.replicas },
-    }
+  const spec = change.replicas === null ? null : { replicas: change.replicas }
+  await writeAtSpecVersion(client, workload, spec, signal, async (resourceVersion, now) => {
+    const annotations = change.annotate(now)
+    if (annotations === null) return
+    const body = { metadata: { resourceVersion, annotations }, ...(spec && { spec }) }
     const params = { name, namespace, body, fieldManager: KDR_FIELD_MANAGER }
     await client.call<unknown>(
       signal,
@@ -404,16 +409,19 @@ const scaleApplication = async (
 }
 
 /** A program that was already at 0 gets no annotation. */
-const holdAtZero: KubeScaleChange = (now) => {
-  const count = getHeldReplicas(now) ?? now.spec?.replicas ?? 1
-  return count === 0 ? null : { replicas: 0, annotations: { [HELD_REPLICAS_ANNOTATION]: String(count) } }
+const HOLD_AT_ZERO: KubeScaleChange = {
+  replicas: 0,
+  annotate: (now) => {
+    const count = getHeldReplicas(now) ?? now.spec?.replicas ?? 1
+    return count === 0 ? null : { [HELD_REPLICAS_ANNOTATION]: String(count) }
+  },
 }
 
 export const holdKubeApplication = (
   client: KubeClient,
   application: KubeApplicationRef,
   signal: AbortSignal,
-): Promise<void> => scaleApplication(client, application, holdAtZero, signal)
+): Promise<void> => scaleApplication(client, application, HOLD_AT_ZERO, signal)
 
 export const releaseKubeApplication = (
   client: KubeClient,
@@ -421,4 +429,4 @@ export const releaseKubeApplication = (
   replicas: number,
   signal: AbortSignal,
 ): Promise<void> =>
-  scaleApplication(client, application, () => ({ replicas, annotations: { [HELD_REPLICAS_ANNOTATION]: null } }), signal)
+  scaleApplication(client, application, { replicas, annotate: () => ({ [HELD_REPLICAS_ANNOTATION]: null }) }, signal)

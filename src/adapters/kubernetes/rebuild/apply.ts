@@ -1,9 +1,10 @@
 // Applies the operator's own manifests as `kubectl apply` does: it creates a missing object, patches an existing one,
 // and records the manifest on the object for the next `kubectl apply`. Server-side apply would refuse manifests that
 // kubectl takes, such as a variable set twice.
-import type { V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
+import type { V1Deployment, V1StatefulSet, V1StatefulSetSpec } from '@kubernetes/client-node'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { getKubeStatusBody, type KubeClient } from '../client.ts'
+import { IDENTITY_ANNOTATION } from '../lease.ts'
 import {
   addLastApplied,
   buildApiPath,
@@ -248,7 +249,7 @@ export const readLiveObject = async (
     : nullIfNotFound(readKubeObject(client, manifest, signal))
 
 interface ScalableManifest extends KubeManifest {
-  readonly spec?: { readonly replicas?: number }
+  readonly spec?: Pick<V1StatefulSetSpec, 'replicas' | 'persistentVolumeClaimRetentionPolicy'>
 }
 
 /**
@@ -269,10 +270,13 @@ export const keepScaledDown = (
     ...desired.metadata.annotations,
     ...(held === null || held === 0 ? {} : { [HELD_REPLICAS_ANNOTATION]: String(held) }),
   }
+  // `whenScaled: Delete` from the manifest would delete the volume claims of pods that are still stopping.
+  const policy =
+    held === null ? undefined : (live as ScalableManifest | null)?.spec?.persistentVolumeClaimRetentionPolicy
   const scaledDown: ScalableManifest = {
     ...desired,
     metadata: { ...desired.metadata, annotations },
-    spec: { ...desired.spec, replicas },
+    spec: { ...desired.spec, replicas, ...(policy && { persistentVolumeClaimRetentionPolicy: policy }) },
   }
   return scaledDown
 }
@@ -291,7 +295,7 @@ export const SERVER_METADATA_FIELDS = [
  * again.
  */
 const SERVER_FIELDS = [...SERVER_METADATA_FIELDS, 'deletionTimestamp', 'deletionGracePeriodSeconds']
-const SERVER_ANNOTATIONS = [LAST_APPLIED_ANNOTATION, 'deployment.kubernetes.io/revision']
+const SERVER_ANNOTATIONS = [LAST_APPLIED_ANNOTATION, IDENTITY_ANNOTATION, 'deployment.kubernetes.io/revision']
 
 const omitKeys = (object: unknown, keys: readonly string[]): KubeJsonObject =>
   Object.fromEntries(Object.entries(isKubeJsonObject(object) ? object : {}).filter(([key]) => !keys.includes(key)))

@@ -17,8 +17,9 @@ import { readPodNodes } from '../read/nodes.ts'
 import { findPodStartFailure } from '../read/pods.ts'
 import { isStatefulSetClaim, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { listResourcePage, listResources } from '../resources.ts'
-import { type KubeScaleChange, scaleAndAnnotate } from './applications.ts'
+import { scaleAndAnnotate } from './applications.ts'
 import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject } from './apply.ts'
+import { createLostNamespace, waitForNamespaceDeletion } from './namespaces.ts'
 import { type KubeRebuildContext, type KubeRebuildSource, planKubeRebuild } from './plan.ts'
 import {
   deleteLostClaim,
@@ -155,12 +156,9 @@ const writeRebuildMark = (
   statefulSet: V1StatefulSet,
   mark: string | null,
   signal: AbortSignal,
-  replicas?: number,
+  replicas: number | null = null,
 ): Promise<void> => {
-  const change: KubeScaleChange = (now) => ({
-    replicas: replicas ?? now.spec?.replicas ?? 1,
-    annotations: { [REBUILD_ANNOTATION]: mark },
-  })
+  const change = { replicas, annotate: () => ({ [REBUILD_ANNOTATION]: mark }) }
   return scaleAndAnnotate(client, toWorkloadRef('StatefulSet', statefulSet), change, signal)
 }
 
@@ -281,7 +279,7 @@ export const deployKubeCluster = async (
   context: KubeRebuildContext,
   inspector: PodInspector,
   files: readonly string[],
-  { digest, lost = [], registered }: DeployRequest,
+  { digest, lost = [], registered, report }: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
   const { client, selectors } = context
@@ -292,8 +290,11 @@ export const deployKubeCluster = async (
       exit: 'refused',
       hint: 'Run the same command again',
     })
+  // The deletion of a namespace releases its volumes, so it must end before the check for them.
+  for (const { metadata } of plan.lostNamespaces) await waitForNamespaceDeletion(client, metadata.name, report, signal)
   await refuseUnboundVolumes(context, lost, signal)
   if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
+  for (const namespace of plan.lostNamespaces) await createLostNamespace(client, namespace, signal)
   const existing = await listClusterStatefulSets(client, selectors, signal)
   for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost))
     await deleteLostClaim(client, claim, signal)

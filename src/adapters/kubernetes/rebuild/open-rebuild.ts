@@ -1,10 +1,10 @@
 // The rebuild part of the platform port. It builds from manifests or StatefulSets, or, once a run has handed them over,
 // from Strimzi's resources in a backup.
 
+import { KdrError } from '../../../errors.ts'
 import { kdr } from '../../../model/kdr-command.ts'
 import type { RebuildReader, RebuildWriter, SavedDeploymentSource } from '../../../ports/platform.ts'
 import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
-import { nullIfNotFound } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { getRolesOfPod } from '../read/roster.ts'
 import { listResources } from '../resources.ts'
@@ -17,6 +17,8 @@ import { listStrimziVolumes } from '../strimzi/volumes.ts'
 import { holdKubeApplication, listKubeApplications, releaseKubeApplication } from './applications.ts'
 import { deployKubeCluster, listUnboundVolumes } from './deploy.ts'
 import { badDeploymentError } from './manifests.ts'
+import { isNamespaceLost, readNamespace } from './namespaces.ts'
+import { findKubeObstacles } from './obstacles.ts'
 import { type KubeRebuildContext, planKubeRebuild } from './plan.ts'
 
 export interface KubeRebuild {
@@ -47,19 +49,23 @@ const refuseOtherBrokers = async (
   )
 }
 
+const noNamespaceError = (name: string): KdrError =>
+  new KdrError(`namespace ${name} does not exist`, {
+    code: 'not-found',
+    hint: `check its name and the context. If it was deleted: ${kdr('recover', 'complete-loss', '--deployment', 'PATH')}`,
+  })
+
 export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspector): KubeRebuild => {
   const { client, selectors } = context
-  const { core, namespace: name } = client
+  const { namespace: name } = client
   let source: SavedDeploymentSource | null = null
+  let mayBeLost = false
   return {
     readNamespaceId: async (signal) => {
-      const reading = client.call(signal, { verb: 'get', resource: 'namespaces', name }, (options) =>
-        core.readNamespace({ name }, options),
-      )
-      const metadata = (await (source === null ? reading : nullIfNotFound(reading)))?.metadata
-      if (source !== null && (metadata === undefined || metadata.deletionTimestamp !== undefined))
-        return toLostNamespaceId(client)
-      return metadata?.annotations?.[IDENTITY_ANNOTATION] ?? metadata?.uid
+      const namespace = await readNamespace(client, name, signal)
+      if ((mayBeLost || source !== null) && isNamespaceLost(namespace)) return toLostNamespaceId(client)
+      if (namespace === null) throw noNamespaceError(name)
+      return namespace.metadata?.annotations?.[IDENTITY_ANNOTATION] ?? namespace.metadata?.uid
     },
     reader: {
       applications: (named, signal) => listKubeApplications(client, selectors, named, signal),
@@ -70,8 +76,12 @@ export const openKubeRebuild = (context: KubeRebuildContext, inspector: PodInspe
           await refuseOtherBrokers(context, source, signal)
           return toStrimziPlan(await inspectRebuild(client, source, signal), source, name)
         }
-        const { parts: _, ...plan } = await planKubeRebuild(context, files, signal)
+        const { parts: _, lostNamespaces: __, ...plan } = await planKubeRebuild(context, files, signal)
         return plan
+      },
+      findObstacles: (files, signal) => findKubeObstacles(client, files, signal),
+      allowLostNamespace: () => {
+        mayBeLost = true
       },
       saved: {
         read: (cluster, signal) => saveStrimziDeployment(client, cluster, signal),

@@ -4,6 +4,7 @@ import type { V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import {
   isKubeJsonObject,
   type KubeJsonObject,
@@ -22,6 +23,7 @@ import {
   SERVER_METADATA_FIELDS,
 } from './apply.ts'
 import { badDeploymentError, groupByApplyStage, readKubeManifests } from './manifests.ts'
+import { createLostNamespace, listLostNamespaces } from './namespaces.ts'
 import {
   hasRebuildMark,
   isClaimLost,
@@ -199,6 +201,28 @@ interface PlannedManifest {
   readonly change: DeploymentChange | null
   /** kdr may not apply this manifest, and continues without it. */
   readonly isSkipped?: true
+  /** Omitted: the object does not exist. */
+  readonly live?: KubeManifest
+}
+
+const findStoppedServices = (
+  context: KubeRebuildContext,
+  planned: readonly PlannedManifest[],
+): Pick<DeploymentPlan, 'stoppedServices'> => {
+  const { client } = context
+  const names = planned.flatMap(({ manifest, live }) => {
+    const { kind, metadata } = manifest
+    if (!['Deployment', 'StatefulSet'].includes(kind) || isClusterManifest(manifest, context)) return []
+    if ((manifest as V1StatefulSet).spec?.replicas === 0 || (live as V1StatefulSet | undefined)?.status?.readyReplicas)
+      return []
+    return compact([
+      metadata.namespace !== client.namespace && metadata.namespace,
+      kind.toLowerCase(),
+      metadata.name,
+    ]).join('/')
+  })
+  const advice = `look at them: ${formatClientKubectl(client, 'get deployments,statefulsets --all-namespaces', 'cluster')}`
+  return names.length === 0 ? {} : { stoppedServices: { names, advice } }
 }
 
 /**
@@ -225,12 +249,13 @@ const planManifest = async (
   )
   if (live === null) return { manifest, change: { what, change: 'create', diff: [] } }
   const diff = diffKubeObjects(live, result).map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`)
-  return { manifest, change: diff.length === 0 ? null : { what, change: 'change', diff } }
+  return { manifest, live, change: diff.length === 0 ? null : { what, change: 'change', diff } }
 }
 
 const planManifests = async (
   context: KubeRebuildContext,
   manifests: readonly KubeManifest[],
+  lostNamespaces: readonly KubeManifest[],
   signal: AbortSignal,
 ): Promise<readonly PlannedManifest[]> => {
   const planAll = (some: readonly KubeManifest[], earlier: readonly PlannedManifest[]) =>
@@ -243,7 +268,15 @@ const planManifests = async (
       ),
     )
   const planned: PlannedManifest[] = []
-  for (const stage of groupByApplyStage(manifests)) planned.push(...(await planAll(stage, planned)))
+  for (const manifest of lostNamespaces) {
+    await createLostNamespace(context.client, manifest, signal, true)
+    planned.push({ manifest, change: { what: `Namespace ${manifest.metadata.name}`, change: 'create', diff: [] } })
+  }
+  const others = manifests.filter(
+    ({ kind, metadata }) =>
+      kind !== 'Namespace' || lostNamespaces.every((each) => each.metadata.name !== metadata.name),
+  )
+  for (const stage of groupByApplyStage(others)) planned.push(...(await planAll(stage, planned)))
   return planned
 }
 
@@ -259,7 +292,9 @@ export const planKubeRebuild = async (
   context: KubeRebuildContext,
   files: readonly string[],
   signal: AbortSignal,
-): Promise<DeploymentPlan & { readonly parts: KubeRebuildSource }> => {
+): Promise<
+  DeploymentPlan & { readonly parts: KubeRebuildSource; readonly lostNamespaces: readonly KubeManifest[] }
+> => {
   const existing = await listClusterStatefulSets(context.client, context.selectors, signal)
   const parts = await resolveRebuildSource(context, files, existing, signal)
   const created = parts.manifests.filter(
@@ -275,7 +310,8 @@ export const planKubeRebuild = async (
       diff: [],
     }),
   )
-  const applied = await planManifests(context, parts.manifests, signal)
+  const lostNamespaces = await listLostNamespaces(context.client, parts.manifests, signal)
+  const applied = await planManifests(context, parts.manifests, lostNamespaces, signal)
   const skipped = applied
     .filter(({ isSkipped }) => isSkipped)
     .map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
@@ -302,6 +338,8 @@ export const planKubeRebuild = async (
     source: parts.source,
     digest: computeDigest(parts),
     parts,
+    lostNamespaces,
+    ...findStoppedServices(context, applied),
     changes: changes.length === 0 && begun ? [end] : changes,
     ...(skipped.length === 0 ? {} : { skipped }),
     ...(begun ? { begun: true as const } : {}),

@@ -13,7 +13,6 @@ import { poll } from '../../../ports/retry.ts'
 import { type Millis, minutes, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
-import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
 import {
   createKubeObject,
   deleteKubeObject,
@@ -22,6 +21,7 @@ import {
   nullIfNotFound,
   patchKubeObject,
 } from '../objects.ts'
+import { createLostNamespace } from '../rebuild/namespaces.ts'
 import { deleteLostClaim } from '../rebuild/statefulsets.ts'
 import { listResources } from '../resources.ts'
 import { dryRunCreations, toCreatableObject } from './convert.ts'
@@ -121,13 +121,7 @@ const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
   })
   const [saved = namespace] = listSavedObjects(source, 'Namespace')
   const { uid: _, ...metadata } = saved.metadata
-  const annotations = { ...metadata.annotations, [IDENTITY_ANNOTATION]: toLostNamespaceId(client) }
-  // No Lease can exist before the namespace. Of two runs, only one can create it, and the other ends here.
-  await createKubeObject(
-    client,
-    { ...namespace, metadata: { ...metadata, ...namespace.metadata, annotations } },
-    signal,
-  )
+  await createLostNamespace(client, { ...namespace, metadata: { ...metadata, ...namespace.metadata } }, signal)
 }
 
 /** kdr creates the claims of kept volumes itself: a claim of the operator gets a new volume if the old one does not fit. */

@@ -1,6 +1,4 @@
-// Checks the backups: a recovery from complete loss needs a complete,
-// recent backup and the deployment. Writes nothing.
-import { existsSync } from 'node:fs'
+// Checks the backups: a recovery from complete loss needs a complete, recent backup. Writes nothing.
 import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
 import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/choose/rebuild.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
@@ -21,7 +19,6 @@ import { listOwnBrokerAddresses } from '../recover/choose-backup.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'optional')
-const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')
 
 /** The records of at most this time may be lost. */
 const RPO_TARGET_MS: Millis =
@@ -73,23 +70,13 @@ export const checkRebuildInputs = async (
   clusterId: Known<string>,
 ): Promise<readonly DoctorFinding[]> => {
   const { signal } = invocation.interruption
-  const missing = (world.settings.rebuild?.deployment ?? []).filter((path) => !existsSync(path))
-  const deployment =
-    missing.length === 0
-      ? []
-      : [
-          DEPLOYMENT.fail(
-            `${missing.join(', ')} does not exist`,
-            'restore it, or change deployment in the configuration',
-          ),
-        ]
   try {
-    return [await checkNewestBackup(chooseBackupStore(invocation), world, clusterId, signal), ...deployment]
+    return [await checkNewestBackup(chooseBackupStore(invocation), world, clusterId, signal)]
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
     return hasCode(error, 'no-store', 'bad-store', 'no-such-store', 'store-unreachable')
-      ? deployment
-      : [BACKUP.fail(errorMessage(error), error.hint), ...deployment]
+      ? []
+      : [BACKUP.fail(errorMessage(error), error.hint)]
   }
 }

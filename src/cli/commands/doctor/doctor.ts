@@ -1,5 +1,6 @@
 // kdr doctor: checks everything that a recovery needs, before there is an incident.
 
+import { compact } from '../../../collections.ts'
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { isFailedOrUnknown } from '../../../judgement/findings.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
@@ -9,6 +10,7 @@ import type { Terminal } from '../../terminal.ts'
 import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import { checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
+import { checkRebuildPlan } from './deployment.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 import { checkBackupStore } from './store.ts'
@@ -37,6 +39,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         await checkBackupAcls(world, signal),
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
+        ...(await checkRebuildPlan(world, survey, signal)),
       ]
       return { cluster: world.name, findings: [...findings, ...ofCluster] }
     })
@@ -79,9 +82,15 @@ const printDoctorReport = (
   if (limited.length > 0)
     terminal.out(...wrapText(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
   const hasBackup = findings.some(({ id, result }) => id === 'loss-backup' && result === 'PASS')
-  const usable = hasBackup
-    ? `${what} has everything it needs.`
-    : `kdr has the access that it needs to ${cluster}. A complete loss could not be recovered as planned: kdr found no recent backup.`
+  const lacks = compact([
+    !hasBackup && 'kdr found no recent backup',
+    findings.some(({ id, result }) => ['loss-deployment', 'deployment-data'].includes(id) && result !== 'PASS') &&
+      'its deployment did not pass the check',
+  ])
+  const usable =
+    lacks.length === 0
+      ? `${what} has everything it needs.`
+      : `kdr has the access that it needs to ${cluster}. A complete loss could not be recovered as planned: ${lacks.join(', and ')}.`
   const ready = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : usable
   const verdict = missing.length === 0 ? ready : `${what} lacks: ${missing.map(({ title }) => title).join(', ')}.`
   terminal.out(...wrapText(verdict, terminal.columns))

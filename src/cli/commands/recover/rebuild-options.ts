@@ -296,6 +296,7 @@ const chooseRebuildSource = async (
 /** Checks the deployment first, so that a wrong path fails before the survey. */
 export const buildRebuildOptions = async (invocation: RebuildInvocation, world: World): Promise<RebuildOptions> => {
   const deployment = resolveDeploymentPaths(invocation, world)
+  if (deployment.length > 0) world.ports.platform.rebuild?.allowLostNamespace?.()
   const applications = world.settings.rebuild?.applications ?? []
   const given = await expandGoneFlag(invocation, world)
   const about = { applications: applications.map(({ name }) => name), deployment }

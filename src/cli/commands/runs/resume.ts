@@ -155,6 +155,7 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   try {
     session.recall(past.lines)
     const given = await buildResumedOptions(options, world.settings, entry)
+    if (given.rebuild?.deployment.length) world.ports.platform.rebuild?.allowLostNamespace?.()
     if (given.rebuild?.fromBackup !== undefined)
       await (await import('../recover/rebuild-options.ts')).useSavedDeployment(runInvocation, world, given.rebuild)
     const need = entry.need(given)

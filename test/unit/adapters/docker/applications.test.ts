@@ -80,6 +80,18 @@ describe('services that use a cluster', () => {
     })
   })
 
+  it('depend on a broker', async () => {
+    const dependent = (service: string, label: string) => ({
+      ...container(service, {}),
+      labels: { 'com.docker.compose.depends_on': label },
+    })
+    const all = [
+      dependent('relay', 'redis:service_started:false,kafka-1:service_healthy:false'),
+      dependent('proxy', 'relay:service_started:false'),
+    ]
+    expect(await found(all)).toEqual({ relay: 'it depends on kafka-1' })
+  })
+
   it('do not mean the cluster by localhost, unless they are on the host network', async () => {
     const variables = { BROKERS: 'localhost:9092' }
     expect(await found([container('inside', variables), container('outside', variables, [], 'host')])).toEqual({

@@ -1,5 +1,9 @@
-import { describe, expect, it } from 'vitest'
-import { demuxFrames, readStreamUpTo } from '../../../../src/adapters/docker/engine.ts'
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
+import { demuxFrames, openDockerEngine, readStreamUpTo } from '../../../../src/adapters/docker/engine.ts'
 import { splitOutputLines } from '../../../../src/adapters/system/programs.ts'
 
 const frame = (stream: 1 | 2, text: string): Buffer => {
@@ -38,4 +42,23 @@ describe('multiplexed output', () => {
     expect(splitOutputLines('a\r\nb\n')).toEqual(['a', 'b'])
     expect(splitOutputLines('')).toEqual([])
   })
+})
+
+it('follows no redirect of the engine', async () => {
+  const paths: (string | undefined)[] = []
+  const server = createServer(({ url }, response) => {
+    paths.push(url)
+    response.writeHead(301, { location: `http://${address}/elsewhere`, connection: 'close' }).end()
+  }).listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
+  const { docker, call } = openDockerEngine(resolveDockerEndpoint({ host: `tcp://${address}`, context: null }, {}))
+  await expect(
+    call('look', new AbortController().signal, () => docker.getImage('kafka').inspect()),
+  ).rejects.toMatchObject({
+    code: 'docker-refused',
+    message: expect.stringContaining('redirects'),
+  })
+  expect(paths).toEqual(['/images/kafka/json'])
 })

@@ -1,0 +1,37 @@
+// A StatefulSet with `whenScaled: Delete` deletes the volume claims of the pods that a scale-down removes (KEP-1847).
+import type { V1StatefulSet } from '@kubernetes/client-node'
+import { KdrError } from '../../errors.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import type { KubeClient } from './client.ts'
+import { formatClientKubectl } from './kubectl-commands.ts'
+
+/** The pods of a workload after a write. Without `first`, its lowest ordinal stays. */
+export interface DesiredPodRange {
+  readonly first?: number
+  readonly replicas: number
+}
+
+export const deletesClaimsWhenScaled = ({ spec }: V1StatefulSet): boolean =>
+  spec?.persistentVolumeClaimRetentionPolicy?.whenScaled === 'Delete' && (spec.volumeClaimTemplates ?? []).length > 0
+
+const RETAIN_PATCH = { spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } } }
+
+export const formatRetainCommand = (client: KubeClient, name: string): string =>
+  formatClientKubectl(client, `patch statefulset ${shellQuote(name)} -p ${shellQuote(JSON.stringify(RETAIN_PATCH))}`)
+
+/** Throws `deletes-claims`, exit refused. */
+export const refuseClaimDeletion = (client: KubeClient, now: V1StatefulSet, desired: DesiredPodRange): void => {
+  const [start, count] = [now.spec?.ordinals?.start ?? 0, now.spec?.replicas ?? 1]
+  const { first = start, replicas } = desired
+  const removesPods = count > 0 && (first > start || first + replicas < start + count)
+  if (!removesPods || !deletesClaimsWhenScaled(now)) return
+  const name = now.metadata?.name ?? ''
+  throw new KdrError(
+    `kdr does not scale StatefulSet ${name} down: that would delete its volume claims and their data`,
+    {
+      code: 'deletes-claims',
+      exit: 'refused',
+      hint: formatRetainCommand(client, name),
+    },
+  )
+}

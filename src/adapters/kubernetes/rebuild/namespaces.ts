@@ -1,0 +1,76 @@
+// Creates the namespaces that a rebuild needs. The output of `helm get manifest` has no Namespace object.
+import type { V1Namespace } from '@kubernetes/client-node'
+import { compact, pick, unique } from '../../../collections.ts'
+import { hasCode, KdrError, onCode } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import type { DeployRequest } from '../../../ports/platform.ts'
+import { poll } from '../../../ports/retry.ts'
+import { seconds } from '../../../units.ts'
+import { systemClock } from '../../system/clock.ts'
+import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
+import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
+import { createKubeObject, type KubeManifest, nullIfNotFound } from '../objects.ts'
+
+/** null: it does not exist. */
+export const readNamespace = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1Namespace | null> =>
+  nullIfNotFound(
+    client.call(signal, { verb: 'get', resource: 'namespaces', name }, (options) =>
+      client.core.readNamespace({ name }, options),
+    ),
+  )
+
+export const isNamespaceLost = (namespace: V1Namespace | null): boolean =>
+  namespace === null || namespace.metadata?.deletionTimestamp !== undefined
+
+/** With the labels and annotations that the files give it: an admission policy may demand them. */
+export const toNamespaceManifest = (name: string, manifests: readonly KubeManifest[]): KubeManifest => {
+  const declared = manifests.find(({ kind, metadata }) => kind === 'Namespace' && metadata.name === name)
+  const metadata = { ...(declared && pick(declared.metadata, ['labels', 'annotations'])), name }
+  return { apiVersion: 'v1', kind: 'Namespace', metadata }
+}
+
+/** The namespaces of these objects that are gone or being deleted. One that kdr may not read counts as present. */
+export const listLostNamespaces = async (
+  client: KubeClient,
+  manifests: readonly KubeManifest[],
+  signal: AbortSignal,
+): Promise<readonly KubeManifest[]> => {
+  const found = unique(manifests.map(({ metadata }) => metadata.namespace ?? client.namespace)).map(async (name) => {
+    const isLost = await readNamespace(client, name, signal).then(isNamespaceLost, onCode(false, 'forbidden'))
+    return isLost && toNamespaceManifest(name, manifests)
+  })
+  return compact(await Promise.all(found))
+}
+
+/** No Lease can exist before its namespace. Of two runs, only one can create it, and the other ends with `conflict`. */
+export const createLostNamespace = async (
+  client: KubeClient,
+  namespace: KubeManifest,
+  signal: AbortSignal,
+  dryRun = false,
+): Promise<void> => {
+  const { name, annotations } = namespace.metadata
+  const identity = name === client.namespace && { [IDENTITY_ANNOTATION]: toLostNamespaceId(client) }
+  const metadata = { ...namespace.metadata, annotations: { ...annotations, ...identity } }
+  await createKubeObject(client, { ...namespace, metadata }, signal, { dryRun }).catch((cause: unknown) => {
+    // The API server finds the name taken only after it has admitted the request.
+    if (dryRun && hasCode(cause, 'conflict')) return
+    if (!(cause instanceof KdrError && cause.code === 'forbidden')) throw cause
+    const create = formatClientKubectl(client, `create namespace ${shellQuote(name)}`, 'cluster')
+    throw new KdrError(cause.message, { code: 'forbidden', hint: `let an administrator create it: ${create}`, cause })
+  })
+}
+
+export const waitForNamespaceDeletion = (
+  client: KubeClient,
+  name: string,
+  report: DeployRequest['report'],
+  signal: AbortSignal,
+): Promise<unknown> =>
+  poll(systemClock, () => readNamespace(client, name, signal), {
+    until: (namespace) => namespace?.metadata?.deletionTimestamp === undefined,
+    onWait: () => report?.(`namespace ${name} is Terminating: kubectl describe namespace shows what is left`),
+    every: seconds(1),
+    signal,
+  })

@@ -1,0 +1,75 @@
+// Plans the rebuild after a complete loss from the configured deployment files, as the recovery would. Writes nothing.
+import { existsSync } from 'node:fs'
+import { compact, unique } from '../../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
+import { joinTruncated } from '../../../judgement/findings.ts'
+import { checkApplicationClaims } from '../../../judgement/guards/platform.ts'
+import { toEvidence } from '../../../model/evidence.ts'
+import { valueOr } from '../../../model/known.ts'
+import type { Survey } from '../../../model/survey.ts'
+import type { RebuildReader } from '../../../ports/platform.ts'
+import { minutes, plural } from '../../../units.ts'
+import type { World } from '../../wiring/world-type.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
+
+const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')
+const PLAN_TIMEOUT_MS = minutes(1)
+
+const planRebuild = async (
+  reader: RebuildReader,
+  { rebuild }: World['settings'],
+  signal: AbortSignal,
+): Promise<DoctorFinding> => {
+  const files = rebuild?.deployment ?? []
+  const named = (rebuild?.applications ?? []).map(({ name }) => name)
+  const { source, changes } = await reader.plan(files, signal)
+  const applications = await reader.applications(named, signal)
+  const obstacles = [
+    ...((await reader.findObstacles?.(files, signal)) ?? []),
+    ...compact(applications.map(checkApplicationClaims)).map(({ because, instead }) => ({
+      why: because,
+      fix: instead,
+    })),
+    ...named
+      .filter((name) => applications.every((each) => each.name !== name))
+      .map((name) => ({ why: `there is no application ${name}`, fix: 'correct applications in the configuration' })),
+  ]
+  if (obstacles.length > 0)
+    return DEPLOYMENT.fail(
+      obstacles.map(({ why }) => why).join('; '),
+      unique(obstacles.map(({ fix }) => fix)).join('; '),
+    )
+  const detail = compact([
+    `kdr has planned the rebuild from ${source}, with ${plural(applications.length, 'application')}`,
+    changes.length > 0 && `the cluster differs now in ${joinTruncated(changes.map(({ what }) => what))}`,
+  ])
+  return DEPLOYMENT.pass(toEvidence(1, 'plan'), detail.join('; '))
+}
+
+/** Empty if kdr builds no cluster on this platform, or builds it from the resources in a backup. */
+export const checkRebuildPlan = async (
+  { settings, ports, kind }: World,
+  { members }: Survey,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> => {
+  const { platform } = settings
+  const files = settings.rebuild?.deployment ?? []
+  const missing = files.filter((path) => !existsSync(path)).join(', ')
+  if (missing !== '')
+    return [DEPLOYMENT.fail(`${missing} does not exist`, 'restore it, or change deployment in the configuration')]
+  const hasOperator = valueOr(members, []).some(
+    ({ operator, owner }) => operator !== undefined || valueOr(owner, null)?.minds === 'restart',
+  )
+  // The check of the platform reports one that does not answer.
+  if (ports.platform.rebuild === null || hasOperator || !members.known) return []
+  const needsFiles = platform.kind === 'kubernetes' || (platform.kind === 'docker' && platform.files.length === 0)
+  if (needsFiles && files.length === 0 && kind !== 'lab')
+    return [DEPLOYMENT.fail('no deployment files are configured', 'name them as deployment in the configuration')]
+  try {
+    return [await planRebuild(ports.platform.rebuild, settings, ports.clock.deadline(PLAN_TIMEOUT_MS, signal))]
+  } catch (error) {
+    signal.throwIfAborted()
+    const toFinding = hasCode(error, 'bad-deployment', 'no-deployment') ? DEPLOYMENT.fail : DEPLOYMENT.unknown
+    return [toFinding(errorMessage(error), error instanceof KdrError ? error.hint : null)]
+  }
+}

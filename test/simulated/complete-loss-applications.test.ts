@@ -1,0 +1,46 @@
+// Applications in a complete loss that kdr must not stop, or cannot start.
+import { assert, expect, it } from 'vitest'
+import { executeRun } from '../../src/engine/runner.ts'
+import { mapKnown } from '../../src/model/known.ts'
+import type { Survey } from '../../src/model/survey.ts'
+import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
+
+const composeAmended = async (amend: (now: Survey) => Partial<Survey>) => {
+  const loss = await openLostCluster()
+  const { deps, events } = composeRebuild(loss)
+  const observe: typeof deps.observe = (...args) => deps.observe(...args).then((now) => ({ ...now, ...amend(now) }))
+  return { deps: { ...deps, observe }, events, world: loss.simulation.world }
+}
+
+it('stops no application if one would lose its volume claims', async () => {
+  const { deps, world } = await composeAmended(({ applications }) => ({
+    applications: mapKnown(applications, (all) =>
+      all.map((each) => (each.name === 'billing' ? { ...each, retainCommand: 'kubectl patch' } : each)),
+    ),
+  }))
+  expect(await executeRun(deps)).toMatchObject({
+    why: expect.stringContaining('billing deletes its volume claims'),
+    hint: expect.stringContaining('kubectl patch'),
+  })
+  expect(world.effects.filter(({ what }) => what === 'hold' || what === 'deploy')).toEqual([])
+})
+
+it("keeps the platform's error, and lists the services that are still down", async () => {
+  const { deps, events } = await composeAmended(({ deployment }) => ({
+    deployment: mapKnown(deployment, (plan) => ({
+      ...plan,
+      stoppedServices: { names: ['proxy'], advice: 'start it' },
+    })),
+  }))
+  const { platform } = deps.write
+  assert(platform.builder !== null)
+  const prepare = async (name: string) => {
+    if (name === 'billing') throw new Error('no such image')
+  }
+  const write = { ...deps.write, platform: { ...platform, builder: { ...platform.builder, prepare } } }
+  const { why } = await executeRun({ ...deps, write })
+  expect(why).toContain('not back: billing: it is still stopped: no such image; STILL DOWN: proxy; start it')
+  expect(JSON.stringify(events.filter(({ type }) => type === 'step.settled'))).toContain(
+    'NOT BACK: billing: no such image',
+  )
+})

@@ -1,0 +1,43 @@
+// What a service needs before it starts, from the output of `docker compose config`.
+import { expect, it } from 'vitest'
+import { parseComposeConfig } from '../../../../src/adapters/docker/compose.ts'
+import { listDependencies, listExternals, requireCreatable } from '../../../../src/adapters/docker/prerequisites.ts'
+
+const parse = (services: object, resources = {}) =>
+  parseComposeConfig('shop', JSON.stringify({ services, ...resources }))
+
+it('names a built image as compose does', () => {
+  expect(
+    parse({ kafka: { build: { context: '/srv/kafka' } }, remote: { build: { context: 'https://example.com/a.git' } } }),
+  ).toMatchObject([
+    { image: 'shop-kafka', dockerfile: '/srv/kafka/Dockerfile' },
+    { image: 'shop-remote', dockerfile: null },
+  ])
+})
+
+it('lists dependencies in their start order, without the cluster and what only it needs', () => {
+  const all = parse({
+    billing: {
+      depends_on: { kafka: {}, migrate: { condition: 'service_completed_successfully' }, cache: { required: false } },
+    },
+    kafka: { environment: { KAFKA_BROKER_ID: 1, KAFKA_ZOOKEEPER_CONNECT: 'zk:2181' }, depends_on: { chown: {} } },
+    migrate: { depends_on: { database: { condition: 'service_healthy' } } },
+    cache: {},
+    chown: {},
+    database: {},
+  })
+  expect(listDependencies(all, all.slice(0, 1))).toMatchObject([
+    { service: 'database', condition: 'service_healthy', required: true },
+    { service: 'migrate', required: true },
+    { service: 'cache', condition: 'service_started', required: false },
+  ])
+})
+
+it('does not guess the subnet of an external network', () => {
+  const all = parse(
+    { billing: { networks: { lan: null } }, kafka: { networks: { lan: { ipv4_address: '10.1.0.5' } } } },
+    { networks: { lan: { name: 'office', external: true } } },
+  )
+  expect(() => requireCreatable(listExternals(all.slice(0, 1)))).not.toThrow()
+  expect(() => requireCreatable(listExternals(all))).toThrow('cannot create the external network office')
+})

@@ -1,0 +1,63 @@
+// No write of kdr may remove pods of a StatefulSet that deletes their volume claims.
+import { expect, it, onTestFinished } from 'vitest'
+import { type KubeClient, openKubeClient } from '../../../../src/adapters/kubernetes/client.ts'
+import { holdKubeApplication } from '../../../../src/adapters/kubernetes/rebuild/applications.ts'
+import {
+  recreateKubeStatefulSet,
+  scaleKubeWorkload,
+  setOrdinalRange,
+} from '../../../../src/adapters/kubernetes/workload-writes.ts'
+import { startFakeApiServer } from '../../../helpers/api-server.ts'
+
+const never = new AbortController().signal
+const SET = { kind: 'StatefulSet', name: 'kafka', version: 'u1/3' }
+
+const openSet = async (change: object = {}) => {
+  const server = await startFakeApiServer({})
+  server.changeSpec({
+    persistentVolumeClaimRetentionPolicy: { whenScaled: 'Delete' },
+    volumeClaimTemplates: [{ metadata: { name: 'data' } }],
+    ...change,
+  })
+  const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
+  onTestFinished(async () => {
+    client.close()
+    await server.close()
+  })
+  return { server, client }
+}
+
+it.each<[string, string, (client: KubeClient) => Promise<void>]>([
+  ['stop an application', 'shop', (client) => holdKubeApplication(client, { ...SET, name: 'shop/sts/kafka' }, never)],
+  ['scale down', 'kafka', (client) => scaleKubeWorkload(client, SET, 2, never)],
+  ['raise the first ordinal', 'kafka', (client) => setOrdinalRange(client, SET, { first: 1, replicas: 3 }, never)],
+  [
+    'recreate with fewer pods',
+    'kafka',
+    (client) => recreateKubeStatefulSet(client, SET, { podManagementPolicy: 'Parallel', replicas: 1 }, () => {}, never),
+  ],
+])('refuses to %s, and prints the patch for namespace %s', async (_, namespace, write) => {
+  const { server, client } = await openSet()
+  await expect(write(client)).rejects.toMatchObject({
+    code: 'deletes-claims',
+    exit: 'refused',
+    hint: expect.stringContaining(
+      `kubectl -n ${namespace} --context c --kubeconfig ${server.kubeconfig} patch statefulset kafka`,
+    ),
+  })
+  expect(server.log).toEqual([])
+})
+
+it.each([
+  ['up', 4, {}],
+  ['down without volume claims', 0, { volumeClaimTemplates: [] }],
+  [
+    'down if only a deletion takes the volume claims',
+    0,
+    { persistentVolumeClaimRetentionPolicy: { whenDeleted: 'Delete' } },
+  ],
+])('scales %s', async (_, replicas, change) => {
+  const { server, client } = await openSet(change)
+  await scaleKubeWorkload(client, SET, replicas, never)
+  expect(server.log).toEqual(['PUT'])
+})

@@ -250,8 +250,10 @@ export const approveStep = async (
     const gate = buildGate({ step, target, preview, forced, cluster: context.cluster })
     // There was no question, so no time has passed: the guards used a current survey.
     if (gate === null) return { target, preview, effect }
-    if (!(await askAtGate(context, step, { key, sentence: preview.sentence, gate })))
-      return skipDeclinedStep(context, step, key, preview)
+    const change = { key, sentence: preview.sentence, gate }
+    if (step.needsConfirmation?.(target) === true) {
+      if (!(await askForConfirmation(context, step, change))) return undefined
+    } else if (!(await askAtGate(context, step, change))) return skipDeclinedStep(context, step, key, preview)
     const fresh = await resolveAgain()
     if (fresh === undefined) return undefined
     if (isSameTarget(fresh.value, target)) {
@@ -352,6 +354,15 @@ const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview:
     declined: true,
   })
   context.declinedSteps.push(preview)
+}
+
+/** See `needsConfirmation`. False: the step is left for a resume. */
+const askForConfirmation = async (context: RunContext, step: WriteStep<unknown> & Step, change: PlannedChange) => {
+  const canConfirm = context.deps.approver.missingFlags === undefined || context.past.isResumed
+  if (canConfirm && (await askAtGate(context, { ...step, optional: true }, change))) return true
+  const why = 'left for a resume: the operator has not confirmed it'
+  context.journal.record({ type: 'step.nothing', step: step.id, key: change.key, why })
+  return false
 }
 
 /** False: declined, and the run can continue without this step. */

@@ -9,7 +9,7 @@ import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
-import type { StepFindings } from '../model/verdict.ts'
+import type { OpenedNames, StepFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
@@ -18,7 +18,7 @@ import type { Gate, JournalEntry, RunStarted, TransientEntry } from './events.ts
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
 import type { Journal } from './journal.ts'
 import type { RunState } from './run-state.ts'
-import { isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
+import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
 // Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run
 // shows other numbers. It asks the cluster for nothing. A report draws these numbers over the time of the run.
@@ -211,14 +211,16 @@ const listFixedSteps = (parts: readonly RunbookPart[]): readonly Step[] =>
   })
 
 /** A step that was skipped, declined or left open stays open, and so does one that an older kdr did not have. */
-const listClosedSteps = (steps: readonly Step[], past: RunState): ReadonlySet<string> => {
-  const passed = steps.filter(({ id }) => past.passed.has(id))
+const listClosedSteps = (steps: readonly Step[], past: RunState, keySuffix = ''): readonly string[] => {
+  const passed = steps
+    .map((step) => ({ ...step, id: `${step.id}${keySuffix}` }))
+    .filter(({ id }) => past.passed.has(id))
   const last = passed.findLastIndex(({ closes }) => closes === 'earlier-steps')
   const closed = passed
     .filter(({ closes }, at) => at <= last || closes === 'itself')
     .filter((step) => isWriteStep(step) && step.optional !== true && step.recheckOnResume !== 'even-if-closed')
     .filter(({ id }) => !past.skipped.has(id) && past.steps.get(id)?.status !== 'intent')
-  return new Set(closed.map(({ id }) => id))
+  return closed.map(({ id }) => id)
 }
 
 export class RunContext {
@@ -239,7 +241,9 @@ export class RunContext {
   /** Keys of the steps that this process has left behind. */
   readonly passed = new Set<string>()
   /** Keys of the write steps that a resume does not look at again: see `closes`. */
-  readonly closed: ReadonlySet<string>
+  readonly closed: Set<string>
+  /** What the run has opened to clients, also before a resume. */
+  readonly opened: OpenedNames[]
   /** Of every step that is done, by key. */
   readonly findings: Map<string, StepFindings>
   /** The values of the decisions so far, by step key. */
@@ -305,7 +309,8 @@ export class RunContext {
     const steps = listFixedSteps(parts)
     this.order = steps.map(({ id }) => id)
     this.lastProof = steps.findLast(({ proves }) => proves === 'recovery')?.id ?? null
-    this.closed = listClosedSteps(steps, past)
+    this.closed = new Set(listClosedSteps(steps, past))
+    this.opened = [...past.opened]
     this.findings = new Map(past.findings)
     this.changed = past.changed
     this.proved = new Map(past.proved)
@@ -339,6 +344,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
+      listOpened: () => this.opened,
       hasSettled: (key) => this.findings.has(key),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
@@ -362,6 +368,14 @@ export class RunContext {
     this.proved.clear()
     this.clockStopped = false
     this.startClock()
+  }
+
+  /** Applies `closes` within each item of a repetition, and returns the items. */
+  closeStepsOfItems(items: ReturnType<ForEachPart['items']>, keySuffix: string): ReturnType<ForEachPart['items']> {
+    for (const { key, parts } of this.past.isResumed ? items : [])
+      for (const closed of listClosedSteps(listFixedSteps(parts), this.past, `${keySuffix}[${key}]`))
+        this.closed.add(closed)
+    return items
   }
 
   get cluster(): string {

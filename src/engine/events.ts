@@ -4,7 +4,7 @@ import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
-import type { RunVerdict, StepFindings } from '../model/verdict.ts'
+import type { OpenedNames, RunVerdict, StepFindings } from '../model/verdict.ts'
 import type { Effect, StepPreview } from './step.ts'
 
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
@@ -157,6 +157,7 @@ type DurableEntry<Word> =
       readonly lossSeconds?: number | null
       /** The step has found nothing that the operator must know. */
       readonly routine?: boolean
+      readonly opened?: OpenedNames
     } & StepFindings)
   | (StepEventFields & { readonly type: 'step.nothing'; readonly why: string; readonly declined?: true })
   | (StepEventFields & {

@@ -45,7 +45,11 @@ export const createLiveInterpreter = (
 ): StepInterpreter => {
   const { journal, deps } = context
   return {
-    items: (part) => readWithDecisions(context, async () => part.items(await surveyIfNeeded(context, part))),
+    items: async (part, keySuffix) =>
+      context.closeStepsOfItems(
+        await readWithDecisions(context, async () => part.items(await surveyIfNeeded(context, part))),
+        keySuffix,
+      ),
     phase: async (phase, walkParts) => {
       const start = deps.ports.clock.monotonic()
       journal.record({ type: 'phase.started', phase: phase.id, title: phase.title })

@@ -48,6 +48,7 @@ const skipFinishedSteps =
     rehearsal.memory.finding = context.surveyMemory.finding
     return {
       ...dryRun,
+      items: async (part, keySuffix) => context.closeStepsOfItems(await dryRun.items(part, keySuffix), keySuffix),
       choose: async (part, walkBranch) => {
         const chosen = context.chosen.get(part.id)
         const picked = chosen === undefined ? part.pick(await rehearsal.world.survey()) : { branch: chosen }

@@ -4,7 +4,7 @@ import { pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import type { OpenedAlert } from '../model/escalation.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
-import type { StepFindings } from '../model/verdict.ts'
+import type { Opening, StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
 import { listGateLosses } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
@@ -34,6 +34,8 @@ export interface RunState
   readonly passed: ReadonlySet<string>
   /** Of every step that was ever done, by key. */
   readonly findings: ReadonlyMap<string, StepFindings>
+  readonly opened: readonly Opening[]
+  readonly isResumed: boolean
   readonly choices: ReadonlyMap<string, string>
   /** Whether the run may have changed the target. */
   readonly changed: boolean
@@ -90,6 +92,10 @@ export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; re
     : outcome === 'unverified' &&
       (exitCode === EXIT_CODES.breached.code || exitCode === EXIT_CODES.backupIncomplete.code)
 
+/** When each topic and group of a restore opened to its clients. */
+export const listOpenings = (lines: readonly JournalLine[]): readonly Opening[] =>
+  lines.flatMap((line) => (line.type === 'step.settled' && line.opened ? [{ at: line.at, ...line.opened }] : []))
+
 /** null if the journal does not begin with a run. */
 export const replayJournal = (lines: readonly JournalLine[]): RunState | null => {
   const [first] = lines
@@ -108,9 +114,14 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     ownSteps,
     startedAt: parseInstant(first.at),
     alerts: listOpenedAlerts(lines, run),
+    opened: listOpenings(lines),
+    isResumed: lines.some(({ type }) => type === 'run.resumed'),
     passed: new Set([...settled, ...lines.filter((line) => line.type === 'step.nothing')].map(({ key }) => key)),
     findings: new Map(
-      settled.map((line) => [line.key, { ...pick(line, ['coverage']), shortfalls: readShortfalls(line, lines) }]),
+      settled.map((line) => [
+        line.key,
+        { ...pick(line, ['coverage', 'followUps']), shortfalls: readShortfalls(line, lines) },
+      ]),
     ),
     ...draft,
   }

@@ -6,7 +6,7 @@ import type { Known } from '../model/known.ts'
 import type { OwnStep } from '../model/own-steps.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import type { ProbeResults, Survey, SurveyAspect, Verdict } from '../model/survey.ts'
-import type { Coverage, Shortfall } from '../model/verdict.ts'
+import type { Coverage, FollowUp, OpenedNames, Shortfall } from '../model/verdict.ts'
 import type { PlatformCommands } from '../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
@@ -144,6 +144,10 @@ interface StepDefinition<T> {
   /** What the run does not bring back. One that is not accepted makes the run incomplete. */
   readonly shortfalls?: (now: Survey, target: T) => readonly Shortfall[]
   readonly coverage?: (now: Survey, target: T) => Coverage
+  /** The ending of the run prints them. */
+  readonly followUps?: (target: T) => readonly FollowUp[]
+  /** What clients may use once this step is done. The journal keeps it, and `world.listOpened` has all of it. */
+  readonly opens?: (target: T) => OpenedNames
   /**
    * Clients may write once this step is done or had nothing to do. From then on, a resume does not look at it again if
    * it is a write step. `earlier-steps`: nor at the write steps before it.
@@ -203,6 +207,11 @@ export interface WriteStep<T> extends StepDefinition<T> {
   readonly challenge?: (target: T) => string
   /** Without a terminal, this flag must grant the step too: no other grant says the same as its challenge. */
   readonly ownFlag?: (target: T) => string
+  /**
+   * The approval also confirms a fact that only a person can know. Grants count only at a resume: those of the first
+   * command are older than the question. Without this approval, the run continues with the next step.
+   */
+  readonly needsConfirmation?: (target: T) => boolean
   /** Runs at most once for each intent. Resolves when the request is sent; `done` tells when it has worked. */
   readonly act: (world: ActWorld, target: T, signal: AbortSignal) => Promise<ProbeResults | undefined>
 }
@@ -469,7 +478,7 @@ export interface StepInterpreter {
   /** Chooses the branches to walk, in order. */
   choose(part: ChoicePart, walkBranch: (branch: ChoiceBranch) => Promise<void>): Promise<void>
   /** The items to repeat the parts for, from a fresh survey. */
-  items(part: ForEachPart): Promise<ReturnType<ForEachPart['items']>>
+  items(part: ForEachPart, keySuffix: string): Promise<ReturnType<ForEachPart['items']>>
 }
 
 /** `keySuffix` has the keys of the enclosing forEach items, which make step keys unique: `restart-broker[2]`. */
@@ -492,7 +501,7 @@ const walkPart = async (part: RunbookPart, interpreter: StepInterpreter, keySuff
     case 'forEach': {
       const handled = new Set<string>()
       for (;;) {
-        const next = (await interpreter.items(part)).find((item) => !handled.has(item.key))
+        const next = (await interpreter.items(part, keySuffix)).find((item) => !handled.has(item.key))
         if (next === undefined) return
         handled.add(next.key)
         await walkRunbook(next.parts, interpreter, `${keySuffix}[${next.key}]`)

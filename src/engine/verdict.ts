@@ -15,10 +15,19 @@ export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' 
   readonly examined: Evidence | null
 }
 
-const collectFindings = ({ findings }: RunContext) => ({
-  shortfalls: [...findings.values()].flatMap(({ shortfalls = [] }) => shortfalls),
-  coverage: [...findings.values()].flatMap(({ coverage }) => coverage ?? []),
-})
+const collectFindings = ({ findings }: RunContext) => {
+  const all = [...findings.values()]
+  const followUps = all.flatMap((each) => each.followUps ?? [])
+  // A step that repeats reports the same coverage each time.
+  const coverage = new Map(
+    all.flatMap((each) => each.coverage ?? []).map((each) => [`${each.extent} ${each.what}`, each]),
+  )
+  return {
+    shortfalls: all.flatMap(({ shortfalls = [] }) => shortfalls),
+    coverage: [...coverage.values()],
+    ...(followUps.length > 0 && { followUps }),
+  }
+}
 
 const measureRun = (context: RunContext, shortfalls: readonly Shortfall[], isTimed: boolean) => {
   const { recoveredAt, past, unprovenReason } = context

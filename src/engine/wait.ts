@@ -219,8 +219,11 @@ export const settleStep = async (
   const findings = omitUndefined({
     shortfalls: step.shortfalls?.(result.survey, target),
     coverage: step.coverage?.(result.survey, target),
+    followUps: step.followUps?.(target),
   })
   context.findings.set(key, findings)
+  const opened = step.opens?.(target)
+  if (opened !== undefined) context.opened.push(opened)
   publishDecision(context, step, key, target)
   context.skipped.delete(key)
   const seconds = (clock.monotonic() - since) / 1000
@@ -236,7 +239,7 @@ export const settleStep = async (
     seconds,
     proves: step.proves ?? null,
     ...findings,
-    ...omitUndefined({ routine: step.isRoutine?.(target) }),
+    ...omitUndefined({ routine: step.isRoutine?.(target), opened }),
     ...(window === undefined ? {} : { lossSeconds: window.known ? window.value / 1000 : null }),
   })
   context.open.delete(key)

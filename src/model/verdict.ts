@@ -1,6 +1,8 @@
 // The verdict of a run as data. Steps report facts, the engine judges them once and journals the result, and every view
 // only displays it.
 
+import { joinTruncated } from '../collections.ts'
+
 /** Something that a recovery did not bring back. */
 export interface Shortfall {
   /** `doubt`: it is back, but may not be as it was. */
@@ -25,10 +27,28 @@ export interface Coverage {
   readonly what: string
 }
 
+/** Topics and consumer groups that clients may use from now on. */
+export interface OpenedNames {
+  readonly topics: readonly string[]
+  readonly groups: readonly string[]
+}
+
+export interface Opening extends OpenedNames {
+  /** RFC 3339. */
+  readonly at: string
+}
+
+/** Something that a person has to do after the run. */
+export interface FollowUp {
+  readonly text: string
+  readonly command: string | null
+}
+
 /** What one step adds to the verdict. */
 export interface StepFindings {
   readonly shortfalls?: readonly Shortfall[]
   readonly coverage?: Coverage
+  readonly followUps?: readonly FollowUp[]
 }
 
 /** The signals that stop a run, each with its exit if nothing has changed yet. */
@@ -45,6 +65,8 @@ export interface RunVerdict {
   readonly detail: string | null
   readonly shortfalls: readonly Shortfall[]
   readonly coverage: readonly Coverage[]
+  /** Omitted if there are none. */
+  readonly followUps?: readonly FollowUp[]
   readonly missedTargets: readonly ('rto' | 'rpo')[]
   /** The team's own steps, each with its reason. */
   readonly ownSteps: { readonly leftOut: readonly string[]; readonly notDone: readonly string[] }
@@ -70,3 +92,10 @@ export const listOwnStepRemarks = ({ leftOut, notDone }: RunVerdict['ownSteps'])
   ...(leftOut.length > 0 ? [`Left out: ${leftOut.join('; ')}`] : []),
   ...(notDone.length > 0 ? [`NOT DONE: ${notDone.join('; ')}`] : []),
 ]
+
+/** `topics orders, payments; group billing` */
+export const describeOpenedNames = ({ topics, groups }: OpenedNames, limit: number): string =>
+  Object.entries({ topic: topics, group: groups })
+    .filter(([, names]) => names.length > 0)
+    .map(([kind, names]) => `${kind}${names.length === 1 ? '' : 's'} ${joinTruncated(names, limit)}`)
+    .join('; ')

@@ -3,6 +3,7 @@
 import type { KdrError } from '../errors.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
+import type { OpenedNames } from '../model/verdict.ts'
 import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
@@ -75,6 +76,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   readonly folder?: string
   /** Whether this run has seen the step with this key done, also before a resume. Omitted in a dry run. */
   readonly hasSettled?: (key: string) => boolean
+  /** What this run has opened to clients, also before a resume. Omitted in a dry run. */
+  readonly listOpened?: () => readonly OpenedNames[]
   /** Long work may call it at any rate. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }

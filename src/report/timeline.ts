@@ -5,6 +5,7 @@ import { readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import { getGuardName } from '../model/guards.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
+import { describeOpenedNames } from '../model/verdict.ts'
 import {
   capitalizeSentence,
   describeDrillScore,
@@ -102,6 +103,7 @@ const describeFinding = (detail: string): string =>
 
 const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'step.settled'>): string | null => {
   if (isProbeOrNotify(line)) return null
+  if (line.opened !== undefined) return `Opened to clients: ${describeOpenedNames(line.opened, Infinity)}`
   if (line.effect !== 'read' || isOwnStepKey(line.key))
     return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
   if (DIAGNOSTIC_STEP_IDS.includes(line.step) && findFirstResult(lines, line.step) === line)

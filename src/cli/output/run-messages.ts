@@ -236,7 +236,7 @@ export const formatRunVerdict = (
   started: RunEventOfType<'run.started'> | null,
 ): readonly string[] => {
   const finished = readRunEnd(event, compact([started]))
-  const { detail, ownSteps, coverage } = finished.verdict
+  const { detail, ownSteps, coverage, followUps = [] } = finished.verdict
   const dryRun = started?.mode === 'dry-run'
   const kind = started === null ? 'recovery' : getRunKind(started)
   const isMeasured = started !== null && !dryRun && hasObjectives(kind)
@@ -249,6 +249,7 @@ export const formatRunVerdict = (
     ),
     isMeasured && formatTimeResult(finished, started),
     isMeasured && `Loss: ${describeLoss(finished, started)}`,
+    ...followUps.map(({ text, command }) => `To do: ${compact([text, command]).join(': ')}`),
   ])
 }
 
